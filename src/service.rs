@@ -20,16 +20,16 @@ use margay_engine::storage::recovery::RecoveryError;
 use margay_engine::storage::{Disk, DiskBudget, LogOptions, StorageError};
 use margay_machine::Registry;
 use margay_node::config::{Config, HttpTls, SecurityMode};
-use margay_node::monitor::{Monitor, Protection, Setup};
+use margay_node::monitor::{HttpTlsPolicy, Monitor, MonitorConfig};
 use margay_node::runtime::disk_probe::{self, DiskFacts, Hazard};
 use margay_node::runtime::host::certificates;
 use margay_node::runtime::host::memory;
-use margay_node::runtime::host::service_manager::Notifier;
-use margay_node::runtime::probe;
-use margay_node::runtime::security::handshakes::Handshakes;
+use margay_node::runtime::host::systemd::Notifier;
+use margay_node::runtime::resource_limits;
+use margay_node::runtime::security::handshakes::HandshakeQueue;
 use margay_node::runtime::{
-    CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, HostCores, RuntimeError,
-    Security, ShardCore, ShardPlacement, Shards, keep_off,
+    CoreEnvironment, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, HostCores,
+    RuntimeError, Security, ShardCore, ShardPlacement, Shards, avoid_shard_cores,
 };
 use margay_raft::Options;
 use margay_raft::options::Window;
@@ -44,7 +44,7 @@ use std::time::Duration;
 
 /// What every shard of a node needs to start.
 #[derive(Clone)]
-struct Plan {
+struct BootPlan {
     data: PathBuf,
     log: LogOptions,
     facts: NodeFacts,
@@ -76,20 +76,24 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     review_polling(&mut config, &shards);
     watch_memory(&config, &shards)?;
     let reserved = config.http_descriptors();
-    let shares = probe::descriptor_shares_beside(probe::process_limits(), shards.len(), reserved)?;
+    let shares = resource_limits::descriptor_shares_reserving(
+        resource_limits::process_limits(),
+        shards.len(),
+        reserved,
+    )?;
     // It comes before the first write, so that it answers if the disk does not.
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
     let (disk, driver) = disk::prepare(&config)?;
-    let [life, seed, secret] = draw()?;
-    let life = ProcessLife::new(life);
-    let plan = Plan {
+    let [boot_id, seed, secret] = draw()?;
+    let boot_id = ProcessLife::new(boot_id);
+    let plan = BootPlan {
         log: LogOptions {
             segments_max: shares.segments_max,
             ..config.log.options()
         },
         facts: NodeFacts {
             services,
-            ..facts(&config, node.incarnation, &disk, driver, life, seed)
+            ..facts(&config, node.incarnation, &disk, driver, boot_id, seed)
         },
         machines: machines.clone(),
         data: config.data.clone(),
@@ -102,17 +106,17 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         ExecutorConfig {
             access: disk.access(),
             writes_in_flight: plan.log.writes_in_flight,
-            kept: Some(lock.share()),
+            directory_lock: Some(lock.share()),
             clients_max: shares.clients_max,
             security,
             ..executor_config(&config, shards)
         },
         Some(&signals),
-        move |seams| plan.clone().make(&preparation, seams),
+        move |environment| plan.clone().make(&preparation, environment),
     )?;
     tracing::info!(address = %executor.address(), "listening");
     let shards = executor.shards();
-    let notifier = Notifier::start(shards.numbers().map(|it| shards.facts_of(it)).collect());
+    let notifier = Notifier::start(shards.ids().map(|it| shards.counters_of(it)).collect());
     if let Some(monitor) = &monitor {
         monitor.attach(&executor);
     }
@@ -141,7 +145,7 @@ fn executor_config(config: &Config, shards: Vec<ShardPlacement>) -> ExecutorConf
 
 fn review_polling(config: &mut Config, shards: &[ShardPlacement]) {
     if config.poll_us > 0
-        && let Some(reason) = HostCores::find().against_polling(shards)
+        && let Some(reason) = HostCores::detect().reason_not_to_poll(shards)
     {
         tracing::warn!(code = %Code::PollingOff, "the shards do not poll: {reason}");
         config.turn_polling_off();
@@ -150,11 +154,12 @@ fn review_polling(config: &mut Config, shards: &[ShardPlacement]) {
 
 fn watch_memory(config: &Config, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
     let shards = shards.to_vec();
-    memory::watch(config.memory_limit_bytes, move || keep_off(&shards)).map_err(|source| {
-        RuntimeError::Kernel {
-            what: "start the thread that measures memory",
-            source,
-        }
+    memory::watch(config.memory_limit_bytes, move || {
+        avoid_shard_cores(&shards)
+    })
+    .map_err(|source| RuntimeError::Kernel {
+        what: "start the thread that measures memory",
+        source,
     })
 }
 
@@ -177,20 +182,20 @@ fn secure(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeE
     let started = thread::Builder::new()
         .name("handshakes".to_owned())
         .spawn(move || {
-            keep_off(&shards);
-            Handshakes::serve(&handshakes);
+            avoid_shard_cores(&shards);
+            HandshakeQueue::serve(&handshakes);
         });
     started.map_err(|source| RuntimeError::Kernel {
         what: "start the thread of handshakes",
         source,
     })?;
-    certificates::follow(&security.store)
+    certificates::watch(&security.store)
 }
 
 /// Whom the HTTP port serves. `None` if it has no TLS.
-fn protection(config: &Config, security: &Security) -> Option<Protection> {
+fn protection(config: &Config, security: &Security) -> Option<HttpTlsPolicy> {
     let http = config.security.as_ref()?.http;
-    Some(Protection {
+    Some(HttpTlsPolicy {
         store: Arc::clone(&security.store),
         clients: http.client_certificates()?,
         allows_plain: http != HttpTls::Server && security.mode == SecurityMode::Mixed,
@@ -206,14 +211,14 @@ fn monitor(
     clients_max: usize,
 ) -> Result<Option<Monitor>, RuntimeError> {
     let start = |listen| {
-        Monitor::start(Setup {
+        Monitor::start(MonitorConfig {
             listen,
             data: config.data.clone(),
             shards: shards.to_vec(),
             clients_max,
             describe: describe_cluster,
             refuses_other_hosts: config.refuses_other_hosts,
-            protection: security.and_then(|it| protection(config, it)),
+            tls: security.and_then(|it| protection(config, it)),
         })
     };
     config.http_listen.map(start).transpose()
@@ -226,51 +231,55 @@ fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option
     let all = shards.clone();
     let give_up = move |missing: &Path| {
         tracing::error!(%code, missing = %missing.display(), "the data directory is gone: the node stops");
-        for shard in all.numbers() {
-            all.insist(shard, Box::new(move |core| core.give_up(code)));
+        for shard in all.ids() {
+            all.force_visit(shard, Box::new(move |core| core.give_up(code)));
         }
     };
     let lock = lock.file().ok()?;
-    let log_count = u32::try_from(shards.numbers().count()).ok()?;
+    let log_count = u32::try_from(shards.ids().count()).ok()?;
     let watch = DirectoryWatch::start(data, lock, log_count, give_up).ok()?;
-    let begin = watch.beginning();
+    let begin = watch.start_trigger();
     // Nothing else is in a mailbox of a shard that has just been started.
     let _ = shards.visit(ShardId::FIRST, Box::new(move |_| begin()));
     Some(watch)
 }
 
-impl Plan {
+impl BootPlan {
     /// Makes a shard, on its own thread. Steps that block come first, before the loop runs.
     fn make(
         self,
         preparation: &Preparation,
-        seams: CoreSeams,
+        environment: CoreEnvironment,
     ) -> impl Future<Output = Result<ShardCore, RuntimeError>> + use<> {
-        let role = match seams.shard {
-            ShardId::FIRST => Role::First(preparation.publisher()),
-            _ => Role::Other(preparation.wait()),
+        let role = match environment.shard {
+            ShardId::FIRST => ShardRole::First(preparation.publisher()),
+            _ => ShardRole::Other(preparation.wait()),
         };
-        self.boot(role, seams)
+        self.boot(role, environment)
     }
 
-    async fn boot(self, role: Role, seams: CoreSeams) -> Result<ShardCore, RuntimeError> {
+    async fn boot(
+        self,
+        role: ShardRole,
+        environment: CoreEnvironment,
+    ) -> Result<ShardCore, RuntimeError> {
         let (manifest, files) = match role {
-            Role::First(publisher) => {
+            ShardRole::First(publisher) => {
                 let process = Process {
                     boot_id: self.facts.boot_id,
-                    shard_count: seams.shard_count,
+                    shard_count: environment.shard_count,
                     secret: self.secret,
                 };
-                let node = prepare(&seams.disk, &self.data, process, self.log)
+                let node = prepare(&environment.disk, &self.data, process, self.log)
                     .await
                     .map_err(|error| not_booted(&error))?;
                 publisher.publish(&node.manifest);
                 (node.manifest, Some(node.files))
             }
-            Role::Other(Some(manifest)) => (manifest, None),
-            Role::Other(None) => {
+            ShardRole::Other(Some(manifest)) => (manifest, None),
+            ShardRole::Other(None) => {
                 // Shard 0 reports the reason and tells the others to stop, which ends the pause.
-                let _ = seams.disk.pause(STOP_AWAITED).await;
+                let _ = environment.disk.pause(STOP_AWAITED).await;
                 return Err(RuntimeError::Core {
                     message: "the first shard of this node did not start".to_owned(),
                     code: Code::ShardFailed,
@@ -279,29 +288,29 @@ impl Plan {
         };
         let place = BootTarget {
             data: &self.data,
-            shard: seams.shard,
+            shard: environment.shard,
         };
-        let restored = boot(&seams.disk, place, (manifest, files), self.log)
+        let restored = boot(&environment.disk, place, (manifest, files), self.log)
             .await
             .map_err(|error| not_booted(&error))?;
-        demand_descriptors(
+        require_descriptors(
             restored.log.listed_segments(),
             self.log.segments_max,
-            seams.shard_count,
+            environment.shard_count,
         )?;
         let mut facts = NodeFacts {
-            address: seams.address.to_string(),
-            shard: seams.shard,
-            shard_count: seams.shard_count,
+            address: environment.address.to_string(),
+            shard: environment.shard,
+            shard_count: environment.shard_count,
             ..self.facts
         };
-        facts.driver.epoll_because = seams.epoll_because;
+        facts.driver.epoll_because = environment.epoll_because;
         let shard = Shard::new(
             facts.clone(),
             self.machines,
             restored,
-            seams.outbox,
-            seams.clock,
+            environment.outbox,
+            environment.clock,
         );
         Ok(ShardCore::new(facts, shard)
             .lacking_security_mode(self.lacks_security_mode)
@@ -310,7 +319,7 @@ impl Plan {
 }
 
 /// Refuses a log that has more segments than the process may open. It would reach the limit later, at a worse moment.
-fn demand_descriptors(
+fn require_descriptors(
     segments: usize,
     segments_max: usize,
     shards: u16,
@@ -319,7 +328,7 @@ fn demand_descriptors(
     if missing == 0 {
         return Ok(());
     }
-    let available = probe::process_limits().descriptors;
+    let available = resource_limits::process_limits().descriptors;
     Err(RuntimeError::TooFewDescriptors {
         available,
         // Half of the additional descriptors of a shard are for segments.
@@ -328,7 +337,7 @@ fn demand_descriptors(
 }
 
 /// How a shard gets the manifest of the node.
-enum Role {
+enum ShardRole {
     /// It prepares the node and publishes the manifest.
     First(Publisher),
     /// It has the manifest from the first shard; `None` if that did not start.
@@ -407,7 +416,9 @@ fn facts(
         durability: match disk.durability {
             _ if disk.hazard == Some(Hazard::InMemory) => Durability::Memory,
             disk_probe::Durability::Proven => Durability::Proven,
-            disk_probe::Durability::Told | disk_probe::Durability::Unproven => Durability::Unproven,
+            disk_probe::Durability::Reported | disk_probe::Durability::Unproven => {
+                Durability::Unproven
+            }
         },
         driver,
         settings: config.tuning.clone(),
@@ -418,7 +429,7 @@ fn facts(
             registered_buffers: false,
             sync: match disk.durability {
                 _ if disk.hazard == Some(Hazard::NoFlushes) => IoSettings::WITHOUT_FLUSHES,
-                disk_probe::Durability::Told => IoSettings::WRITES_THROUGH,
+                disk_probe::Durability::Reported => IoSettings::WRITES_THROUGH,
                 _ if disk.buffered_because.is_some() => "fdatasync",
                 disk_probe::Durability::Proven | disk_probe::Durability::Unproven => {
                     "O_DIRECT RWF_DSYNC"
@@ -460,8 +471,8 @@ mod tests {
 
     #[test]
     fn a_log_with_more_segments_than_it_may_have_open_is_told_what_it_needs() {
-        assert!(demand_descriptors(128, 128, 3).is_ok());
-        let refused = demand_descriptors(140, 128, 3);
+        assert!(require_descriptors(128, 128, 3).is_ok());
+        let refused = require_descriptors(140, 128, 3);
         let Err(RuntimeError::TooFewDescriptors { available, needed }) = refused else {
             panic!("{refused:?}");
         };

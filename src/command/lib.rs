@@ -53,7 +53,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>)
         Err(failure) => {
             let _printed = is_server.then(|| exit_soon(failure.exit()));
             if is_server {
-                margay_node::runtime::host::service_manager::tell_status(&failure.summary());
+                margay_node::runtime::host::systemd::notify_status(&failure.summary());
             }
             console.give_up(&failure);
             failure.exit()

@@ -155,7 +155,7 @@ const CONFINED: [Confined; 13] = [
             "src/node/runtime/kernel/files.rs",
             "src/node/runtime/kernel/buffers.rs",
             "src/node/runtime/kernel/priority.rs",
-            "src/node/runtime/sockets/silence.rs",
+            "src/node/runtime/sockets/tcp_state.rs",
             "src/node/runtime/host/allocator.rs",
             "src/node/runtime/host/copy_on_write.rs",
             "tests/fuzz/decoders/allocator.rs",

@@ -12,7 +12,7 @@ use margay_engine::codes::{Code, program};
 use margay_engine::limits::monitor::{
     PAGE_CHANGES_TIMEOUT, PAGE_REASONS_MAX, PAGE_SNAPSHOT_TIMEOUT,
 };
-use margay_node::monitor::Description;
+use margay_node::monitor::ClusterDescription;
 use margay_types::{ClusterId, NodeId};
 use margay_wire::admin::ChangeListRequest;
 use serde_json::{Map, Value, json};
@@ -22,7 +22,10 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// Why no node has described this cluster.
-pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Description, String> {
+pub fn describe_cluster(
+    cluster: ClusterId,
+    endpoints: &[String],
+) -> Result<ClusterDescription, String> {
     let survey = Survey::of(endpoints, Deadline::after(PAGE_SNAPSHOT_TIMEOUT));
     let survey = survey.map_err(|failure| failure.summary())?;
     if survey.map.cluster != cluster {
@@ -51,7 +54,7 @@ pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Desc
     let io = IoOverview::all(&survey, deadline);
     page["drivers"] = json!(IoOverview::lines(&io, survey.map.nodes.len()));
     page["changes"] = changes(&up.collect::<Vec<_>>());
-    Ok(Description {
+    Ok(ClusterDescription {
         json: page.to_string(),
         group_count: survey.map.groups.len(),
     })

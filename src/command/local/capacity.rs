@@ -5,7 +5,7 @@ use crate::terminal::counted;
 use margay_engine::codes::Code;
 use margay_node::config::{Config, Cores};
 use margay_node::runtime::host::copy_on_write::log_files;
-use margay_node::runtime::probe::{descriptor_shares_beside, process_limits};
+use margay_node::runtime::resource_limits::{descriptor_shares_reserving, process_limits};
 use margay_node::runtime::{HostCores, ShardPlacement};
 use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path};
@@ -39,7 +39,7 @@ impl Fitted {
         if config.cores == Cores::Auto {
             let (limits, reserved) = (process_limits(), config.http_descriptors());
             this.limit("the limit of open files", |count| {
-                descriptor_shares_beside(limits, count, reserved).is_ok()
+                descriptor_shares_reserving(limits, count, reserved).is_ok()
             });
             // The other half is for data.
             this.limit("the free disk space", |count| {

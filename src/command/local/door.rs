@@ -7,7 +7,7 @@ use clap::Args;
 use margay_client::tls;
 use margay_doors::Budget;
 use margay_engine::codes::{Code, Failure};
-use margay_node::runtime::host::{certificates, memory, probe};
+use margay_node::runtime::host::{certificates, memory, resource_limits};
 use margay_node::runtime::{Signals, listen};
 use margay_tls::{Files, Store, Usage};
 
@@ -77,7 +77,7 @@ impl Admission {
     /// Raises the limit of open files as far as it may, and returns the budget of memory.
     pub(crate) fn take_resources(&self) -> Budget {
         let (descriptors, limit_bytes) = (
-            probe::process_limits().descriptors,
+            resource_limits::process_limits().descriptors,
             memory::limit_bytes().unwrap_or(u64::MAX),
         );
         let budget = self
@@ -134,7 +134,7 @@ impl Admission {
         }
         let all: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();
         if !all.is_empty() {
-            certificates::follow_and_warn(&all).map_err(runtime_failure)?;
+            certificates::watch_and_warn(&all).map_err(runtime_failure)?;
         }
         Ok(store)
     }
@@ -198,7 +198,7 @@ pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
     // A signal is taken only once, and the door may ask again.
     let has_come = Cell::new(false);
     Ok(move || {
-        has_come.set(has_come.get() || signals.came_within(Duration::ZERO).unwrap_or(true));
+        has_come.set(has_come.get() || signals.wait_timeout(Duration::ZERO).unwrap_or(true));
         has_come.get()
     })
 }

@@ -5,8 +5,8 @@
 //! | started | waits for the directory | waits for the address |
 //! | --- | --- | --- |
 //! | at a terminal, or by `dev` or a test | no | no |
-//! | by a script | no | [`ADDRESS_PATIENCE`] |
-//! | by a service that only has the journal | [`SERVICE_PATIENCE`] | the same |
+//! | by a script | no | [`ADDRESS_WAIT_TIMEOUT`] |
+//! | by a service that only has the journal | [`SERVICE_WAIT_TIMEOUT`] | the same |
 //! | by a service manager that waits for it | without a limit | the same |
 //!
 //! When the time is over the start goes on, and fails as it would have at once.
@@ -15,8 +15,8 @@ use super::data_directory::demand_formatted;
 use super::runtime_failure;
 use crate::terminal::Globals;
 use margay_engine::codes::{Code, Failure};
-use margay_node::runtime::host::service_manager;
-use margay_node::runtime::limits::{ADDRESS_PATIENCE, SERVICE_PATIENCE};
+use margay_node::runtime::host::systemd;
+use margay_node::runtime::limits::{ADDRESS_WAIT_TIMEOUT, SERVICE_WAIT_TIMEOUT};
 use margay_node::runtime::{DirectoryLock, Signals};
 use std::fs;
 use std::io::{ErrorKind, IsTerminal, stderr};
@@ -44,12 +44,12 @@ impl Patience {
     pub(crate) fn new(globals: &Globals) -> Self {
         let (directory, address) = if globals.parent.is_some() || stderr().is_terminal() {
             (Duration::ZERO, Duration::ZERO)
-        } else if service_manager::is_listening() {
+        } else if systemd::is_listening() {
             (Duration::MAX, Duration::MAX)
-        } else if service_manager::has_journal() {
-            (SERVICE_PATIENCE, SERVICE_PATIENCE)
+        } else if systemd::has_journal() {
+            (SERVICE_WAIT_TIMEOUT, SERVICE_WAIT_TIMEOUT)
         } else {
-            (Duration::ZERO, ADDRESS_PATIENCE)
+            (Duration::ZERO, ADDRESS_WAIT_TIMEOUT)
         };
         Self { directory, address }
     }
@@ -96,9 +96,9 @@ fn wait(
         if looks % LOOKS_PER_LINE == 0 {
             let code = Code::StartWaits;
             tracing::warn!(%code, "waiting for {what}");
-            service_manager::tell_status(&format!("{code} waiting for {what}"));
+            systemd::notify_status(&format!("{code} waiting for {what}"));
         }
-        if signals.came_within(PAUSE).map_err(runtime_failure)? {
+        if signals.wait_timeout(PAUSE).map_err(runtime_failure)? {
             return Ok(ControlFlow::Break(()));
         }
         looks = looks.wrapping_add(1);

@@ -3,7 +3,7 @@
 //! Under a service manager, each line is an object for log collectors. On a terminal, it is a line for people.
 
 use crate::terminal::Globals;
-use margay_node::runtime::host::{diagnosis, service_manager};
+use margay_node::runtime::host::{diagnosis, systemd};
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use tracing::level_filters::LevelFilter;
@@ -27,7 +27,7 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
     let sources = Targets::new()
         .with_default(level(globals))
         .with_target("glommio", LevelFilter::ERROR);
-    if service_manager::has_journal() {
+    if systemd::has_journal() {
         lines
             .json()
             .flatten_event(true)

@@ -8,7 +8,7 @@ use crate::local::parent_node::ParentNode;
 use crate::terminal::{Console, Globals};
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
-use margay_node::runtime::host::service_manager;
+use margay_node::runtime::host::systemd;
 use std::time::Duration;
 
 /// How long a start without `--timeout` waits for its cluster. systemd allows a service 90 seconds to become ready.
@@ -63,7 +63,7 @@ pub(super) fn connect_when_ready<T>(
                 failure.facts_line()
             );
             tracing::warn!(%code, "{text}");
-            service_manager::tell_status(&text);
+            systemd::notify_status(&text);
         }
         if !deadline.pause(RETRY_PAUSE) {
             return Err(failure);

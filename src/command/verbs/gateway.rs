@@ -11,7 +11,7 @@ use margay_client::protocol::IdempotencyKey;
 use margay_doors::gateway::{self, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
-use margay_node::runtime::host::service_manager;
+use margay_node::runtime::host::systemd;
 use margay_tls::Store;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -159,7 +159,7 @@ impl Gateway {
             return Ok(Exit::Done);
         };
         tracing::info!(%address, version = %version(), "serving machines as JSON");
-        service_manager::tell_ready(&format!("serving at {address}"));
+        systemd::notify_ready(&format!("serving at {address}"));
         gateway
             .serve(
                 listener,

@@ -77,7 +77,7 @@ impl Expectation {
                 }
             };
             if let Err(reason) = read {
-                problems.push(refused(key, source, &reason).value(text));
+                problems.push(refused_value(key, source, &reason).value(text));
             }
         }
         if severity == Severity::Off || problems.len() > count_before {
@@ -85,7 +85,7 @@ impl Expectation {
         }
         let Some(condition) = condition.or(old_condition) else {
             let (_, source) = entries.first()?;
-            problems.push(refused(
+            problems.push(refused_value(
                 &table,
                 source,
                 "it needs `is`, `at_least` or `at_most`",
@@ -104,14 +104,14 @@ impl Expectation {
     pub fn is_met_by(&self, value: &str) -> Option<bool> {
         let rank = || self.fact.form().rank(value).ok();
         Some(match &self.condition {
-            Condition::Is(words) => words.iter().any(|word| word == value),
+            Condition::Is(words) => words.iter().any(|parse_choice| parse_choice == value),
             Condition::AtLeast(bound, _) => rank()? >= *bound,
             Condition::AtMost(bound, _) => rank()? <= *bound,
         })
     }
 }
 
-fn refused(key: &str, source: &Source, reason: &str) -> Problem {
+fn refused_value(key: &str, source: &Source, reason: &str) -> Problem {
     Problem::new(Code::ValueRefused, Subject::Setting(key.to_owned()))
         .source(source.clone())
         .reason(reason)
@@ -123,14 +123,14 @@ impl Condition {
             "at_least" => Ok(Self::AtLeast(form.rank(text)?, text.to_owned())),
             "at_most" => Ok(Self::AtMost(form.rank(text)?, text.to_owned())),
             _ => {
-                let words = text.split('|').map(|it| word(form, it.trim()));
+                let words = text.split('|').map(|it| parse_choice(form, it.trim()));
                 words.collect::<Result<_, _>>().map(Self::Is)
             }
         }
     }
 }
 
-fn word(form: Form, text: &str) -> Result<String, String> {
+fn parse_choice(form: Form, text: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
     match form {
         Form::Choice(words) if words.contains(&text) => Ok(text.to_owned()),

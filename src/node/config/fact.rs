@@ -103,14 +103,14 @@ impl Form {
             Self::Count | Self::Bytes if text == "unlimited" => Ok(u64::MAX),
             Self::Count => text.parse().map_err(|_| "it must be a whole number"),
             Self::Bytes => return size(text),
-            Self::Version => version(text).ok_or("it must be a version, such as \"6.1\""),
+            Self::Version => rank_version(text).ok_or("it must be a version, such as \"6.1\""),
         };
         ranked.map_err(str::to_owned)
     }
 }
 
 /// Ranks `6.1` and `6.12.9-200.fc41` by their first three numbers.
-fn version(text: &str) -> Option<u64> {
+fn rank_version(text: &str) -> Option<u64> {
     let numbers = text
         .split(|it: char| !it.is_ascii_digit() && it != '.')
         .next()?;
@@ -136,10 +136,10 @@ mod tests {
         ];
         assert!(
             ascending
-                .map(|it| version(it).unwrap())
+                .map(|it| rank_version(it).unwrap())
                 .is_sorted_by(|a, b| a < b)
         );
-        assert_eq!(version("six"), None);
+        assert_eq!(rank_version("six"), None);
     }
 
     #[test]

@@ -21,18 +21,18 @@ pub(super) struct Entry {
     pub(super) line: usize,
 }
 
-/// All values of the file `name`, in the order of their keys. `place` turns a line number into a source. Lines that are
-/// not TOML, and values of a type that no setting has, are added to `problems`; the rest is read anyway.
+/// All values of the file `name`, in the order of their keys. `source_at` turns a line number into a source. Lines that
+/// are not TOML, and values of a type that no setting has, are added to `problems`; the rest is read anyway.
 pub(super) fn entries(
     name: &str,
     toml: &str,
-    place: &dyn Fn(usize) -> Source,
+    source_at: &dyn Fn(usize) -> Source,
     problems: &mut Vec<Problem>,
 ) -> Vec<Entry> {
     let mut reader = Reader {
         name,
         toml,
-        place,
+        source_at,
         entries: Vec::new(),
         problems,
     };
@@ -63,26 +63,26 @@ pub fn pasting_mistake(line: &str) -> Option<String> {
         return Some("the line is a Markdown code fence: remove it".to_owned());
     }
     let mut open_quote = None;
-    for (column, letter) in (1..).zip(line.trim_start_matches('\u{feff}').chars()) {
-        let name = match letter {
+    for (column, character) in (1..).zip(line.trim_start_matches('\u{feff}').chars()) {
+        let name = match character {
             '#' if open_quote.is_none() => break,
-            '"' | '\'' if open_quote.is_none_or(|it| it == letter) => {
-                open_quote = open_quote.xor(Some(letter));
+            '"' | '\'' if open_quote.is_none_or(|it| it == character) => {
+                open_quote = open_quote.xor(Some(character));
                 continue;
             }
             // A word processor may have changed only the closing quote.
-            _ if CURLY_QUOTES.contains(&letter) => {
+            _ if CURLY_QUOTES.contains(&character) => {
                 return Some("the line has curly quotes: write straight ones".to_owned());
             }
-            _ if open_quote.is_some() || letter.is_ascii() => continue,
+            _ if open_quote.is_some() || character.is_ascii() => continue,
             '\u{a0}' | '\u{2007}' | '\u{202f}' => "a no-break space",
             '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
                 "an invisible character"
             }
-            _ if letter.is_whitespace() => "a special space",
+            _ if character.is_whitespace() => "a special space",
             _ => continue,
         };
-        let code = u32::from(letter);
+        let code = u32::from(character);
         return Some(format!(
             "the line has {name} (U+{code:04X}) in column {column}: remove it, or type an ordinary space"
         ));
@@ -94,7 +94,7 @@ pub fn pasting_mistake(line: &str) -> Option<String> {
 struct Reader<'a> {
     name: &'a str,
     toml: &'a str,
-    place: &'a dyn Fn(usize) -> Source,
+    source_at: &'a dyn Fn(usize) -> Source,
     entries: Vec<Entry>,
     problems: &'a mut Vec<Problem>,
 }
@@ -113,7 +113,7 @@ impl Reader<'_> {
             DeValue::Table(table) => return self.table(&format!("{key}."), table),
             DeValue::String(text) => text.to_string(),
             DeValue::Integer(number) if number.radix() == 10 => number.to_string(),
-            DeValue::Boolean(truth) => truth.to_string(),
+            DeValue::Boolean(flag) => flag.to_string(),
             DeValue::Datetime(time) => time.to_string(),
             other @ (DeValue::Integer(_) | DeValue::Float(_) | DeValue::Array(_)) => {
                 let form = if other.is_array() {
@@ -134,7 +134,7 @@ impl Reader<'_> {
     fn refuse(&mut self, line: usize, reason: String) {
         let subject = Subject::File(self.name.to_owned());
         let problem = Problem::new(Code::FileMalformed, subject)
-            .source((self.place)(line))
+            .source((self.source_at)(line))
             .reason(reason);
         self.problems.push(problem);
     }
@@ -149,12 +149,12 @@ mod tests {
     use super::*;
 
     fn read(toml: &str) -> (Vec<Entry>, Vec<Problem>) {
-        let place = |line| Source::File {
+        let source_at = |line| Source::File {
             path: "m.toml".to_owned(),
             line,
         };
         let mut problems = Vec::new();
-        let entries = entries("m.toml", toml, &place, &mut problems);
+        let entries = entries("m.toml", toml, &source_at, &mut problems);
         (entries, problems)
     }
 
@@ -190,8 +190,8 @@ mod tests {
                 panic!("one thing is wrong with {toml:?}: {problems:?}");
             };
             assert_eq!(problem.code, Code::FileMalformed);
-            let place = problem.source.as_ref().and_then(Source::line);
-            assert_eq!(place, Some(("m.toml", 2)));
+            let source_at = problem.source.as_ref().and_then(Source::line);
+            assert_eq!(source_at, Some(("m.toml", 2)));
         }
     }
 
@@ -220,8 +220,8 @@ mod tests {
     fn all_broken_lines_are_told_and_the_good_ones_are_read() {
         let (entries, problems) = read("a = \nb = 2\nc = [1]\nd = 4\ne 5\n");
         let lines = problems.iter().map(|problem| {
-            let place = problem.source.as_ref().and_then(Source::line);
-            place.expect("it stands in the file").1
+            let source_at = problem.source.as_ref().and_then(Source::line);
+            source_at.expect("it stands in the file").1
         });
         let mut lines: Vec<usize> = lines.collect();
         lines.sort_unstable();

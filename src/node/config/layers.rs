@@ -15,20 +15,20 @@ use std::path::Path;
 const VARIABLE_PREFIX: &str = "MARGAY_";
 /// A variable that differs from one of Margay's by this many letters at most is a typing error. Others are ignored:
 /// container schedulers set variables that start with the name of the service.
-const VARIABLE_SLIP_MAX: usize = 2;
+const VARIABLE_TYPO_DISTANCE_MAX: usize = 2;
 
 /// The values from all sources, as text, and the problems found while reading them. Add the sources in ascending order
 /// of precedence.
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
-    values: BTreeMap<&'static str, Vec<Given>>,
+    values: BTreeMap<&'static str, Vec<SourcedValue>>,
     problems: Vec<Problem>,
     profile: Option<Profile>,
 }
 
 /// A value from one source.
 #[derive(Clone, Debug)]
-struct Given {
+struct SourcedValue {
     text: String,
     source: Source,
 }
@@ -65,14 +65,15 @@ impl Layers {
         let name = path.display().to_string();
         let toml = match fs::read_to_string(path) {
             Ok(toml) => toml,
-            Err(error) => return self.problems.push(profile::unreadable(&name, &error)),
+            Err(error) => return self.problems.push(profile::unreadable_file(&name, &error)),
         };
-        let place = |line| Source::File {
+        let source_at = |line| Source::File {
             path: name.clone(),
             line,
         };
-        for Entry { key, text, line } in file::entries(&name, &toml, &place, &mut self.problems) {
-            self.add(&key, text, place(line));
+        for Entry { key, text, line } in file::entries(&name, &toml, &source_at, &mut self.problems)
+        {
+            self.add(&key, text, source_at(line));
         }
     }
 
@@ -89,8 +90,10 @@ impl Layers {
             let source = Source::Variable(name.to_owned());
             match (known, value.into_string()) {
                 (Some(setting), Ok(text)) => self.put(setting, text, source),
-                (Some(setting), Err(value)) => self.problems.push(no_text(setting, &value, source)),
-                (None, _) => self.problems.extend(slip(name, source)),
+                (Some(setting), Err(value)) => {
+                    self.problems.push(non_utf8_value(setting, &value, source))
+                }
+                (None, _) => self.problems.extend(misspelled_variable(name, source)),
             }
         }
     }
@@ -119,8 +122,8 @@ impl Layers {
     /// The value of a setting as text, and its source.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<(&str, &Source)> {
-        let given = self.values.get(key)?.last()?;
-        Some((&given.text, &given.source))
+        let sourced = self.values.get(key)?.last()?;
+        Some((&sourced.text, &sourced.source))
     }
 
     /// The variable that gives a setting another value than the file does, and the place in the file.
@@ -129,10 +132,10 @@ impl Layers {
         let Source::Variable(name) = &last.source else {
             return None;
         };
-        let filed = earlier
+        let from_file = earlier
             .iter()
             .rfind(|it| matches!(it.source, Source::File { .. }))?;
-        (filed.text != last.text).then_some((name, &filed.source))
+        (from_file.text != last.text).then_some((name, &from_file.source))
     }
 
     /// Problems found while reading the sources. Values are checked by [`Self::value`].
@@ -149,17 +152,17 @@ impl Layers {
         problems: &mut Vec<Problem>,
     ) -> Option<T> {
         let Some(all) = self.values.get(setting.key) else {
-            problems.push(missing(setting));
+            problems.push(missing_value(setting));
             return None;
         };
         let mut value = None;
-        for given in all {
-            match parse(setting, &given.text) {
+        for sourced in all {
+            match parse(setting, &sourced.text) {
                 Ok(parsed) => value = Some(parsed),
                 Err(reason) => problems.push(
                     Problem::new(Code::ValueRefused, Subject::Setting(setting.key.to_owned()))
-                        .value(&given.text)
-                        .source(given.source.clone())
+                        .value(&sourced.text)
+                        .source(sourced.source.clone())
                         .reason(reason),
                 ),
             }
@@ -170,20 +173,20 @@ impl Layers {
     fn add(&mut self, key: &str, text: String, source: Source) {
         match setting::find(key) {
             Some(setting) => self.put(setting, text, source),
-            None => self.problems.push(unknown(key, source)),
+            None => self.problems.push(unknown_setting(key, source)),
         }
     }
 
     fn put(&mut self, setting: &Setting, text: String, source: Source) {
         let all = self.values.entry(setting.key).or_default();
-        all.push(Given { text, source });
+        all.push(SourcedValue { text, source });
     }
 }
 
-fn unknown(key: &str, source: Source) -> Problem {
+fn unknown_setting(key: &str, source: Source) -> Problem {
     let keys = SETTINGS.map(|setting| setting.key);
     let problem = Problem::unknown_key(key, key, &keys).source(source);
-    let place = match key.rsplit('.').next().unwrap_or(key) {
+    let remedy = match key.rsplit('.').next().unwrap_or(key) {
         "profile" => "a profile is named on the command line: --profile NAME".to_owned(),
         name @ ("election_timeout" | "dead_after" | "leases") => {
             format!("the cluster stores it, for all nodes: margay config set {name} VALUE")
@@ -192,11 +195,11 @@ fn unknown(key: &str, source: Source) -> Problem {
     };
     Problem {
         nearest: None,
-        ..problem.remedy(place)
+        ..problem.remedy(remedy)
     }
 }
 
-fn missing(setting: &Setting) -> Problem {
+fn missing_value(setting: &Setting) -> Problem {
     // Only `data` has no default, and it has a flag of its name.
     let remedy = format!(
         "set it with --{key}, with {variable} or in the file",
@@ -206,7 +209,7 @@ fn missing(setting: &Setting) -> Problem {
     Problem::new(Code::ValueMissing, Subject::Setting(setting.key.to_owned())).remedy(remedy)
 }
 
-fn no_text(setting: &Setting, value: &OsStr, source: Source) -> Problem {
+fn non_utf8_value(setting: &Setting, value: &OsStr, source: Source) -> Problem {
     Problem::new(Code::ValueRefused, Subject::Setting(setting.key.to_owned()))
         .value(&value.to_string_lossy())
         .source(source)
@@ -214,11 +217,11 @@ fn no_text(setting: &Setting, value: &OsStr, source: Source) -> Problem {
 }
 
 /// The problem with a variable whose name is almost one of Margay's.
-fn slip(name: &str, source: Source) -> Option<Problem> {
+fn misspelled_variable(name: &str, source: Source) -> Option<Problem> {
     let meant = SETTINGS
         .iter()
         .map(|setting| setting.variable())
-        .find(|variable| strsim::levenshtein(name, variable) <= VARIABLE_SLIP_MAX)?;
+        .find(|variable| strsim::levenshtein(name, variable) <= VARIABLE_TYPO_DISTANCE_MAX)?;
     let subject = Subject::Setting(name.to_owned());
     let problem = Problem::new(Code::UnknownSetting, subject)
         .source(source)

@@ -40,7 +40,7 @@ pub use io::{DirectIo, Driver};
 pub use layers::Layers;
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
-pub use security::{HttpTls, LACKS_MODE, SecurityConfig, SecurityMode};
+pub use security::{HttpTls, MODE_WARNING, SecurityConfig, SecurityMode};
 pub use services::{DoorConfig, FoundingConfig, ServicesConfig};
 pub use setting::{Range, Restart, SETTINGS, Setting};
 pub use source::Source;
@@ -167,7 +167,7 @@ impl Config {
         let listen = layers.value(&setting::LISTEN, value::address, problems);
         let http_listen = layers.value(&setting::HTTP_LISTEN, value::optional_address, problems);
         let services = ServicesConfig::read(layers, problems);
-        problems.extend(shared_port(
+        problems.extend(port_conflict(
             layers,
             listen,
             http_listen.flatten(),
@@ -181,9 +181,10 @@ impl Config {
         let driver = layers.value(&setting::IO_DRIVER, Driver::parse, problems);
         let direct_io = layers.value(&setting::IO_DIRECT, DirectIo::parse, problems);
         let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
-        let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
+        let segment_bytes =
+            layers.value(&setting::SEGMENT_BYTES, value::block_aligned_size, problems);
         let spares = layers.value(&setting::SPARES, value::number, problems);
-        let reserves = layers.value(&setting::RESERVE_CHECKPOINTS, value::truth, problems);
+        let reserves = layers.value(&setting::RESERVE_CHECKPOINTS, value::boolean, problems);
         let memory_limit_bytes = layers.value(&setting::MEMORY_LIMIT, value::memory, problems);
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         let security = SecurityConfig::read(layers, problems);
@@ -227,7 +228,7 @@ fn tuning(layers: &Layers) -> Vec<(String, String)> {
 }
 
 /// The problem if a setting would take the port of an earlier one.
-fn shared_port(
+fn port_conflict(
     layers: &Layers,
     listen: Option<SocketAddr>,
     http: Option<SocketAddr>,

@@ -23,8 +23,8 @@ pub(super) fn nearest<'a>(
 fn distance_to_part(wrong: &str, name: &str) -> usize {
     let (table, key) = name.rsplit_once('.').unwrap_or((name, name));
     // Or the key has a table too many, or is in capitals.
-    let has_title = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);
-    if wrong == table || has_title || wrong.eq_ignore_ascii_case(name) {
+    let has_extra_table = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);
+    if wrong == table || has_extra_table || wrong.eq_ignore_ascii_case(name) {
         return 0;
     }
     levenshtein(wrong, key)

@@ -131,8 +131,8 @@ impl Problems {
     pub(super) fn sorted(mut found: Vec<Problem>) -> Option<Self> {
         // A missing value has no place and comes last.
         found.sort_by(|left, right| {
-            let place = |problem: &Problem| (problem.source.is_none(), problem.source.clone());
-            place(left).cmp(&place(right))
+            let sort_key = |problem: &Problem| (problem.source.is_none(), problem.source.clone());
+            sort_key(left).cmp(&sort_key(right))
         });
         (!found.is_empty()).then_some(Self(found))
     }

@@ -85,7 +85,10 @@ impl Profile {
             name: name.to_owned(),
             ..Self::default()
         };
-        let files = [lineage(name, problems), lineage(Self::BASE, problems)];
+        let files = [
+            read_extends_chain(name, problems),
+            read_extends_chain(Self::BASE, problems),
+        ];
         for entries in files.into_iter().flatten().rev() {
             profile.add(entries, problems);
         }
@@ -115,7 +118,7 @@ impl Profile {
                     problems.push(problem.source(source));
                 }
                 None if entry.key == EXTENDS => {}
-                Some(_) | None => problems.push(misplaced(&entry.key).source(source)),
+                Some(_) | None => problems.push(misplaced_key(&entry.key).source(source)),
             }
         }
         for (fact, entries) in expected {
@@ -127,12 +130,12 @@ impl Profile {
 }
 
 /// The entries of a profile, then those of the one that it extends, and so on.
-fn lineage(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry, Source)>> {
+fn read_extends_chain(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry, Source)>> {
     let mut files = Vec::new();
     let mut seen = Vec::new();
     let mut next = Some((name.to_owned(), None));
     while let Some((name, named_at)) = next.take() {
-        let toml = match text(&name, &mut seen) {
+        let toml = match read_toml(&name, &mut seen) {
             Ok(toml) => toml,
             Err(problem) => {
                 problems.push(Problem {
@@ -142,18 +145,23 @@ fn lineage(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry, Source)>>
                 break;
             }
         };
-        let place = |line| Source::Profile {
+        let source_at = |line| Source::Profile {
             name: name.clone(),
             line,
         };
-        let entries = file::entries(&name, &toml, &place, problems);
+        let entries = file::entries(&name, &toml, &source_at, problems);
         let parent = entries.iter().find(|entry| entry.key == EXTENDS);
-        next = parent.map(|entry| (beside(&name, &entry.text), Some(place(entry.line))));
-        let placed = entries.into_iter().map(|entry| {
-            let source = place(entry.line);
+        next = parent.map(|entry| {
+            (
+                resolve_parent(&name, &entry.text),
+                Some(source_at(entry.line)),
+            )
+        });
+        let with_sources = entries.into_iter().map(|entry| {
+            let source = source_at(entry.line);
             (entry, source)
         });
-        files.push(placed.collect());
+        files.push(with_sources.collect());
     }
     files
 }
@@ -166,12 +174,12 @@ fn embedded(name: &str) -> Option<&'static str> {
 }
 
 /// The text of a profile. `seen` has the files that were read on the way to it.
-fn text(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>> {
+fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>> {
     if let Some(toml) = embedded(name) {
         return Ok(toml.to_owned());
     }
     if !Path::new(name).exists() {
-        return Err(Box::new(unknown(name)));
+        return Err(Box::new(unknown_profile(name)));
     }
     // A pipe has no canonical path.
     let path = fs::canonicalize(name).unwrap_or_else(|_| name.into());
@@ -181,11 +189,11 @@ fn text(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>> {
         return Err(Box::new(problem.value(name).reason(reason)));
     }
     seen.push(path);
-    fs::read_to_string(name).map_err(|error| Box::new(unreadable(name, &error)))
+    fs::read_to_string(name).map_err(|error| Box::new(unreadable_file(name, &error)))
 }
 
 /// A path in `extends` starts at the folder of its file, because a service has another current directory than a shell.
-fn beside(child: &str, parent: &str) -> String {
+fn resolve_parent(child: &str, parent: &str) -> String {
     if parent.is_empty() || embedded(parent).is_some() {
         return parent.to_owned();
     }
@@ -201,7 +209,7 @@ fn unknown_fact(key: &str, name: &str) -> Problem {
 }
 
 /// A key outside of the tables of a profile.
-fn misplaced(key: &str) -> Problem {
+fn misplaced_key(key: &str) -> Problem {
     let first = key.split_once('.').map_or(key, |(first, _)| first);
     let meant = nearest(first, [EXTENDS, "node", "expects", "proof"]).filter(|it| *it != first);
     Problem::new(Code::UnknownSetting, Subject::Setting(key.to_owned()))
@@ -209,7 +217,7 @@ fn misplaced(key: &str) -> Problem {
 }
 
 /// A file that is there, and cannot be read.
-pub(super) fn unreadable(name: &str, error: &io::Error) -> Problem {
+pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
     let problem = Problem::new(Code::FileUnreadable, Subject::File(name.to_owned()));
     if error.kind() == io::ErrorKind::InvalidData {
         return problem
@@ -219,7 +227,7 @@ pub(super) fn unreadable(name: &str, error: &io::Error) -> Problem {
     problem.reason(error)
 }
 
-fn unknown(name: &str) -> Problem {
+fn unknown_profile(name: &str) -> Problem {
     let names = PROFILES.map(|(known, _)| known);
     let remedy = format!("give a file, or one of: {}", names.join(", "));
     // A misspelled name in `extends` was taken for a file, and has a folder before it by now.

@@ -93,26 +93,28 @@ impl SecurityConfig {
         let mode = layers.value(&setting::SECURITY_MODE, mode, problems);
         let http = layers.value(&setting::HTTP_TLS, http, problems);
         if mode == Some(None) && http == Some(HttpTls::Server) {
-            problems.push(missing(
+            problems.push(missing_value(
                 &setting::SECURITY_MODE,
                 "`http.tls` needs the certificate of the node",
             ));
         }
         let mode = mode.flatten();
-        let mut given = |setting: &Setting| {
+        let mut read_required = |setting: &Setting| {
             let text = layers.value(setting, |_, text| Ok(text.trim().to_owned()), problems)?;
             let is_given = text != setting::NONE && text.contains(|it| !", ".contains(it));
             if let Some(mode) = mode.filter(|_| !is_given) {
                 let reason = format!("`security.mode` is {}", mode.name());
-                problems.push(missing(setting, &reason));
+                problems.push(missing_value(setting, &reason));
             }
             is_given.then_some(text)
         };
-        let (authorities, certificate) =
-            (given(&setting::SECURITY_CA), given(&setting::SECURITY_CERT));
+        let (authorities, certificate) = (
+            read_required(&setting::SECURITY_CA),
+            read_required(&setting::SECURITY_CERT),
+        );
         let (key, names) = (
-            given(&setting::SECURITY_KEY),
-            given(&setting::SECURITY_ADMIN),
+            read_required(&setting::SECURITY_KEY),
+            read_required(&setting::SECURITY_ADMIN),
         );
         let names = names?;
         let names = names.split(',').map(str::trim).filter(|it| !it.is_empty());
@@ -128,7 +130,7 @@ impl SecurityConfig {
 }
 
 /// What is said of a node whose mode was forgotten.
-pub const LACKS_MODE: &str = "`security.cert` is set and `security.mode` is not, so whoever reaches the port can do \
+pub const MODE_WARNING: &str = "`security.cert` is set and `security.mode` is not, so whoever reaches the port can do \
                               everything: set it to required or mixed, or write out off";
 
 /// Has the node a certificate, and only the default for its mode?
@@ -143,7 +145,7 @@ pub(super) fn lacks_mode(layers: &Layers) -> bool {
         && certificate.is_some_and(|(path, _)| path.trim() != setting::NONE)
 }
 
-pub(super) fn missing(setting: &Setting, reason: &str) -> Problem {
+pub(super) fn missing_value(setting: &Setting, reason: &str) -> Problem {
     Problem::new(Code::ValueMissing, Subject::Setting(setting.key.to_owned()))
         .reason(reason)
         .remedy(format!("set it: {}", setting.unit))

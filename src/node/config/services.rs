@@ -3,7 +3,7 @@
 use super::endpoint::Endpoint;
 use super::layers::Layers;
 use super::problem::Problem;
-use super::security::missing;
+use super::security::missing_value;
 use super::setting::{self, NONE, Setting};
 use super::value;
 use core::net::SocketAddr;
@@ -51,7 +51,7 @@ impl ServicesConfig {
     pub(super) fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Self {
         let mut door = |listen: &Setting, options: &Setting| {
             let listen = layers.value(listen, addresses, problems);
-            let options = layers.value(options, words, problems);
+            let options = layers.value(options, split_words, problems);
             Some(DoorConfig {
                 listen: listen.filter(|it| !it.is_empty())?,
                 options: options?,
@@ -60,7 +60,7 @@ impl ServicesConfig {
         Self {
             etcd: door(&setting::ETCD_LISTEN, &setting::ETCD_OPTIONS),
             gateway: door(&setting::GATEWAY_LISTEN, &setting::GATEWAY_OPTIONS),
-            creates_store: layers.value(&setting::ETCD_CREATE, value::truth, problems)
+            creates_store: layers.value(&setting::ETCD_CREATE, value::boolean, problems)
                 == Some(true),
             founding: FoundingConfig::read(layers, problems),
         }
@@ -81,15 +81,18 @@ impl FoundingConfig {
     fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let name = layers.value(&setting::CLUSTER_NAME, name, problems);
         let nodes = layers.value(&setting::CLUSTER_NODES, nodes, problems);
-        let until_seconds = layers.value(&setting::FOUND_UNTIL, moment, problems);
+        let until_seconds = layers.value(&setting::FOUND_UNTIL, parse_timestamp, problems);
         let (name, nodes, until_seconds) = (name?, nodes?, until_seconds?);
         if nodes.is_empty() {
             let reason = "`cluster.found_until` is set";
-            problems.extend(until_seconds.map(|_| missing(&setting::CLUSTER_NODES, reason)));
+            problems.extend(until_seconds.map(|_| missing_value(&setting::CLUSTER_NODES, reason)));
             return None;
         }
         if name.is_none() {
-            problems.push(missing(&setting::CLUSTER_NAME, "`cluster.nodes` is set"));
+            problems.push(missing_value(
+                &setting::CLUSTER_NAME,
+                "`cluster.nodes` is set",
+            ));
         }
         Some(Self {
             name: name?,
@@ -100,25 +103,25 @@ impl FoundingConfig {
 }
 
 /// A template leaves a variable empty that its user has not set.
-fn given(text: &str) -> Option<&str> {
+fn non_empty(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|it| !it.is_empty() && *it != NONE)
 }
 
 fn name(_: &Setting, text: &str) -> Result<Option<String>, String> {
-    Ok(given(text).map(str::to_owned))
+    Ok(non_empty(text).map(str::to_owned))
 }
 
 fn nodes(_: &Setting, text: &str) -> Result<Vec<String>, String> {
-    let names = given(text).into_iter().flat_map(|it| it.split(','));
+    let names = non_empty(text).into_iter().flat_map(|it| it.split(','));
     names
         .map(|it| it.parse().map(|it: Endpoint| it.to_string()))
         .collect()
 }
 
-fn moment(_: &Setting, text: &str) -> Result<Option<u64>, String> {
+fn parse_timestamp(_: &Setting, text: &str) -> Result<Option<u64>, String> {
     let form = "it must be a time with Z or an offset like +01:00, such as 2027-01-05T12:00:00Z; \
                 `date -u -d '1 hour' +%FT%TZ` prints one";
-    given(text)
+    non_empty(text)
         .map(|it| unix_seconds(it).ok_or_else(|| form.to_owned()))
         .transpose()
 }
@@ -154,8 +157,9 @@ fn addresses(_: &Setting, text: &str) -> Result<Vec<SocketAddr>, String> {
     })
 }
 
-fn words(_: &Setting, text: &str) -> Result<Vec<String>, String> {
-    shlex::split(given(text).unwrap_or_default()).ok_or_else(|| "a quote is not closed".to_owned())
+fn split_words(_: &Setting, text: &str) -> Result<Vec<String>, String> {
+    shlex::split(non_empty(text).unwrap_or_default())
+        .ok_or_else(|| "a quote is not closed".to_owned())
 }
 
 #[cfg(test)]

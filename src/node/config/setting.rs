@@ -22,26 +22,26 @@ pub enum Range {
 impl Range {
     /// The smallest value.
     #[must_use]
-    pub const fn least(self) -> u64 {
+    pub const fn min(self) -> u64 {
         match self {
-            Self::Count(least, _) | Self::Bytes(least, _) => least,
+            Self::Count(min, _) | Self::Bytes(min, _) => min,
         }
     }
 
     /// The greatest value.
     #[must_use]
-    pub const fn greatest(self) -> u64 {
+    pub const fn max(self) -> u64 {
         match self {
-            Self::Count(_, greatest) | Self::Bytes(_, greatest) => greatest,
+            Self::Count(_, max) | Self::Bytes(_, max) => max,
         }
     }
 
     /// Both ends as text; sizes have their unit.
     #[must_use]
-    pub fn ends(self) -> [String; 2] {
+    pub fn bound_texts(self) -> [String; 2] {
         match self {
-            Self::Count(least, greatest) => [least, greatest].map(|count| count.to_string()),
-            Self::Bytes(least, greatest) => [least, greatest].map(size_text),
+            Self::Count(min, max) => [min, max].map(|count| count.to_string()),
+            Self::Bytes(min, max) => [min, max].map(size_text),
         }
     }
 }
@@ -58,7 +58,7 @@ fn size_text(bytes: u64) -> String {
 /// `4MiB..1GiB`.
 impl fmt::Display for Range {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.ends().join(".."))
+        formatter.write_str(&self.bound_texts().join(".."))
     }
 }
 

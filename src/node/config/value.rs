@@ -38,18 +38,18 @@ pub(super) fn number(setting: &Setting, text: &str) -> Result<u64, String> {
     let number = text
         .parse()
         .map_err(|_| "it must be a whole number".to_owned())?;
-    within(setting, number)
+    check_range(setting, number)
 }
 
-pub(super) fn truth(_: &Setting, text: &str) -> Result<bool, String> {
+pub(super) fn boolean(_: &Setting, text: &str) -> Result<bool, String> {
     text.trim()
         .parse()
         .map_err(|_| "it must be true or false".to_owned())
 }
 
 /// A size in bytes, within the setting's range and a multiple of the block size.
-pub(super) fn blocks(setting: &Setting, text: &str) -> Result<u64, String> {
-    let bytes = within(setting, size(text)?)?;
+pub(super) fn block_aligned_size(setting: &Setting, text: &str) -> Result<u64, String> {
+    let bytes = check_range(setting, size(text)?)?;
     if bytes % BLOCK_BYTES != 0 {
         return Err(format!("it must be a multiple of {BLOCK_BYTES}"));
     }
@@ -83,7 +83,7 @@ pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, St
         Some(millions) => millions.saturating_mul(1_000_000),
         None => size(text)?,
     };
-    within(setting, bytes).map(Some)
+    check_range(setting, bytes).map(Some)
 }
 
 /// A limit of memory, or `auto`.
@@ -100,11 +100,12 @@ pub(super) fn memory(_: &Setting, text: &str) -> Result<Option<u64>, String> {
     }
 }
 
-fn within(setting: &Setting, number: u64) -> Result<u64, String> {
+fn check_range(setting: &Setting, number: u64) -> Result<u64, String> {
     match setting.range {
-        Some(range) if number < range.least() || number > range.greatest() => {
-            Err(format!("it must be between {}", range.ends().join(" and ")))
-        }
+        Some(range) if number < range.min() || number > range.max() => Err(format!(
+            "it must be between {}",
+            range.bound_texts().join(" and ")
+        )),
         Some(_) | None => Ok(number),
     }
 }
@@ -126,15 +127,15 @@ mod tests {
 
     #[test]
     fn sizes_are_written_with_and_without_a_unit() {
-        assert_eq!(blocks(&SEGMENT_BYTES, "8MiB"), Ok(8 << 20));
-        assert_eq!(blocks(&SEGMENT_BYTES, "8388608"), Ok(8 << 20));
-        assert_eq!(blocks(&SEGMENT_BYTES, "1 GiB"), Ok(1 << 30));
+        assert_eq!(block_aligned_size(&SEGMENT_BYTES, "8MiB"), Ok(8 << 20));
+        assert_eq!(block_aligned_size(&SEGMENT_BYTES, "8388608"), Ok(8 << 20));
+        assert_eq!(block_aligned_size(&SEGMENT_BYTES, "1 GiB"), Ok(1 << 30));
     }
 
     #[test]
     fn a_refusal_names_the_ends_of_the_range_with_their_units() {
         assert_eq!(
-            blocks(&SEGMENT_BYTES, "1MiB"),
+            block_aligned_size(&SEGMENT_BYTES, "1MiB"),
             Err("it must be between 4MiB and 1GiB".to_owned())
         );
     }
@@ -149,7 +150,7 @@ mod tests {
             "-8MiB",
             "99999999999999999GiB",
         ] {
-            assert!(blocks(&SEGMENT_BYTES, text).is_err(), "{text}");
+            assert!(block_aligned_size(&SEGMENT_BYTES, text).is_err(), "{text}");
         }
         assert!(number(&SPARES, "1").is_err());
         let all = "0.0.0.0:7400".parse().unwrap();

@@ -20,26 +20,29 @@ pub(super) struct Point {
 }
 
 /// The counts of a shard, and when it told them.
-type Told = (u64, Counts);
+type TimedCounts = (u64, Counts);
 
 /// The points, the oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Chart {
     /// What each shard had told at the last point, and what it has told since. Each has times of its own, because the
     /// pulses are not in step with the points.
-    shards: BTreeMap<ShardId, (Told, Told)>,
+    shards: BTreeMap<ShardId, (TimedCounts, TimedCounts)>,
     points: VecDeque<Point>,
 }
 
 impl Chart {
-    pub(super) fn on_pulse(&mut self, shard: ShardId, at_ns: u64, counts: &Counts) {
-        let told = || (at_ns, counts.clone());
-        let known = self.shards.entry(shard).or_insert_with(|| (told(), told()));
-        known.1 = told();
+    pub(super) fn on_sample(&mut self, shard: ShardId, at_ns: u64, counts: &Counts) {
+        let timed = || (at_ns, counts.clone());
+        let known = self
+            .shards
+            .entry(shard)
+            .or_insert_with(|| (timed(), timed()));
+        known.1 = timed();
     }
 
     /// Adds the point for what has happened since the last one.
-    pub(super) fn extend(&mut self, now_ns: u64) {
+    pub(super) fn add_point(&mut self, now_ns: u64) {
         let mut point = Point::default();
         let (mut commands, mut writes) = (Latencies::default(), Latencies::default());
         for (earlier, later) in self.shards.values_mut() {
@@ -81,9 +84,9 @@ mod tests {
         for step in 0..CHART_POINTS_MAX as u64 + 5 {
             (0..10).for_each(|_| counts.commands.record(1_500_000));
             for shard in [0, 1] {
-                chart.on_pulse(ShardId::new(shard), step * 2_000_000_000, &counts);
+                chart.on_sample(ShardId::new(shard), step * 2_000_000_000, &counts);
             }
-            chart.extend(step * 2_000_000_000);
+            chart.add_point(step * 2_000_000_000);
         }
         assert_eq!(chart.points.len(), CHART_POINTS_MAX);
         assert_eq!(chart.points[0].at_ms, 10_000);
@@ -93,7 +96,7 @@ mod tests {
                 .iter()
                 .all(|it| (it.commands - 10.0).abs() < 1e-9)
         );
-        chart.extend(u64::MAX);
+        chart.add_point(u64::MAX);
         let silent = chart.points.back().unwrap();
         assert_eq!((silent.commands, silent.command_p50), (0.0, None));
     }

@@ -13,22 +13,22 @@ mod chart;
 mod exposition;
 mod node;
 mod probes;
+mod response_cache;
 mod routes;
 mod server;
-mod shared;
 mod snapshot;
 pub mod table;
 mod tls;
 
 use crate::runtime::host::usage::Usage;
 use crate::runtime::{
-    BootClock, Executor, RuntimeError, ShardCore, ShardPlacement, bind, keep_off,
+    BootClock, Executor, RuntimeError, ShardCore, ShardPlacement, avoid_shard_cores, bind,
 };
 use margay_engine::codes::Code;
 use margay_engine::limits::monitor::USAGE_PAUSE;
 use margay_engine::shard::Clock;
 use margay_tls::HostRule;
-use node::{Attached, Node};
+use node::{AttachedShards, Node};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -39,24 +39,24 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{LocalSet, spawn_local};
 
-pub use routes::{Describe, Description};
-pub use tls::Protection;
+pub use routes::{ClusterDescription, DescribeFn};
+pub use tls::HttpTlsPolicy;
 
 /// What the port needs to know of its node.
-pub struct Setup {
+pub struct MonitorConfig {
     pub listen: SocketAddr,
     pub data: PathBuf,
     pub shards: Vec<ShardPlacement>,
     /// Of each shard.
     pub clients_max: usize,
-    pub describe: Describe,
-    pub protection: Option<Protection>,
+    pub describe: DescribeFn,
+    pub tls: Option<HttpTlsPolicy>,
     pub refuses_other_hosts: bool,
 }
 
 /// The open port. It is closed when this is dropped.
 pub struct Monitor {
-    attached: Arc<OnceLock<Attached>>,
+    attached: Arc<OnceLock<AttachedShards>>,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
@@ -65,18 +65,19 @@ impl Monitor {
     ///
     /// # Errors
     /// If the address cannot be listened on, or the kernel refuses a thread.
-    pub fn start(setup: Setup) -> Result<Self, RuntimeError> {
-        let address = setup.listen;
-        let socket = bind(address).map_err(|error| refused(address, &error))?;
-        let started = Self::spawn(socket.into(), setup).map_err(|source| RuntimeError::Kernel {
-            what: "start the HTTP thread",
-            source,
-        })?;
+    pub fn start(config: MonitorConfig) -> Result<Self, RuntimeError> {
+        let address = config.listen;
+        let socket = bind(address).map_err(|error| listen_error(address, &error))?;
+        let started =
+            Self::spawn(socket.into(), config).map_err(|source| RuntimeError::Kernel {
+                what: "start the HTTP thread",
+                source,
+            })?;
         tracing::info!(%address, "serving metrics, probes and the page");
         Ok(started)
     }
 
-    fn spawn(socket: std::net::TcpListener, setup: Setup) -> io::Result<Self> {
+    fn spawn(socket: std::net::TcpListener, config: MonitorConfig) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -86,23 +87,23 @@ impl Monitor {
             let _context = runtime.enter();
             TcpListener::from_std(socket)?
         };
-        let usage = watch_usage(&setup)?;
+        let usage = watch_usage(&config)?;
         let attached = Arc::new(OnceLock::new());
         let (theirs, (stop, stopped)) = (Arc::clone(&attached), oneshot::channel());
         let thread = thread::Builder::new().name("http".to_owned());
         let thread = thread.spawn(move || {
-            keep_off(&setup.shards);
-            let node = Node::new(theirs, usage, setup.shards.len(), setup.clients_max);
+            avoid_shard_cores(&config.shards);
+            let node = Node::new(theirs, usage, config.shards.len(), config.clients_max);
             LocalSet::new().block_on(&runtime, async {
                 let node = Rc::new(node);
-                node.begin();
+                node.spawn_tasks();
                 let hosts = HostRule::new(
-                    setup.listen,
-                    setup.protection.is_some(),
-                    setup.refuses_other_hosts,
+                    config.listen,
+                    config.tls.is_some(),
+                    config.refuses_other_hosts,
                 );
-                let routes = routes::Routes::begin(node, setup.describe, hosts);
-                spawn_local(server::serve(listener, routes, setup.protection));
+                let routes = routes::Routes::start(node, config.describe, hosts);
+                spawn_local(server::serve(listener, routes, config.tls));
                 let _ = stopped.await;
             });
         })?;
@@ -119,7 +120,7 @@ impl Monitor {
             // `[::]` takes IPv4 too, and many containers have no `::1`.
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
-        self.attached.get_or_init(|| Attached {
+        self.attached.get_or_init(|| AttachedShards {
             shards: executor.shards(),
             address: address.to_string(),
         });
@@ -136,7 +137,7 @@ impl Drop for Monitor {
     }
 }
 
-fn refused(address: SocketAddr, error: &RuntimeError) -> RuntimeError {
+fn listen_error(address: SocketAddr, error: &RuntimeError) -> RuntimeError {
     let reason = match std::error::Error::source(error) {
         Some(source) => source.to_string(),
         None => "the port is in use".to_owned(),
@@ -148,12 +149,12 @@ fn refused(address: SocketAddr, error: &RuntimeError) -> RuntimeError {
 }
 
 /// Looks at the disk from a thread that may hang with it. So nobody joins it: it ends when nobody listens.
-fn watch_usage(setup: &Setup) -> io::Result<watch::Receiver<(u64, Usage)>> {
+fn watch_usage(config: &MonitorConfig) -> io::Result<watch::Receiver<(u64, Usage)>> {
     let (sender, receiver) = watch::channel((0, Usage::default()));
-    let (data, shards) = (setup.data.clone(), setup.shards.clone());
+    let (data, shards) = (config.data.clone(), config.shards.clone());
     let thread = thread::Builder::new().name("http-usage".to_owned());
     thread.spawn(move || {
-        keep_off(&shards);
+        avoid_shard_cores(&shards);
         while sender
             .send((BootClock.now_ns(), Usage::read(&data)))
             .is_ok()

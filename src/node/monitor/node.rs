@@ -3,7 +3,7 @@
 use super::chart::Chart;
 use super::snapshot::{ShardView, Snapshot};
 use crate::runtime::host::usage::Usage;
-use crate::runtime::{BootClock, RingSeams, ShardCore, Shards};
+use crate::runtime::{BootClock, RingEnvironment, ShardCore, Shards};
 use margay_engine::codes::Code;
 use margay_engine::limits::monitor::{
     CHART_STEP, METRICS_CACHE_TIME, SHARD_POLL_PAUSE, USAGE_AGE_MAX,
@@ -21,7 +21,7 @@ use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 /// The shards, once their threads run.
-pub(super) struct Attached {
+pub(super) struct AttachedShards {
     pub(super) shards: Shards<ShardCore>,
     /// Where this machine reaches the node.
     pub(super) address: String,
@@ -29,7 +29,7 @@ pub(super) struct Attached {
 
 /// This node, as the HTTP thread sees it.
 pub(super) struct Node {
-    attached: Arc<OnceLock<Attached>>,
+    attached: Arc<OnceLock<AttachedShards>>,
     /// The last look at the host, and when it began.
     usage: watch::Receiver<(u64, Usage)>,
     shards: RefCell<Vec<ShardView>>,
@@ -39,13 +39,13 @@ pub(super) struct Node {
 }
 
 /// The time since the clock read `then_ns`.
-pub(super) fn since(then_ns: u64) -> Duration {
+pub(super) fn elapsed_since(then_ns: u64) -> Duration {
     Duration::from_nanos(BootClock.now_ns().saturating_sub(then_ns))
 }
 
 impl Node {
     pub(super) fn new(
-        attached: Arc<OnceLock<Attached>>,
+        attached: Arc<OnceLock<AttachedShards>>,
         usage: watch::Receiver<(u64, Usage)>,
         shard_count: usize,
         clients_max: usize,
@@ -61,38 +61,38 @@ impl Node {
     }
 
     /// Starts the tasks that keep it up to date.
-    pub(super) fn begin(self: &Rc<Self>) {
+    pub(super) fn spawn_tasks(self: &Rc<Self>) {
         for shard in (0..).map(ShardId::new).take(self.shards.borrow().len()) {
-            spawn_local(Rc::clone(self).follow(shard));
+            spawn_local(Rc::clone(self).poll_shard(shard));
         }
         let node = Rc::clone(self);
         spawn_local(async move {
             loop {
                 sleep(CHART_STEP).await;
-                node.chart.borrow_mut().extend(BootClock.now_ns());
+                node.chart.borrow_mut().add_point(BootClock.now_ns());
             }
         });
     }
 
     /// Takes the pulses of a shard. Only one question is under way, so a shard that hangs has one letter more.
-    async fn follow(self: Rc<Self>, shard: ShardId) {
-        let (at, mut asked) = (usize::from(shard.number()), None);
+    async fn poll_shard(self: Rc<Self>, shard: ShardId) {
+        let (at, mut pending) = (usize::from(shard.number()), None);
         loop {
-            let pulse = |it: &mut Shard<RingSeams>| (it.sample(), BootClock.now_ns());
-            let answer = asked.get_or_insert_with(|| self.ask(shard, pulse));
+            let sample = |it: &mut Shard<RingEnvironment>| (it.sample(), BootClock.now_ns());
+            let answer = pending.get_or_insert_with(|| self.query_shard(shard, sample));
             let Ok(answer) = timeout(SHARD_POLL_PAUSE, answer).await else {
                 self.count_missed(shard);
                 continue;
             };
-            asked = None;
+            pending = None;
             match answer {
-                Ok((pulse, at_ns)) => {
+                Ok((sample, at_ns)) => {
                     self.chart
                         .borrow_mut()
-                        .on_pulse(shard, at_ns, &pulse.counts);
+                        .on_sample(shard, at_ns, &sample.counts);
                     self.shards.borrow_mut()[at] = ShardView {
-                        pulse: Some(pulse),
-                        missed: 0,
+                        sample: Some(sample),
+                        missed_polls: 0,
                     };
                 }
                 Err(_) => self.count_missed(shard),
@@ -103,22 +103,22 @@ impl Node {
 
     fn count_missed(&self, shard: ShardId) {
         let attached = self.attached.get();
-        if attached.is_some_and(|it| it.shards.facts_of(shard).has_recovered()) {
-            self.shards.borrow_mut()[usize::from(shard.number())].missed += 1;
+        if attached.is_some_and(|it| it.shards.counters_of(shard).has_recovered()) {
+            self.shards.borrow_mut()[usize::from(shard.number())].missed_polls += 1;
         }
     }
 
     /// The answer is an error if the shard has no thread yet, or its mailbox is full.
-    fn ask<T: Send + 'static>(
+    fn query_shard<T: Send + 'static>(
         &self,
         shard: ShardId,
-        question: impl FnOnce(&mut Shard<RingSeams>) -> T + Send + 'static,
+        query: impl FnOnce(&mut Shard<RingEnvironment>) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
         if let Some(attached) = self.attached.get() {
             let visit = move |core: &mut ShardCore| {
                 if !sender.is_closed() {
-                    let _ = sender.send(question(core.shard()));
+                    let _ = sender.send(query(core.shard()));
                 }
             };
             let _ = attached.shards.visit(shard, Box::new(visit));
@@ -129,21 +129,21 @@ impl Node {
     /// What is known without asking.
     pub(super) fn snapshot(&self) -> Snapshot {
         let (shards, mut counts) = (self.shards.borrow().clone(), Counts::default());
-        for pulse in shards.iter().filter_map(|shard| shard.pulse.as_ref()) {
-            counts.add(&pulse.counts);
+        for sample in shards.iter().filter_map(|shard| shard.sample.as_ref()) {
+            counts.add(&sample.counts);
         }
         let attached = || self.attached.get().into_iter();
         let facts =
-            || attached().flat_map(|it| it.shards.numbers().map(|shard| it.shards.facts_of(shard)));
-        let (looked_ns, usage) = *self.usage.borrow();
-        let usage = (since(looked_ns) < USAGE_AGE_MAX).then_some(usage);
+            || attached().flat_map(|it| it.shards.ids().map(|shard| it.shards.counters_of(shard)));
+        let (sampled_ns, usage) = *self.usage.borrow();
+        let usage = (elapsed_since(sampled_ns) < USAGE_AGE_MAX).then_some(usage);
         Snapshot {
             shards,
             counts,
             inventory: Inventory::default(),
             leaders_by_shard: Vec::new(),
             usage: usage.unwrap_or_default(),
-            up_seconds: since(self.started_ns).as_secs_f64(),
+            up_seconds: elapsed_since(self.started_ns).as_secs_f64(),
             clients_max: self.clients_max,
             broken_frames: facts().map(|it| it.broken_frames()).sum(),
             tls_refusals: facts().map(|it| it.tls_refusals()).sum(),
@@ -153,16 +153,16 @@ impl Node {
     /// The same with the inventory of all shards that answer in time.
     pub(super) async fn full_snapshot(&self) -> Snapshot {
         let began_ns = BootClock.now_ns();
-        let left = || METRICS_CACHE_TIME.saturating_sub(since(began_ns));
-        let asked: Vec<_> = (0..)
+        let left = || METRICS_CACHE_TIME.saturating_sub(elapsed_since(began_ns));
+        let pending: Vec<_> = (0..)
             .map(ShardId::new)
             .zip(self.shards.borrow().iter())
             .filter(|(_, view)| view.is_serving())
-            .map(|(shard, _)| (shard, self.ask(shard, Shard::inventory)))
+            .map(|(shard, _)| (shard, self.query_shard(shard, Shard::inventory)))
             .collect();
         let (mut inventory, mut answered) = (Inventory::default(), BTreeSet::new());
         let mut leaders_by_shard = Vec::new();
-        for (shard, answer) in asked {
+        for (shard, answer) in pending {
             if let Ok(Ok(part)) = timeout(left(), answer).await {
                 leaders_by_shard.push((shard, part.leaders));
                 inventory.add(part);
@@ -171,7 +171,7 @@ impl Node {
         }
         if answered.contains(&ShardId::FIRST) {
             let known = std::mem::take(&mut inventory.known).into_iter().collect();
-            let lost = self.ask(ShardId::FIRST, move |it| it.lost_count(&known, &answered));
+            let lost = self.query_shard(ShardId::FIRST, move |it| it.lost_count(&known, &answered));
             if let Ok(Ok(count @ 1..)) = timeout(METRICS_CACHE_TIME, lost).await {
                 *inventory
                     .reasons
@@ -193,14 +193,14 @@ impl Node {
     /// The cluster, and where to ask for it. The others come too, because this node may hang.
     pub(super) fn endpoints(&self) -> Option<(ClusterId, Vec<String>)> {
         let shards = self.shards.borrow();
-        let pulse = shards.first()?.pulse.as_ref()?;
-        let Formation::Member { cluster, .. } = pulse.formation else {
+        let sample = shards.first()?.sample.as_ref()?;
+        let Formation::Member { cluster, .. } = sample.formation else {
             return None;
         };
         let mut endpoints = vec![self.attached.get()?.address.clone()];
         // A certificate need not name the loopback address.
-        endpoints.extend(pulse.address.clone());
-        endpoints.extend(pulse.peers.values().map(|(address, _)| address.clone()));
+        endpoints.extend(sample.address.clone());
+        endpoints.extend(sample.peers.values().map(|(address, _)| address.clone()));
         Some((cluster, endpoints))
     }
 }

@@ -21,55 +21,58 @@ pub(super) fn is_live(snapshot: &Snapshot) -> bool {
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut find = |code, text: String| findings.push(Finding { code, text });
+    let mut add_finding = |code, text: String| findings.push(Finding { code, text });
     for (number, shard) in snapshot.shards.iter().enumerate() {
         if shard.is_recovering() {
             let seconds = snapshot.up_seconds;
-            find(
+            add_finding(
                 Code::NodeRecovering,
                 format!("shard {number} recovers, for {seconds:.0} s"),
             );
         } else if shard.is_hanging() {
-            let seconds = (SHARD_POLL_PAUSE * shard.missed).as_secs();
-            find(
+            let seconds = (SHARD_POLL_PAUSE * shard.missed_polls).as_secs();
+            add_finding(
                 Code::ShardSilent,
                 format!("shard {number} hangs, for {seconds} s"),
             );
-        } else if shard.pulse.as_ref().is_some_and(|it| it.is_disk_hung) {
-            find(Code::DiskHangs, format!("shard {number} waits for a write"));
+        } else if shard.sample.as_ref().is_some_and(|it| it.is_disk_hung) {
+            add_finding(Code::DiskHangs, format!("shard {number} waits for a write"));
         } else if let Some(count) = shard
-            .pulse
+            .sample
             .as_ref()
             .map(|it| it.unbuilt)
             .filter(|it| *it > 0)
         {
-            find(
+            add_finding(
                 Code::NodeRecovering,
                 format!("shard {number} builds machines, or replays their logs: {count} more"),
             );
         }
     }
-    if snapshot.pulses().any(|pulse| pulse.is_rewriting) {
-        find(Code::DamageFound, "it writes segments again".to_owned());
+    if snapshot.samples().any(|sample| sample.is_rewriting) {
+        add_finding(Code::DamageFound, "it writes segments again".to_owned());
     }
-    if snapshot.pulses().any(|pulse| pulse.is_stopping) {
-        find(Code::NodeStopping, "it hands over what it leads".to_owned());
+    if snapshot.samples().any(|sample| sample.is_stopping) {
+        add_finding(Code::NodeStopping, "it hands over what it leads".to_owned());
     }
-    if snapshot.pulses().any(|it| it.formation == Formation::Blank) {
-        find(
+    if snapshot
+        .samples()
+        .any(|it| it.formation == Formation::Blank)
+    {
+        add_finding(
             Code::NotFormed,
             "it waits for a bootstrap, or to join".to_owned(),
         );
     }
-    if snapshot.first().is_some_and(|it| it.lacks_grants) {
-        find(
+    if snapshot.first_sample().is_some_and(|it| it.lacks_grants) {
+        add_finding(
             Code::AccessDenied,
             "it knows no grants until it has caught up with group 0".to_owned(),
         );
     }
-    let state = snapshot.first().and_then(|pulse| pulse.state);
+    let state = snapshot.first_sample().and_then(|sample| sample.state);
     if let Some(state) = state.filter(|state| *state != NodeState::Active) {
-        find(Code::NodeNotActive, format!("it is {state}"));
+        add_finding(Code::NodeNotActive, format!("it is {state}"));
     }
     findings
 }
@@ -97,8 +100,8 @@ mod tests {
     use margay_types::{ClusterId, NodeId};
 
     /// The verdict on a member whose only peer is down, after this change to its shard.
-    fn verdict(change: fn(&mut ShardSample), missed: u32) -> (bool, Vec<Code>) {
-        let mut pulse = ShardSample {
+    fn verdict(change: fn(&mut ShardSample), missed_polls: u32) -> (bool, Vec<Code>) {
+        let mut sample = ShardSample {
             driver: margay_wire::admin::IoReport::default(),
             formation: Formation::Member {
                 cluster: ClusterId::new([1; 16]),
@@ -124,10 +127,13 @@ mod tests {
             written_bytes: 0,
             memory: None,
         };
-        change(&mut pulse);
-        let pulse = Some(pulse);
+        change(&mut sample);
+        let sample = Some(sample);
         let snapshot = Snapshot {
-            shards: vec![ShardView { pulse, missed }],
+            shards: vec![ShardView {
+                sample,
+                missed_polls,
+            }],
             ..Snapshot::default()
         };
         let codes = findings(&snapshot).iter().map(|it| it.code).collect();
@@ -136,9 +142,12 @@ mod tests {
 
     #[test]
     fn a_shard_that_hangs_before_its_first_answer_does_not_pass_for_recovering() {
-        let (pulse, missed) = (None, SHARD_POLLS_MISSED_MAX);
+        let (sample, missed_polls) = (None, SHARD_POLLS_MISSED_MAX);
         let snapshot = Snapshot {
-            shards: vec![ShardView { pulse, missed }],
+            shards: vec![ShardView {
+                sample,
+                missed_polls,
+            }],
             ..Snapshot::default()
         };
         assert!(!is_live(&snapshot));

@@ -3,7 +3,7 @@
 use super::exposition::exposition;
 use super::node::Node;
 use super::probes;
-use super::shared::Shared;
+use super::response_cache::ResponseCache;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
@@ -25,7 +25,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 
 /// The files of the page: path, type and content.
-const FILES: [(&str, &str, &str); 3] = [
+const PAGE_FILES: [(&str, &str, &str); 3] = [
     (
         "/",
         "text/html; charset=utf-8",
@@ -44,14 +44,14 @@ const FILES: [(&str, &str, &str); 3] = [
 ];
 
 /// The page loads only these files, and its script cannot turn text into markup.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
 /// Asks a cluster at these endpoints for what the page shows, or says why that failed. It blocks.
-pub type Describe = fn(ClusterId, &[String]) -> Result<Description, String>;
+pub type DescribeFn = fn(ClusterId, &[String]) -> Result<ClusterDescription, String>;
 
 /// A cluster, as the page shows it.
-pub struct Description {
+pub struct ClusterDescription {
     pub json: String,
     /// The more groups there are, the more it costs to ask again.
     pub group_count: usize,
@@ -59,13 +59,13 @@ pub struct Description {
 
 pub(super) struct Routes {
     node: Rc<Node>,
-    metrics: Rc<Shared>,
-    cluster: Rc<Shared>,
+    metrics: Rc<ResponseCache>,
+    cluster: Rc<ResponseCache>,
     hosts: HostRule,
 }
 
 impl Routes {
-    pub(super) fn begin(node: Rc<Node>, describe: Describe, hosts: HostRule) -> Rc<Self> {
+    pub(super) fn start(node: Rc<Node>, describe: DescribeFn, hosts: HostRule) -> Rc<Self> {
         let (measured, asking) = (Rc::clone(&node), Rc::clone(&node));
         let metrics = async move || {
             (
@@ -73,7 +73,7 @@ impl Routes {
                 METRICS_CACHE_TIME,
             )
         };
-        let cluster = async move || match description(&asking, describe).await {
+        let cluster = async move || match describe_cluster(&asking, describe).await {
             Ok(it) => (
                 it.json,
                 PAGE_CACHE_TIME + Duration::from_millis(it.group_count as u64),
@@ -82,8 +82,8 @@ impl Routes {
         };
         Rc::new(Self {
             node,
-            metrics: Shared::begin(metrics),
-            cluster: Shared::begin(cluster),
+            metrics: ResponseCache::spawn(metrics),
+            cluster: ResponseCache::spawn(cluster),
             hosts,
         })
     }
@@ -128,21 +128,17 @@ impl Routes {
             refusal.headers_mut().insert(header::ALLOW, allowed);
             return refusal;
         }
-        let found = StatusCode::OK;
+        let ok = StatusCode::OK;
         match path {
-            "/metrics" => response(
-                found,
-                prometheus_text::CONTENT_TYPE,
-                self.metrics.body().await,
-            ),
+            "/metrics" => response(ok, prometheus_text::CONTENT_TYPE, self.metrics.body().await),
             "/livez" | "/readyz" => {
                 let (status, verdict, findings) = self.probe(path);
                 response(status, TEXT, probes::text(verdict, &findings))
             }
-            "/page/node.json" => response(found, JSON, self.own_state().to_string()),
-            "/page/cluster.json" => response(found, JSON, self.cluster.body().await),
-            _ => match FILES.iter().find(|(known, ..)| *known == path) {
-                Some((_, kind, content)) => response(found, kind, *content),
+            "/page/node.json" => response(ok, JSON, self.own_state().to_string()),
+            "/page/cluster.json" => response(ok, JSON, self.cluster.body().await),
+            _ => match PAGE_FILES.iter().find(|(known, ..)| *known == path) {
+                Some((_, kind, content)) => response(ok, kind, *content),
                 None => {
                     let text = "there is no such path: try /, /metrics, /livez or /readyz\n";
                     response(StatusCode::NOT_FOUND, TEXT, text)
@@ -166,7 +162,7 @@ impl Routes {
     /// What the page shows of this node. It needs no other node, and no answer of a shard.
     fn own_state(&self) -> Value {
         let snapshot = self.node.snapshot();
-        let (name, node) = match snapshot.first().map(|pulse| &pulse.formation) {
+        let (name, node) = match snapshot.first_sample().map(|sample| &sample.formation) {
             Some(Formation::Member { name, node, .. }) => (Some(name), Some(node.number())),
             Some(Formation::Blank) | None => (None, None),
         };
@@ -180,7 +176,10 @@ impl Routes {
                 "remedy": program::short_commands(explanation.remedy),
             })
         });
-        let silences = snapshot.first().into_iter().flat_map(|it| &it.silent_ms);
+        let silences = snapshot
+            .first_sample()
+            .into_iter()
+            .flat_map(|it| &it.silent_ms);
         let silences: Vec<Value> = silences
             .map(|(node, ms)| json!({ "node": node.number(), "silent_ms": ms }))
             .collect();
@@ -194,7 +193,7 @@ impl Routes {
     }
 }
 
-async fn description(node: &Node, describe: Describe) -> Result<Description, String> {
+async fn describe_cluster(node: &Node, describe: DescribeFn) -> Result<ClusterDescription, String> {
     let unknown = "this node knows no cluster yet";
     let (cluster, endpoints) = node.endpoints().ok_or(unknown)?;
     let (sender, receiver) = oneshot::channel();
@@ -215,7 +214,7 @@ fn response(
     for (name, value) in [
         (header::CONTENT_TYPE, kind),
         (header::CACHE_CONTROL, "no-store"),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::CONTENT_SECURITY_POLICY, PAGE_POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ] {
         let value = HeaderValue::from_static(value);

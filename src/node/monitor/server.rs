@@ -1,8 +1,8 @@
 //! Accepts connections, and bounds their number and their time.
 
-use super::node::since;
+use super::node::elapsed_since;
 use super::routes::Routes;
-use super::tls::{Admitted, Protection, admit};
+use super::tls::{AdmittedSocket, HttpTlsPolicy, admit};
 use crate::runtime::BootClock;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -20,40 +20,38 @@ use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
 /// The pause between two looks for idle connections, and after an accept that failed.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Connection {
     task: JoinHandle<()>,
     /// When it was accepted, or its last request began.
-    used_ns: Rc<Cell<u64>>,
+    last_used_ns: Rc<Cell<u64>>,
 }
 
-pub(super) async fn serve(
-    listener: TcpListener,
-    routes: Rc<Routes>,
-    protection: Option<Protection>,
-) {
+pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option<HttpTlsPolicy>) {
     let mut connections: Vec<Connection> = Vec::new();
     let mut epoch = None;
     loop {
-        let accepted = timeout(PAUSE, listener.accept()).await;
+        let accepted = timeout(POLL_INTERVAL, listener.accept()).await;
         let before = epoch;
-        epoch = protection.as_ref().map(|it| it.store.current().epoch());
+        epoch = tls.as_ref().map(|it| it.store.current().epoch());
         // If an authority is gone, all must show their certificates again.
         let is_over = |it: &mut Connection| {
-            it.task.is_finished() || since(it.used_ns.get()) >= HTTP_IDLE || epoch != before
+            it.task.is_finished()
+                || elapsed_since(it.last_used_ns.get()) >= HTTP_IDLE
+                || epoch != before
         };
         let mut ended: Vec<Connection> = connections.extract_if(.., is_over).collect();
         match accepted {
             Ok(Ok((socket, _))) => {
-                connections.push(Connection::begin(socket, &routes, protection.clone()))
+                connections.push(Connection::spawn(socket, &routes, tls.clone()))
             }
             // The host is out of descriptors or memory, and the shards say so.
-            Ok(Err(_)) => sleep(PAUSE).await,
+            Ok(Err(_)) => sleep(POLL_INTERVAL).await,
             Err(_) => {}
         }
         if connections.len() > HTTP_CONNECTIONS_MAX {
-            connections.sort_by_key(|it| it.used_ns.get());
+            connections.sort_by_key(|it| it.last_used_ns.get());
             ended.push(connections.remove(0));
         }
         for Connection { task, .. } in ended {
@@ -67,14 +65,14 @@ pub(super) async fn serve(
 }
 
 impl Connection {
-    fn begin(socket: TcpStream, routes: &Rc<Routes>, protection: Option<Protection>) -> Self {
-        let used_ns = Rc::new(Cell::new(BootClock.now_ns()));
-        let (routes, used) = (Rc::clone(routes), Rc::clone(&used_ns));
+    fn spawn(socket: TcpStream, routes: &Rc<Routes>, tls: Option<HttpTlsPolicy>) -> Self {
+        let last_used_ns = Rc::new(Cell::new(BootClock.now_ns()));
+        let (routes, used) = (Rc::clone(routes), Rc::clone(&last_used_ns));
         let task = spawn_local(async move {
-            let has_open_probes = protection.as_ref().is_some_and(|it| it.has_open_probes);
-            let (socket, is_served) = match admit(socket, protection).await {
-                Some(Admitted::Served(socket)) => (socket, true),
-                Some(Admitted::Plain(socket)) => (socket, false),
+            let has_open_probes = tls.as_ref().is_some_and(|it| it.has_open_probes);
+            let (socket, is_served) = match admit(socket, tls).await {
+                Some(AdmittedSocket::Served(socket)) => (socket, true),
+                Some(AdmittedSocket::PlainRefused(socket)) => (socket, false),
                 None => return,
             };
             let service = service_fn(move |request: Request<Incoming>| {
@@ -94,6 +92,6 @@ impl Connection {
                 .serve_connection(TokioIo::new(socket), service)
                 .await;
         });
-        Self { task, used_ns }
+        Self { task, last_used_ns }
     }
 }

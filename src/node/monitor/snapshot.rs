@@ -8,19 +8,19 @@ use margay_engine::shard::{Counts, Inventory, KeyspaceInventory, ShardSample};
 #[derive(Clone, Debug, Default)]
 pub(super) struct ShardView {
     /// Its last answer. `None` until it has read its log.
-    pub(super) pulse: Option<ShardSample>,
+    pub(super) sample: Option<ShardSample>,
     /// The pauses since then, or since it has read its log: it may hang before its first answer. They are counted and
     /// not timed, so that a process that was suspended blames no shard.
-    pub(super) missed: u32,
+    pub(super) missed_polls: u32,
 }
 
 impl ShardView {
     pub(super) fn is_recovering(&self) -> bool {
-        self.pulse.is_none() && !self.is_hanging()
+        self.sample.is_none() && !self.is_hanging()
     }
 
     pub(super) fn is_hanging(&self) -> bool {
-        self.missed >= SHARD_POLLS_MISSED_MAX
+        self.missed_polls >= SHARD_POLLS_MISSED_MAX
     }
 
     pub(super) fn is_serving(&self) -> bool {
@@ -47,13 +47,13 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn pulses(&self) -> impl Iterator<Item = &ShardSample> {
-        self.shards.iter().filter_map(|shard| shard.pulse.as_ref())
+    pub(super) fn samples(&self) -> impl Iterator<Item = &ShardSample> {
+        self.shards.iter().filter_map(|shard| shard.sample.as_ref())
     }
 
     /// The pulse of the first shard, which knows most about the cluster.
-    pub(super) fn first(&self) -> Option<&ShardSample> {
-        self.shards.first()?.pulse.as_ref()
+    pub(super) fn first_sample(&self) -> Option<&ShardSample> {
+        self.shards.first()?.sample.as_ref()
     }
 
     /// The keyspaces that have series of their own.

@@ -59,10 +59,10 @@ metrics! {
     "Health" {
         LIVE: Gauge "live" [], "Live",
             "1 unless a shard hangs: the answer of /livez.",
-            |it| one(u64::from(is_live(it)));
+            |it| single(u64::from(is_live(it)));
         READY: Gauge "ready" [], "Ready",
             "1 if the node is ready for clients: the answer of /readyz.",
-            |it| one(u64::from(findings(it).is_empty()));
+            |it| single(u64::from(findings(it).is_empty()));
         REASONS: Gauge "health_reasons" ["code"], "Reasons",
             "Problems that this node reports to `margay health`, by their code.",
             reasons;
@@ -71,71 +71,71 @@ metrics! {
             peers;
         HANGING: Gauge "shards_hanging" [], "Shards that hang",
             "Shards that have not answered for 3 s. Their replicas are missing in all gauges.",
-            |it| shards_that(it, ShardView::is_hanging);
+            |it| count_shards(it, ShardView::is_hanging);
         RECOVERING: Gauge "shards_recovering" [], "Shards that recover",
             "Shards that still read their log.",
-            |it| shards_that(it, ShardView::is_recovering);
+            |it| count_shards(it, ShardView::is_recovering);
     }
     "Clients" {
         COMMANDS: Counter "commands_total" [], "Commands",
             "Commands that this node has appended and applied as leader.",
-            |it| one(it.counts.commands.count());
+            |it| single(it.counts.commands.count());
         COMMAND_TIME: Histogram "command_duration_seconds" [], "Latency of commands",
             "Time from the append of a command at its leader until it is committed and applied there.",
             |it| &it.counts.commands;
         QUERIES: Counter "queries_total" [], "Queries",
             "Queries that the replicas of this node have received.",
-            |it| one(it.counts.queries);
+            |it| single(it.counts.queries);
         REFUSALS: Counter "refusals_total" ["code"], "Refusals",
             "Requests that were refused, by the code of the answer. Clients repeat most of them.",
             refusals;
         WAITING: Gauge "commands_waiting" [], "Commands under way",
             "Requests that wait for their entry to be committed and applied.",
-            |it| one(it.inventory.waiting_commands);
+            |it| single(it.inventory.waiting_commands);
         SESSIONS: Gauge "sessions" [], "Sessions",
             "Open sessions of the groups that this node leads.",
-            |it| one(it.inventory.sessions);
+            |it| single(it.inventory.sessions);
         REQUESTS: Counter "requests_total" [], "Requests",
             "Requests of all kinds from clients and operators.",
-            |it| sum(it, |pulse| pulse.requests);
-        HOPPED: Counter "requests_hopped_total" [], "Requests through another shard",
+            |it| sum(it, |sample| sample.requests);
+        FORWARDED: Counter "requests_hopped_total" [], "Requests through another shard",
             "Requests that arrived at a shard that does not have their group.",
-            |it| sum(it, |pulse| pulse.forwarded_requests);
+            |it| sum(it, |sample| sample.forwarded_requests);
         CONNECTIONS: Gauge "connections" ["shard"], "Connections",
             "Connections of clients and operators.",
-            |it| by_shard(it, |pulse| pulse.connections);
+            |it| by_shard(it, |sample| sample.connections);
         BROKEN_FRAMES: Counter "broken_frames_total" [], "Damaged frames",
             "Connections that were closed because a frame was damaged on its way, or invalid.",
-            |it| one(it.broken_frames);
+            |it| single(it.broken_frames);
         CONNECTIONS_LIMIT: Gauge "connections_limit" [], "Limit of connections",
             "Most connections of clients and operators that one shard takes.",
-            |it| one(it.clients_max as u64);
+            |it| single(it.clients_max as u64);
     }
     "Groups" {
         LEADERS: Gauge "leaders" [], "Leaders",
             "Groups that this node leads.",
-            |it| one(it.inventory.leaders);
+            |it| single(it.inventory.leaders);
         SHARD_LEADERS: Gauge "shard_leaders" ["shard"], "Leaders by shard",
             "Groups that each shard of this node leads.",
             shard_leaders;
         REPLICAS: Gauge "replicas" [], "Replicas",
             "Replicas on this node that take part in their groups.",
-            |it| one(it.inventory.replicas);
+            |it| single(it.inventory.replicas);
         WITHOUT_LEADER: Gauge "replicas_without_leader" [], "Replicas without a leader",
             "Replicas that know no leader of their group.",
-            |it| one(it.inventory.without_leader);
+            |it| single(it.inventory.without_leader);
         STOPPED: Gauge "replicas_stopped" [], "Stopped machines",
             "Replicas whose machine applies nothing.",
-            |it| one(it.inventory.stopped);
+            |it| single(it.inventory.stopped);
         ELECTIONS: Counter "elections_won_total" [], "Elections won",
             "Times that a replica here became leader, also because another one handed over.",
-            |it| one(it.counts.elections_won);
+            |it| single(it.counts.elections_won);
         MEMBER_LAG: Gauge "member_lag_entries" [], "Lag of the slowest member",
             "Most committed entries that a member lacks, in the groups that this node leads.",
-            |it| one(it.inventory.member_lag_max);
+            |it| single(it.inventory.member_lag_max);
         APPLY_LAG: Gauge "apply_lag_entries" [], "Entries to apply",
             "Entries that the replicas here know to be committed, and have not applied.",
-            |it| one(it.inventory.apply_lag);
+            |it| single(it.inventory.apply_lag);
         APPLY_TIME: Histogram "apply_duration_seconds" [], "Latency of apply",
             "Time that a replica takes to apply one entry.",
             |it| &it.counts.applies;
@@ -161,7 +161,9 @@ metrics! {
             backups;
         OMITTED: Gauge "keyspaces_omitted" [], "Keyspaces without series",
             "Keyspaces that have no series, because only the 100 fullest have.",
-            |it| one(it.inventory.keyspaces.len().saturating_sub(METRICS_KEYSPACES_MAX) as u64);
+            |it| single(
+                it.inventory.keyspaces.len().saturating_sub(METRICS_KEYSPACES_MAX) as u64
+            );
     }
     "Disk" {
         WRITE_TIME: Histogram "log_write_duration_seconds" [], "Latency of log writes",
@@ -172,16 +174,16 @@ metrics! {
             |it| vec![(Vec::new(), it.counts.holds.sum_seconds())];
         WRITTEN: Counter "log_written_bytes_total" [], "Log writes",
             "Bytes that were written to the logs.",
-            |it| sum(it, |pulse| pulse.written_bytes);
+            |it| sum(it, |sample| sample.written_bytes);
         LOG_SIZE: Gauge "log_size_bytes" [], "Size of the logs",
             "Size of the segments that are in use.",
-            |it| sum(it, |pulse| pulse.log_bytes);
+            |it| sum(it, |sample| sample.log_bytes);
         DISK_FREE: Gauge "disk_free_bytes" [], "Free space",
             "Free space on the file system of the data directory. Missing while that does not answer.",
-            |it| it.usage.disk_free_bytes.map(one).unwrap_or_default();
+            |it| it.usage.disk_free_bytes.map(single).unwrap_or_default();
         DISK_SIZE: Gauge "disk_size_bytes" [], "Size of the file system",
             "Size of the file system of the data directory.",
-            |it| it.usage.disk_size_bytes.map(one).unwrap_or_default();
+            |it| it.usage.disk_size_bytes.map(single).unwrap_or_default();
     }
     "Process" {
         CPU: Counter "process_cpu_seconds_total" [], "Processor",
@@ -189,7 +191,7 @@ metrics! {
             |it| it.usage.cpu_seconds.map(|seconds| (Vec::new(), seconds)).into_iter().collect();
         MEMORY: Gauge "process_resident_bytes" [], "Memory",
             "Resident memory of the process.",
-            |it| it.usage.resident_bytes.map(one).unwrap_or_default();
+            |it| it.usage.resident_bytes.map(single).unwrap_or_default();
         MEMORY_USED: Gauge "memory_used_bytes" [], "Memory in use",
             "Memory that counts against the limit: the resident memory, less what the allocator can use again.",
             |it| memory(it, |usage| usage.used_bytes);
@@ -201,7 +203,7 @@ metrics! {
             |it| vec![(Vec::new(), it.up_seconds.floor())];
         TURNS: Counter "shard_turns_total" ["shard"], "Turns",
             "Passes of the loop of a shard. An idle one makes about 100 a second.",
-            |it| by_shard(it, |pulse| pulse.turns);
+            |it| by_shard(it, |sample| sample.turns);
         INFO: Gauge "node_info" ["cluster", "node", "version"], "Versions",
             "Always 1. Cluster and node are empty while the node is blank, or reads its log.",
             info;
@@ -212,18 +214,19 @@ metrics! {
     "Security" {
         EXPIRY: Gauge "certificate_expiry_timestamp_seconds" [], "Expiry of the certificates",
             "When the certificate of the node, or the first that vouches for it, expires. Missing without TLS.",
-            |it| it.first().and_then(|pulse| pulse.expiry_seconds).map(one).unwrap_or_default();
+            |it| it.first_sample().and_then(|sample| sample.expiry_seconds)
+                .map(single).unwrap_or_default();
         TLS_REFUSALS: Counter "tls_refusals_total" [], "Refused connections",
             "Connections that failed because of a certificate, or because only one side has TLS.",
-            |it| one(it.tls_refusals);
+            |it| single(it.tls_refusals);
         DENIALS: Counter "access_denials_total" [], "Denied requests",
             "Requests for which the principal lacked the role.",
-            |it| one(it.counts.refusals.get(&Refusal::DENIED.code()).copied().unwrap_or(0));
+            |it| single(it.counts.refusals.get(&Refusal::DENIED.code()).copied().unwrap_or(0));
     }
 }
 
 /// Reasons that put data or service at risk now. They always have a series; others only while they last.
-pub const URGENT: [Code; 10] = [
+pub const URGENT_REASONS: [Code; 10] = [
     Code::ReplicaDiverged,
     Code::GroupSplit,
     Code::DamagedReplica,
@@ -236,7 +239,7 @@ pub const URGENT: [Code; 10] = [
     Code::StateDoesNotFit,
 ];
 
-fn one(value: u64) -> Series {
+fn single(value: u64) -> Series {
     vec![(Vec::new(), value as f64)]
 }
 
@@ -245,25 +248,31 @@ fn labelled(label: impl ToString, value: u64) -> (Vec<String>, f64) {
 }
 
 fn sum(snapshot: &Snapshot, of: fn(&ShardSample) -> u64) -> Series {
-    one(snapshot.pulses().map(of).sum())
+    single(snapshot.samples().map(of).sum())
 }
 
 fn memory(snapshot: &Snapshot, of: fn(MemoryUse) -> u64) -> Series {
     snapshot
-        .pulses()
+        .samples()
         .find_map(|it| it.memory)
         .map(of)
-        .map(one)
+        .map(single)
         .unwrap_or_default()
 }
 
-fn shards_that(snapshot: &Snapshot, are: fn(&ShardView) -> bool) -> Series {
-    one(snapshot.shards.iter().filter(|shard| are(shard)).count() as u64)
+fn count_shards(snapshot: &Snapshot, predicate: fn(&ShardView) -> bool) -> Series {
+    single(
+        snapshot
+            .shards
+            .iter()
+            .filter(|shard| predicate(shard))
+            .count() as u64,
+    )
 }
 
 fn by_shard(snapshot: &Snapshot, of: fn(&ShardSample) -> u64) -> Series {
     let shards = snapshot.shards.iter().enumerate();
-    let shards = shards.map(|(number, it)| labelled(number, it.pulse.as_ref().map_or(0, of)));
+    let shards = shards.map(|(number, it)| labelled(number, it.sample.as_ref().map_or(0, of)));
     shards.collect()
 }
 
@@ -299,7 +308,7 @@ fn machine_gauges(snapshot: &Snapshot) -> Series {
 }
 
 fn reasons(snapshot: &Snapshot) -> Series {
-    let mut counts: BTreeMap<u16, u64> = URGENT.map(|code| (code.number(), 0)).into();
+    let mut counts: BTreeMap<u16, u64> = URGENT_REASONS.map(|code| (code.number(), 0)).into();
     counts.insert(Code::CertificateExpires.number(), 0);
     counts.extend(&snapshot.inventory.reasons);
     let hanging = snapshot.shards.iter().filter(|shard| shard.is_hanging());
@@ -314,7 +323,7 @@ fn peers(snapshot: &Snapshot) -> Series {
     let first = snapshot.shards.first().filter(|shard| shard.is_serving());
     let peers = first
         .into_iter()
-        .flat_map(|it| &it.pulse)
+        .flat_map(|it| &it.sample)
         .flat_map(|it| &it.peers);
     let peers = peers.map(|(node, (_, is_heard))| labelled(node.number(), u64::from(*is_heard)));
     peers.collect()
@@ -326,11 +335,11 @@ fn refusals(snapshot: &Snapshot) -> Series {
     let is_refusal = |code: &&Answer| (Answer::NotLeader..Answer::VersionRefused).contains(*code);
     let series = |code: &Answer| {
         let mut name = String::new();
-        for letter in format!("{code:?}").chars() {
-            if letter.is_uppercase() && !name.is_empty() {
+        for character in format!("{code:?}").chars() {
+            if character.is_uppercase() && !name.is_empty() {
                 name.push('_');
             }
-            name.push(letter.to_ascii_lowercase());
+            name.push(character.to_ascii_lowercase());
         }
         labelled(
             name,
@@ -341,7 +350,7 @@ fn refusals(snapshot: &Snapshot) -> Series {
 }
 
 fn info(snapshot: &Snapshot) -> Series {
-    let (cluster, node) = match snapshot.first().map(|pulse| &pulse.formation) {
+    let (cluster, node) = match snapshot.first_sample().map(|sample| &sample.formation) {
         Some(Formation::Member { name, node, .. }) => (name.clone(), node.number().to_string()),
         Some(Formation::Blank) | None => (String::new(), String::new()),
     };
@@ -360,5 +369,5 @@ fn driver(snapshot: &Snapshot) -> Series {
             1.0,
         )
     };
-    snapshot.first().map(series).into_iter().collect()
+    snapshot.first_sample().map(series).into_iter().collect()
 }

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 /// After a refused handshake is logged, others are not for this time.
-const REFUSALS_PAUSE_NS: u64 = 2_000_000_000;
+const REFUSAL_LOG_INTERVAL_NS: u64 = 2_000_000_000;
 
 thread_local! {
     static QUIET_UNTIL_NS: Cell<u64> = const { Cell::new(0) };
@@ -19,7 +19,7 @@ thread_local! {
 
 /// Whom the port serves.
 #[derive(Clone)]
-pub struct Protection {
+pub struct HttpTlsPolicy {
     pub store: Arc<Store>,
     pub clients: ClientCertificates,
     pub allows_plain: bool,
@@ -32,37 +32,40 @@ pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
 
 /// A connection that is ready for HTTP.
-pub(super) enum Admitted {
+pub(super) enum AdmittedSocket {
     Served(Box<dyn Socket>),
     /// It is only told to use TLS, or gets the verdict of a probe.
-    Plain(Box<dyn Socket>),
+    PlainRefused(Box<dyn Socket>),
 }
 
 /// `None` if the handshake fails. The client has an alert then, which says why.
-pub(super) async fn admit(socket: TcpStream, protection: Option<Protection>) -> Option<Admitted> {
-    let Some(protection) = protection else {
-        return Some(Admitted::Served(Box::new(socket)));
+pub(super) async fn admit(
+    socket: TcpStream,
+    policy: Option<HttpTlsPolicy>,
+) -> Option<AdmittedSocket> {
+    let Some(policy) = policy else {
+        return Some(AdmittedSocket::Served(Box::new(socket)));
     };
     let mut first = [0];
     socket.peek(&mut first).await.ok()?;
     if !begins_handshake(&first) {
-        return Some(match protection.allows_plain {
-            true => Admitted::Served(Box::new(socket)),
-            false => Admitted::Plain(Box::new(socket)),
+        return Some(match policy.allows_plain {
+            true => AdmittedSocket::Served(Box::new(socket)),
+            false => AdmittedSocket::PlainRefused(Box::new(socket)),
         });
     }
-    let credentials = protection.store.current();
-    let acceptor = TlsAcceptor::from(credentials.server(protection.clients, &["http/1.1"]));
+    let credentials = policy.store.current();
+    let acceptor = TlsAcceptor::from(credentials.server(policy.clients, &["http/1.1"]));
     let client = unmapped(socket.peer_addr().ok()?);
     let error = match acceptor.accept(socket).await {
-        Ok(stream) => return Some(Admitted::Served(Box::new(stream))),
+        Ok(stream) => return Some(AdmittedSocket::Served(Box::new(stream))),
         Err(error) => error,
     };
     // Otherwise the client has only left.
     let cause = Failure::of(error.get_ref()?.downcast_ref()?, credentials.certificate());
     let now_ns = BootClock.now_ns();
     if now_ns >= QUIET_UNTIL_NS.get() {
-        QUIET_UNTIL_NS.set(now_ns + REFUSALS_PAUSE_NS);
+        QUIET_UNTIL_NS.set(now_ns + REFUSAL_LOG_INTERVAL_NS);
         tracing::warn!(code = %Code::TlsRefused, "HTTP connection refused: {client}: {cause}");
     }
     None

@@ -17,8 +17,8 @@ impl Clock for BootClock {
 
     /// A kernel that does not count it says nothing: then it is zero for ever.
     fn waited_ns(&self) -> u64 {
-        let told = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-        let mut numbers = told.split_whitespace();
+        let schedstat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+        let mut numbers = schedstat.split_whitespace();
         let waited = numbers.nth(1).and_then(|text| text.parse().ok());
         waited.unwrap_or(0)
     }

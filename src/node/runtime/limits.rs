@@ -6,13 +6,13 @@ use std::time::Duration;
 pub const TICK: Duration = Duration::from_millis(10);
 
 /// How long a start waits for the last writes of a killed process. If they take longer, the start fails.
-pub const LOCK_PATIENCE: Duration = Duration::from_secs(10);
+pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause between two looks at whether they have ended.
-pub const LOCK_PAUSE: Duration = Duration::from_millis(5);
+pub const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a core handles completions before its turn continues. Heartbeats are due every 60 ms.
-pub const COMPLETIONS_TIME: Duration = Duration::from_millis(10);
+pub const COMPLETIONS_TIME_MAX: Duration = Duration::from_millis(10);
 
 /// Longest time from a connection's start to its accepted hello, and from its last bytes to its end. Then it is closed.
 /// Tests: `a_hello_that_does_not_come_in_time_ends_the_connection`, `a_hello_that_trickles_in_is_not_waited_for`.
@@ -27,25 +27,25 @@ pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 
 /// Connections that a core checks again in one tick after an authority was removed. Each check verifies signatures.
-pub const DISTRUSTED_PER_TICK: usize = 4;
+pub const TRUST_CHECKS_PER_TICK: usize = 4;
 
 /// The pause between two looks at the files of certificates. New ones are taken at the second look.
-pub const CERTIFICATES_PAUSE: Duration = Duration::from_millis(500);
+pub const CERTIFICATES_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The ticks between two reports of a node's security to its first shard.
-pub const SECURITY_TICKS: u64 = 25;
+pub const SECURITY_REPORT_TICKS: u64 = 25;
 
 /// A door repeats its warning about an expiry after this time.
-pub const EXPIRY_WARNING_PAUSE: Duration = Duration::from_hours(1);
+pub const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Hosts that are listed as speaking plain text. Further ones are counted together.
 /// Test: `hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered`.
-pub const PLAIN_SPEAKERS_MAX: usize = 256;
+pub const PLAINTEXT_HOSTS_MAX: usize = 256;
 /// How long one stays in the list after its last connection.
-pub const PLAIN_REMEMBERED: Duration = Duration::from_mins(15);
+pub const PLAINTEXT_HOST_RETENTION: Duration = Duration::from_mins(15);
 
 /// How long a client that has ended its sending direction may take to read the queued answers.
-pub const FAREWELL_MAX: Duration = Duration::from_secs(30);
+pub const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Clients and operators of one shard. Fewer where descriptors are few. Others are refused with a code.
 /// Test: `a_full_server_refuses_clients_with_the_code`.
@@ -61,7 +61,7 @@ pub const PEERS_RESERVED: usize = 256;
 pub const OPERATORS_RESERVED: usize = 16;
 
 /// Connections that had to make place for others, and that the kernel is not done with.
-pub const DISPLACED_MAX: usize = 32;
+pub const EVICTED_CONNECTIONS_MAX: usize = 32;
 
 /// Descriptors of a process, whatever runs in it: the standard streams, lock, signals, listing, name service.
 pub const PROCESS_DESCRIPTORS: usize = 32;
@@ -105,18 +105,18 @@ pub const KEPT_SEND_BUFFERS_BYTES_MAX: usize = 64 << 20;
 
 /// Messages that may wait for a core. Further ones wait at their sender, where `FORWARDED_BYTES_MAX` and
 /// `FORWARDED_ANSWER_BYTES_MAX` bound them. Test: `a_full_mailbox_gives_the_letter_back`.
-pub const LETTERS_MAX: usize = 4_096;
+pub const MAILBOX_MESSAGES_MAX: usize = 4_096;
 
 /// Connections that a core accepts in one turn. Each is a request to the kernel of its own, and may open a descriptor
 /// before the core knows whether it has a place for it.
-pub const ACCEPTS: usize = 32;
+pub const PENDING_ACCEPTS_MAX: usize = 32;
 
 /// Messages that a core takes in one turn. After that come heartbeats, sends and writes.
 /// Test: `letters_without_end_leave_time_for_clients`.
-pub const LETTERS_PER_TURN_MAX: usize = 1_024;
+pub const MESSAGES_PER_TURN_MAX: usize = 1_024;
 
 /// How long a core takes messages in one turn.
-pub const LETTERS_TIME: Duration = Duration::from_millis(1);
+pub const MESSAGES_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// Sockets that may wait for another core, which has a full mailbox or no descriptor left. They take places of the core
 /// where they wait, and must leave some to its peers. Further ones are closed, and their clients connect again.
@@ -128,16 +128,16 @@ pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 pub const EARLY_SOCKETS_MAX: usize = 256;
 
 /// How long a node with a greater id waits after its start for a peer to dial, before it does so itself, once.
-pub const FIRST_DIAL: Duration = Duration::from_millis(40);
+pub const FIRST_DIAL_DELAY: Duration = Duration::from_millis(40);
 
 /// Longest time for which a core that starts waits for an answer at its node's own address, before it dials peers.
 pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
 
 /// Pause between two probes of an address: the node's own, or that of a given-up node.
-pub const PROBE_PAUSE: Duration = Duration::from_secs(2);
+pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often a core asks its shard for the addresses to probe, and for the counts of moves.
-pub const PLACES_PERIOD: Duration = Duration::from_millis(100);
+pub const LOCATIONS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Shortest wait before a peer is dialed again.
 pub const REDIAL_MIN: Duration = Duration::from_millis(20);
@@ -147,7 +147,7 @@ pub const REDIAL_MIN: Duration = Duration::from_millis(20);
 pub const HANDOVER_BYTES_MAX: usize = 64 << 10;
 
 /// Different reasons why a peer is not reached that are told while it stays away.
-pub const REASONS_TOLD_MAX: usize = 8;
+pub const LOGGED_REASONS_MAX: usize = 8;
 
 /// Longest wait before a peer is dialed again.
 pub const REDIAL_MAX: Duration = Duration::from_secs(1);
@@ -162,10 +162,10 @@ pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
 
 /// How long a peer must refuse this node before that is logged, if a peer that starts refuses in the same way.
 /// Test: `a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed`.
-pub(crate) const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const REFUSAL_GRACE: Duration = Duration::from_secs(2);
 
 /// How long cold tasks may run between two turns.
-pub const SLICE: Duration = Duration::from_micros(200);
+pub const COLD_SLICE_TIME: Duration = Duration::from_micros(200);
 
 /// How long a core may take to get ready to stop. After that it is dropped.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -206,10 +206,10 @@ pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
 pub const EXECUTOR_RING_ENTRIES: usize = 8;
 
 /// How long a start in a script waits for its address. Then it ends as it does at a terminal.
-pub const ADDRESS_PATIENCE: Duration = Duration::from_secs(15);
+pub const ADDRESS_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a service waits for its address or its directory if it cannot tell its manager that it is not ready.
-pub const SERVICE_PATIENCE: Duration = Duration::from_mins(5);
+pub const SERVICE_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
 
 const _: () = assert!(
     margay_wire::genesis::SHARDS_MAX == margay_engine::limits::SHARDS_MAX,
@@ -227,7 +227,7 @@ const _: () = assert!(
 );
 
 const _: () = assert!(
-    2 * ACCEPTS <= SHARD_DESCRIPTORS,
+    2 * PENDING_ACCEPTS_MAX <= SHARD_DESCRIPTORS,
     "what was just accepted leaves descriptors for files"
 );
 

@@ -23,13 +23,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The state that senders and the core share.
 struct Shared<T> {
-    letters: ArrayQueue<T>,
+    messages: ArrayQueue<T>,
     /// Answers that found no room among the letters: no more than were asked for.
-    answers: Mutex<VecDeque<T>>,
-    has_answers: AtomicBool,
+    overflow: Mutex<VecDeque<T>>,
+    has_overflow: AtomicBool,
     asleep: AtomicBool,
-    is_stop_wanted: AtomicBool,
-    bell: OwnedFd,
+    is_stop_requested: AtomicBool,
+    wake_fd: OwnedFd,
 }
 
 /// The side of the other threads; cheap to clone.
@@ -43,24 +43,24 @@ pub(crate) struct Mailbox<T> {
 }
 
 impl<T> Shared<T> {
-    fn answers(&self) -> MutexGuard<'_, VecDeque<T>> {
-        let answers = self.answers.lock();
-        answers.expect("nobody panics while it moves a letter")
+    fn overflow(&self) -> MutexGuard<'_, VecDeque<T>> {
+        let overflow = self.overflow.lock();
+        overflow.expect("nobody panics while it moves a letter")
     }
 }
 
 impl<T> Mailbox<T> {
-    /// A mailbox for at most `letters_max` letters.
-    pub(crate) fn new(letters_max: usize) -> std::io::Result<Self> {
+    /// A mailbox for at most `messages_max` letters.
+    pub(crate) fn new(messages_max: usize) -> std::io::Result<Self> {
         let flags = rustix::event::EventfdFlags::CLOEXEC | rustix::event::EventfdFlags::NONBLOCK;
         Ok(Self {
             shared: Arc::new(Shared {
-                letters: ArrayQueue::new(letters_max),
-                answers: Mutex::default(),
-                has_answers: AtomicBool::new(false),
+                messages: ArrayQueue::new(messages_max),
+                overflow: Mutex::default(),
+                has_overflow: AtomicBool::new(false),
                 asleep: AtomicBool::new(false),
-                is_stop_wanted: AtomicBool::new(false),
-                bell: rustix::event::eventfd(0, flags)?,
+                is_stop_requested: AtomicBool::new(false),
+                wake_fd: rustix::event::eventfd(0, flags)?,
             }),
         })
     }
@@ -73,60 +73,60 @@ impl<T> Mailbox<T> {
     }
 
     /// A descriptor that becomes readable when a sender rings, for the ring to watch.
-    pub(crate) fn bell(&self) -> std::io::Result<OwnedFd> {
-        self.shared.bell.try_clone()
+    pub(crate) fn wake_fd(&self) -> std::io::Result<OwnedFd> {
+        self.shared.wake_fd.try_clone()
     }
 
     /// Takes the oldest letter, and before all others an answer that found no room.
     pub(crate) fn take(&self) -> Option<T> {
-        if self.shared.has_answers.load(Ordering::Relaxed) {
-            let mut answers = self.shared.answers();
-            let answer = answers.pop_front();
+        if self.shared.has_overflow.load(Ordering::Relaxed) {
+            let mut overflow = self.shared.overflow();
+            let answer = overflow.pop_front();
             self.shared
-                .has_answers
-                .store(!answers.is_empty(), Ordering::Relaxed);
+                .has_overflow
+                .store(!overflow.is_empty(), Ordering::Relaxed);
             if answer.is_some() {
                 return answer;
             }
         }
-        self.shared.letters.pop()
+        self.shared.messages.pop()
     }
 
     /// Was the core asked to stop since it looked last?
-    pub(crate) fn take_stop(&self) -> bool {
-        let is_wanted = &self.shared.is_stop_wanted;
+    pub(crate) fn take_stop_request(&self) -> bool {
+        let is_requested = &self.shared.is_stop_requested;
         // A plain look costs a turn next to nothing.
-        is_wanted.load(Ordering::Relaxed) && is_wanted.swap(false, Ordering::Relaxed)
+        is_requested.load(Ordering::Relaxed) && is_requested.swap(false, Ordering::Relaxed)
     }
 
     /// Is a letter there, or a wish to stop?
-    pub(crate) fn has_mail(&self) -> bool {
-        !self.shared.letters.is_empty()
-            || self.shared.has_answers.load(Ordering::Relaxed)
-            || self.shared.is_stop_wanted.load(Ordering::Relaxed)
+    pub(crate) fn has_input(&self) -> bool {
+        !self.shared.messages.is_empty()
+            || self.shared.has_overflow.load(Ordering::Relaxed)
+            || self.shared.is_stop_requested.load(Ordering::Relaxed)
     }
 
     /// May the core sleep? Yes unless a letter is there, or a wish to stop; senders ring from now on.
     pub(crate) fn prepare_sleep(&self) -> bool {
         self.shared.asleep.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
-        let may_sleep = !self.has_mail();
+        let may_sleep = !self.has_input();
         if !may_sleep {
-            self.awake();
+            self.mark_awake();
         }
         may_sleep
     }
 
     /// The core is awake: senders need not ring.
-    pub(crate) fn awake(&self) {
+    pub(crate) fn mark_awake(&self) {
         self.shared.asleep.store(false, Ordering::Relaxed);
     }
 
     /// The bell was heard: makes it silent again.
-    pub(crate) fn hush(&self) {
+    pub(crate) fn clear_wake_fd(&self) {
         let mut count = [0; 8];
         // Nothing to read means that it was silent already.
-        let _ = rustix::io::read(self.shared.bell.as_fd(), &mut count);
+        let _ = rustix::io::read(self.shared.wake_fd.as_fd(), &mut count);
     }
 }
 
@@ -135,25 +135,25 @@ impl<T> MailboxSender<T> {
     ///
     /// # Errors
     /// Gives the letter back when the mailbox is full.
-    pub(crate) fn send(&self, letter: T) -> Result<(), T> {
-        self.shared.letters.push(letter)?;
+    pub(crate) fn send(&self, message: T) -> Result<(), T> {
+        self.shared.messages.push(message)?;
         self.wake();
         Ok(())
     }
 
     /// Puts in what the core has asked for, however full its mailbox is.
-    pub(crate) fn answer(&self, letter: T) {
-        if let Err(letter) = self.shared.letters.push(letter) {
-            let mut answers = self.shared.answers();
-            answers.push_back(letter);
-            self.shared.has_answers.store(true, Ordering::Relaxed);
+    pub(crate) fn force_send(&self, message: T) {
+        if let Err(message) = self.shared.messages.push(message) {
+            let mut overflow = self.shared.overflow();
+            overflow.push_back(message);
+            self.shared.has_overflow.store(true, Ordering::Relaxed);
         }
         self.wake();
     }
 
     /// Asks the core to stop, however full its mailbox is.
-    pub(crate) fn ask_to_stop(&self) {
-        self.shared.is_stop_wanted.store(true, Ordering::Relaxed);
+    pub(crate) fn request_stop(&self) {
+        self.shared.is_stop_requested.store(true, Ordering::Relaxed);
         self.wake();
     }
 
@@ -162,7 +162,7 @@ impl<T> MailboxSender<T> {
         fence(Ordering::SeqCst);
         if self.shared.asleep.swap(false, Ordering::Relaxed) {
             // A counter of the kernel can only be full when the bell is ringing anyway.
-            let _ = rustix::io::write(self.shared.bell.as_fd(), &1_u64.to_ne_bytes());
+            let _ = rustix::io::write(self.shared.wake_fd.as_fd(), &1_u64.to_ne_bytes());
         }
     }
 }
@@ -186,7 +186,7 @@ impl<T> fmt::Debug for MailboxSender<T> {
         write!(
             formatter,
             "a mailbox with {} letters",
-            self.shared.letters.len()
+            self.shared.messages.len()
         )
     }
 }
@@ -197,9 +197,9 @@ mod tests {
     use rustix::event::{PollFd, PollFlags, poll};
 
     fn rings(mailbox: &Mailbox<u32>) -> bool {
-        let bell = mailbox.bell().unwrap();
+        let wake_fd = mailbox.wake_fd().unwrap();
         let now = rustix::time::Timespec::default();
-        poll(&mut [PollFd::new(&bell, PollFlags::IN)], Some(&now)).unwrap() == 1
+        poll(&mut [PollFd::new(&wake_fd, PollFlags::IN)], Some(&now)).unwrap() == 1
     }
 
     #[test]
@@ -212,23 +212,23 @@ mod tests {
         assert!(mailbox.prepare_sleep());
         mailbox.sender().send(2).unwrap();
         assert!(rings(&mailbox));
-        mailbox.hush();
+        mailbox.clear_wake_fd();
         assert!(!rings(&mailbox));
     }
 
     #[test]
     fn a_core_is_asked_to_stop_once_asleep_or_not_and_without_room() {
         let mailbox = Mailbox::new(1).unwrap();
-        assert!(!mailbox.take_stop());
+        assert!(!mailbox.take_stop_request());
         assert!(mailbox.prepare_sleep());
-        mailbox.sender().ask_to_stop();
+        mailbox.sender().request_stop();
         assert!(rings(&mailbox));
         mailbox.sender().send(1).unwrap();
-        mailbox.sender().ask_to_stop();
+        mailbox.sender().request_stop();
         assert_eq!(mailbox.take(), Some(1));
         assert!(!mailbox.prepare_sleep(), "it was asked for something");
-        assert!(mailbox.take_stop());
-        assert!(!mailbox.take_stop());
+        assert!(mailbox.take_stop_request());
+        assert!(!mailbox.take_stop_request());
         assert!(mailbox.prepare_sleep());
     }
 
@@ -243,8 +243,8 @@ mod tests {
     fn what_was_asked_for_is_taken_however_full_the_mailbox_is() {
         let mailbox = Mailbox::new(1).unwrap();
         mailbox.sender().send(1).unwrap();
-        mailbox.sender().answer(3);
-        mailbox.sender().answer(4);
+        mailbox.sender().force_send(3);
+        mailbox.sender().force_send(4);
         assert_eq!(mailbox.take(), Some(3));
         assert!(!mailbox.prepare_sleep());
         assert_eq!(mailbox.take(), Some(4));

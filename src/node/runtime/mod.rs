@@ -17,13 +17,13 @@
 
 mod clock;
 mod cold;
+mod core_trait;
 mod cores;
-mod driven;
 mod error;
-mod facts;
 pub mod host;
 mod kernel;
 pub mod limits;
+mod loop_counters;
 mod mailbox;
 #[doc(hidden)]
 pub mod security;
@@ -34,22 +34,22 @@ mod uring_refusal;
 
 pub use clock::BootClock;
 pub use cold::disk::{RingDisk, RingFile};
+pub use core_trait::{Core, Identity};
 pub use cores::driver::try_io_uring;
-pub use cores::executor::{CoreSeams, Executor, ExecutorConfig, Exit};
-pub use cores::shard_core::{RingSeams, ShardCore};
+pub use cores::executor::{CoreEnvironment, Executor, ExecutorConfig, Exit};
+pub use cores::shard_core::{RingEnvironment, ShardCore};
 pub use cores::shards::Shards;
-pub use driven::{Core, Identity};
 pub use error::RuntimeError;
-pub use facts::Facts;
 pub use host::directory_lock::DirectoryLock;
 pub use host::directory_watch::DirectoryWatch;
 pub use host::lock_marker::is_lock_marker;
-pub use host::placement::{HostCores, keep_off, physical_core};
+pub use host::placement::{HostCores, avoid_shard_cores, physical_core};
 pub use host::placement::{ShardPlacement, allowed_cores, parse_core_list};
 pub use host::signal::Signals;
-pub use host::{disk_probe, huge_pages, probe};
+pub use host::{disk_probe, huge_pages, resource_limits};
 pub use kernel::buffers::ReceiveBufferSizes;
 pub(crate) use kernel::listener::bind;
 pub use kernel::listener::{is_taken, listen};
+pub use loop_counters::LoopCounters;
 pub use security::Security;
 pub use sockets::outbox::RingOutbox;

@@ -38,14 +38,14 @@ impl fmt::Display for Key {
 }
 
 /// A place, and how often it was given away.
-struct Place<T> {
+struct Slot<T> {
     generation: u32,
-    tenant: Option<T>,
+    value: Option<T>,
 }
 
 /// The table.
 pub(crate) struct Slots<T> {
-    places: Vec<Place<T>>,
+    slots: Vec<Slot<T>>,
     free: Vec<u32>,
 }
 
@@ -53,31 +53,31 @@ impl<T> Slots<T> {
     /// An empty table; it grows to the largest number of tenants at one time.
     pub(crate) const fn new() -> Self {
         Self {
-            places: Vec::new(),
+            slots: Vec::new(),
             free: Vec::new(),
         }
     }
 
     /// Tenants now.
     pub(crate) fn len(&self) -> usize {
-        self.places.len() - self.free.len()
+        self.slots.len() - self.free.len()
     }
 
-    /// Gives `tenant` a place.
-    pub(crate) fn insert(&mut self, tenant: T) -> Key {
+    /// Gives `value` a place.
+    pub(crate) fn insert(&mut self, value: T) -> Key {
         if let Some(index) = self.free.pop() {
-            let place = &mut self.places[index as usize];
-            assert!(place.tenant.is_none(), "free place {index} has a tenant");
-            place.tenant = Some(tenant);
+            let slot = &mut self.slots[index as usize];
+            assert!(slot.value.is_none(), "free place {index} has a tenant");
+            slot.value = Some(value);
             return Key {
                 index,
-                generation: place.generation,
+                generation: slot.generation,
             };
         }
-        let index = u32::try_from(self.places.len()).expect("limits keep tables below 2^32 places");
-        self.places.push(Place {
+        let index = u32::try_from(self.slots.len()).expect("limits keep tables below 2^32 places");
+        self.slots.push(Slot {
             generation: 1,
-            tenant: Some(tenant),
+            value: Some(value),
         });
         Key {
             index,
@@ -87,50 +87,46 @@ impl<T> Slots<T> {
 
     /// The tenant called `key`, if it is still there.
     pub(crate) fn find(&self, key: Key) -> Option<&T> {
-        let place = self.places.get(key.index as usize)?;
-        place
-            .tenant
+        let slot = self.slots.get(key.index as usize)?;
+        slot.value
             .as_ref()
-            .filter(|_| place.generation == key.generation)
+            .filter(|_| slot.generation == key.generation)
     }
 
     /// The tenant called `key`, to be changed.
     pub(crate) fn find_mut(&mut self, key: Key) -> Option<&mut T> {
-        let place = self.places.get_mut(key.index as usize)?;
-        place
-            .tenant
+        let slot = self.slots.get_mut(key.index as usize)?;
+        slot.value
             .as_mut()
-            .filter(|_| place.generation == key.generation)
+            .filter(|_| slot.generation == key.generation)
     }
 
     /// Ends the tenancy of `key`; the name is never given out again.
     pub(crate) fn remove(&mut self, key: Key) -> Option<T> {
-        let place = self.places.get_mut(key.index as usize)?;
-        if place.generation != key.generation {
+        let slot = self.slots.get_mut(key.index as usize)?;
+        if slot.generation != key.generation {
             return None;
         }
-        let tenant = place.tenant.take()?;
-        place.generation = place.generation.wrapping_add(1);
+        let value = slot.value.take()?;
+        slot.generation = slot.generation.wrapping_add(1);
         self.free.push(key.index);
-        Some(tenant)
+        Some(value)
     }
 
     /// All tenants in the order of their places.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, &T)> {
-        (0..).zip(&self.places).filter_map(|(index, place)| {
+        (0..).zip(&self.slots).filter_map(|(index, slot)| {
             let key = Key {
                 index,
-                generation: place.generation,
+                generation: slot.generation,
             };
-            place.tenant.as_ref().map(|tenant| (key, tenant))
+            slot.value.as_ref().map(|value| (key, value))
         })
     }
 
     /// All tenants, to be changed.
-    pub(crate) fn tenants_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.places
-            .iter_mut()
-            .filter_map(|place| place.tenant.as_mut())
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.slots.iter_mut().filter_map(|slot| slot.value.as_mut())
     }
 
     /// Ends all tenancies.

@@ -2,9 +2,9 @@
 
 use crate::local::identity;
 use margay_engine::codes::Code;
-use margay_node::config::{Config, LACKS_MODE, Layers, Problem, Subject};
+use margay_node::config::{Config, Layers, MODE_WARNING, Problem, Subject};
 
-use margay_node::runtime::security::missing_host_in_words;
+use margay_node::runtime::security::missing_host_warning;
 use margay_tls::{Credentials, Usage};
 
 /// A file that a start would refuse; or else a missing host, and an expiry that is near.
@@ -19,7 +19,7 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
         remedy: None,
     };
     let Some(security) = &config.security else {
-        let forgotten = || problem("security.mode", Code::Unprotected, LACKS_MODE.to_owned());
+        let forgotten = || problem("security.mode", Code::Unprotected, MODE_WARNING.to_owned());
         return config
             .lacks_security_mode
             .then(forgotten)
@@ -47,7 +47,7 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
         .iter()
         .any(|it| it != "localhost" && it.parse::<std::net::IpAddr>().is_err());
     let address = known.or(listen.filter(|_| !has_names).map(|it| it.to_string()));
-    let host = address.and_then(|it| missing_host_in_words(credentials.certificate(), &it));
+    let host = address.and_then(|it| missing_host_warning(credentials.certificate(), &it));
     let expiry = credentials.expiry_warning();
     let found = [
         (Code::CertificateLacksHost, host),

@@ -20,7 +20,7 @@ use clap::Args;
 use margay_engine::codes::{Code, Exit, program};
 use margay_node::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
 use margay_node::runtime::HostCores;
-use margay_node::runtime::probe::{descriptor_shares_beside, process_limits};
+use margay_node::runtime::resource_limits::{descriptor_shares_reserving, process_limits};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -132,13 +132,13 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
             return problem(DATA, failure.code(), told);
         }
     };
-    let placed = Fitted::new(config, &HostCores::find(), made_for(&node));
+    let placed = Fitted::new(config, &HostCores::detect(), made_for(&node));
     let placed = placed.and_then(|it| it.shortage.map_or(Ok(it.shards), Err));
     let (code, told) = match placed {
         Err(misplaced) => (misplaced.code, (misplaced.reason, Some(misplaced.remedy))),
         Ok(placed) => {
             let (limits, reserved) = (process_limits(), config.http_descriptors());
-            let refused = descriptor_shares_beside(limits, placed.len(), reserved).err()?;
+            let refused = descriptor_shares_reserving(limits, placed.len(), reserved).err()?;
             (refused.code(), (refused.to_string(), None))
         }
     };

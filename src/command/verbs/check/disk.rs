@@ -69,14 +69,14 @@ impl CheckDisk {
                 disk.directory.display()
             ));
         }
-        let disk = host.probed.insert(disk);
+        let disk = host.disk_probe.insert(disk);
         let measured = self
             .measure
             .then(|| Limits::measure(&config.data, disk))
             .transpose()?;
         let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
         let exit = report.exit();
-        let probe = host.timed().ok().map(Measured::new);
+        let probe = host.timed_probe().ok().map(Measured::new);
         console.result(
             &DiskReport {
                 report,

@@ -3,7 +3,7 @@
 use crate::terminal::{columns, table};
 use margay_engine::codes::Exit;
 use margay_node::config::{Expectation, Fact, Profile, Severity};
-use margay_node::runtime::host::survey::{Fix, Host, Reading};
+use margay_node::runtime::host::inspection::{Fix, InspectedHost, Reading};
 use serde::Serialize;
 
 /// The end of the help of both verbs.
@@ -58,7 +58,11 @@ pub(super) enum Verdict {
 }
 
 impl Report {
-    pub(super) fn new(host: &Host, profile: &Profile, is_wanted: impl Fn(Fact) -> bool) -> Self {
+    pub(super) fn new(
+        host: &InspectedHost,
+        profile: &Profile,
+        is_wanted: impl Fn(Fact) -> bool,
+    ) -> Self {
         let wanted = profile.expects.values().filter(|it| is_wanted(it.fact));
         let checks: Vec<Row> = wanted.map(|it| Row::new(host, it)).collect();
         let compare = profile.proof_compare.clone();
@@ -133,7 +137,7 @@ impl Report {
 }
 
 impl Row {
-    fn new(host: &Host, expectation: &Expectation) -> Self {
+    fn new(host: &InspectedHost, expectation: &Expectation) -> Self {
         let reading = host.read(expectation.fact);
         let result = Verdict::new(expectation, &reading);
         let fix = (result == Verdict::Failed).then(|| Fix::new(host, expectation));
@@ -142,7 +146,7 @@ impl Row {
             check: expectation.fact.name(),
             required: expectation.condition.to_string(),
             current: reading.as_ref().ok().map(|values| values.join(", ")),
-            severity: match host.demanded.contains(&expectation.fact) {
+            severity: match host.required.contains(&expectation.fact) {
                 true => Severity::Critical.name(),
                 false => expectation.severity.name(),
             },

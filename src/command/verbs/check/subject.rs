@@ -5,18 +5,18 @@ use crate::local::data_directory::{failed, has_manifest};
 use crate::local::identity::{self, made_for};
 use margay_engine::codes::Failure;
 use margay_node::config::{Config, DirectIo, Driver, Fact, Layers, Profile};
-use margay_node::runtime::host::survey::{Host, Root};
+use margay_node::runtime::host::inspection::{HostRoot, InspectedHost};
 use margay_node::runtime::{HostCores, ShardPlacement};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path, PathBuf};
 
 /// This host, with the shards placed as by a start. Nothing is probed yet.
-pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Host, Failure> {
+pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
     let node = data
         .filter(|data| has_manifest(data))
         .map(identity::read)
         .transpose()?;
-    let cores = HostCores::find();
+    let cores = HostCores::detect();
     let Fitted {
         shards, shortage, ..
     } = Fitted::new(config, &cores, node.as_ref().and_then(made_for))
@@ -30,17 +30,17 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Host, Fa
         (config.driver == Driver::Uring).then_some(Fact::IoUring),
         (config.direct_io == DirectIo::On).then_some(Fact::DirectIo),
     ];
-    Ok(Host {
-        root: Root::real(),
+    Ok(InspectedHost {
+        root: HostRoot::real(),
         cores: pinned.collect::<Option<_>>().unwrap_or(cores.allowed),
         shard_count: shards.len(),
         port: config.listen.port(),
         directory: directory.transpose()?,
         ring: None,
-        probed: None,
-        room: data.map(|_| shortage.map_or(Ok(()), |it| Err(it.reason))),
+        disk_probe: None,
+        log_space: data.map(|_| shortage.map_or(Ok(()), |it| Err(it.reason))),
         reserved_descriptors: config.http_descriptors(),
-        demanded: demanded.into_iter().flatten().collect(),
+        required: demanded.into_iter().flatten().collect(),
     })
 }
 

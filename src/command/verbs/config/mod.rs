@@ -133,8 +133,8 @@ fn row(setting: &Setting) -> Row {
         variable: setting.variable(),
         default: setting.default,
         unit: setting.unit,
-        least: setting.range.map(config::Range::least),
-        greatest: setting.range.map(config::Range::greatest),
+        least: setting.range.map(config::Range::min),
+        greatest: setting.range.map(config::Range::max),
         restart_needed: is_restart_needed(setting),
         consequence: setting.consequence,
     }
@@ -150,8 +150,8 @@ fn value(setting: &'static Setting, layers: &Layers) -> Value {
         file: place.map(|(file, _)| file.to_owned()),
         line: place.map(|(_, line)| line),
         unit: setting.unit,
-        least: setting.range.map(config::Range::least),
-        greatest: setting.range.map(config::Range::greatest),
+        least: setting.range.map(config::Range::min),
+        greatest: setting.range.map(config::Range::max),
         restart_needed: is_restart_needed(setting),
     }
 }

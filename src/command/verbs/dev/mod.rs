@@ -329,7 +329,7 @@ impl Start<'_> {
         mut attempt: impl FnMut(&Self, Deadline) -> Result<T, Failure>,
     ) -> Result<T, Halt> {
         loop {
-            let has_come = self.signals.came_within(PAUSE);
+            let has_come = self.signals.wait_timeout(PAUSE);
             if has_come.map_err(|error| Halt::Failed(runtime_failure(error)))? {
                 return Err(Halt::Asked);
             }
@@ -429,7 +429,7 @@ fn demand_health(endpoints: &[String], attempt: Deadline) -> Result<(), Failure>
 /// Waits for a signal, and reports the nodes that end in the meantime. Their failure determines the exit code.
 fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome {
     let mut exit = Exit::Done;
-    while !signals.came_within(WATCH_PAUSE).map_err(runtime_failure)? {
+    while !signals.wait_timeout(WATCH_PAUSE).map_err(runtime_failure)? {
         for ended in nodes.take_ended() {
             let failure = ended.failure_among_others();
             console.fail(&failure);

@@ -124,7 +124,7 @@ impl DevNodes {
             if !self.any_runs() {
                 break;
             }
-            if signals.came_within(PAUSE).unwrap_or(true) {
+            if signals.wait_timeout(PAUSE).unwrap_or(true) {
                 return outcome.and(self.kill("a second signal arrived while it was stopping"));
             }
             if deadline.left().is_none() {

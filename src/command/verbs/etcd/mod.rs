@@ -21,7 +21,7 @@ use margay_client::operator::PAUSE;
 use margay_doors::etcd::{Door, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
-use margay_node::runtime::host::service_manager;
+use margay_node::runtime::host::systemd;
 use margay_tls::Store;
 use margay_types::NodeId;
 use options::DoorOptions;
@@ -88,7 +88,7 @@ impl Etcd {
             quota::apply(console, &globals, catalog, (&door, keyspace), bytes)?;
         }
         tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
-        service_manager::tell_ready(&format!("serving keyspace {keyspace} at {address}"));
+        systemd::notify_ready(&format!("serving keyspace {keyspace} at {address}"));
         let should_stop = heartbeat::beating(globals.parent, door.outage(), tls, should_stop);
         door.serve(listener, should_stop).map_err(serve_failure)?;
         tracing::info!("stopped");

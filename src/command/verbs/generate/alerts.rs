@@ -98,7 +98,7 @@ impl Alerts {
 fn failures(job: &str) -> Vec<Alert> {
     let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let reasons = table::REASONS.name;
-    let urgent = table::URGENT.map(|code| code.to_string()).join("|");
+    let urgent = table::URGENT_REASONS.map(|code| code.to_string()).join("|");
     alerts! {
         "NodeDown", critical, 1, "{{ $labels.instance }} does not answer",
             "`margay health` shows whether the other nodes reach it, and whether groups lack a quorum.",

@@ -12,7 +12,7 @@ use crate::verbs::format;
 use margay_client::operator::{Deadline, resolve, set_local_route};
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::{Config, FoundingConfig};
-use margay_node::runtime::host::service_manager;
+use margay_node::runtime::host::systemd;
 use margay_node::runtime::{is_taken, service_state};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -63,7 +63,7 @@ impl Founding {
             return Ok(());
         }
         // There an empty directory is what a disk leaves that was not mounted.
-        let refusal = match service_manager::runs_this_process() {
+        let refusal = match systemd::runs_this_process() {
             true => Some("systemd runs this node"),
             false => demand_open(self.config.until_seconds).err(),
         };

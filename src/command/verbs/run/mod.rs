@@ -98,7 +98,7 @@ impl Run {
             return Ok(Exit::Done);
         }
         services.check_certificates_at_start()?;
-        let cores = HostCores::find();
+        let cores = HostCores::detect();
         let mut start = Start::prepare(console, config, &cores, signals)?;
         start.services = services.report(&start.config, &layers);
         console.note_in_passing(start.greeting());

@@ -15,7 +15,7 @@ use crate::terminal::{Globals, rough_size};
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::{Config, Layers};
 use margay_node::runtime::host::memory;
-use margay_node::runtime::{ShardPlacement, Signals, keep_off, service_state};
+use margay_node::runtime::{ShardPlacement, Signals, avoid_shard_cores, service_state};
 use margay_wire::admin;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -172,7 +172,7 @@ impl Services {
         let signals = match children.is_empty() {
             true => signals,
             false => signals
-                .after(move || Child::stop_all(&children))
+                .with_hook(move || Child::stop_all(&children))
                 .map_err(runtime_failure)?,
         };
         Ok((running, signals))
@@ -242,7 +242,7 @@ fn spawn(
 ) -> Result<(), Failure> {
     let shards = shards.to_vec();
     let started = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        keep_off(&shards);
+        avoid_shard_cores(&shards);
         work();
     });
     started.map(drop).map_err(|error| {

@@ -3,12 +3,12 @@
 //! A durable write goes straight into the next submission of the loop; all else is a cold operation that its
 //! future waits for. Listing a directory and asking for room are done by the helper thread.
 
-use super::helper::{Job, JobAnswer};
-use super::io::{Finished, Io};
+use super::blocking_threads::{Job, JobAnswer};
+use super::io::{ColdIo, OperationResult};
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::host::{allocator, memory};
 use crate::runtime::kernel::operation::{Descriptor, Operation};
-use crate::runtime::kernel::ring::Product;
+use crate::runtime::kernel::ring::OperationOutput;
 use margay_engine::limits::MemoryUse;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{
@@ -35,7 +35,7 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 /// The disk of one core.
 #[derive(Clone)]
 pub struct RingDisk {
-    io: Rc<Io>,
+    io: Rc<ColdIo>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     /// `None` if the node has no other shard.
     budgets: Option<Arc<BackgroundIoBudgets>>,
@@ -48,7 +48,7 @@ pub struct RingDisk {
 impl RingDisk {
     /// The disk whose cold operations go through `io`.
     pub(crate) fn new(
-        io: Rc<Io>,
+        io: Rc<ColdIo>,
         budgets: Option<Arc<BackgroundIoBudgets>>,
         budget: Option<Arc<DiskBudget>>,
         access: FileAccess,
@@ -69,7 +69,7 @@ impl RingDisk {
     }
 
     /// Waits until the budget allows a read or write beside the log.
-    async fn admit(&self, bytes: usize) {
+    async fn wait_for_budget(&self, bytes: usize) {
         if let Some(budget) = self.budget.as_ref().filter(|_| self.has_written.get()) {
             // When the shard stops, the operation itself says so.
             let pause = async |it: Duration| drop(self.pause(it).await);
@@ -83,13 +83,15 @@ impl RingDisk {
         self.io.run(operation).await.result.map(|_| ())
     }
 
-    async fn open_flags(&self, path: &Path, flags: i32) -> io::Result<Descriptor> {
-        let path = path_of(path)?;
+    async fn open_with_flags(&self, path: &Path, flags: i32) -> io::Result<Descriptor> {
+        let path = c_path(path)?;
         let finished = self.io.run(Operation::Open { path, flags }).await;
         finished.result?;
-        match finished.product {
-            Product::Descriptor(descriptor) => Ok(Rc::new(descriptor)),
-            Product::Nothing | Product::Received(_) | Product::SizeBytes(_) => {
+        match finished.output {
+            OperationOutput::Descriptor(descriptor) => Ok(Rc::new(descriptor)),
+            OperationOutput::Nothing
+            | OperationOutput::Received(_)
+            | OperationOutput::SizeBytes(_) => {
                 unreachable!("an open that succeeds makes a descriptor")
             }
         }
@@ -122,7 +124,7 @@ impl Disk for RingDisk {
             FileAccess::Direct => libc::O_DIRECT,
             FileAccess::Buffered => 0,
         };
-        self.open_flags(path, libc::O_RDWR | direct | creation)
+        self.open_with_flags(path, libc::O_RDWR | direct | creation)
             .await
             .map(RingFile)
     }
@@ -131,9 +133,11 @@ impl Disk for RingDisk {
         let file = Rc::clone(&file.0);
         let finished = self.io.run(Operation::Size { file }).await;
         finished.result?;
-        match finished.product {
-            Product::SizeBytes(size_bytes) => Ok(size_bytes),
-            Product::Nothing | Product::Descriptor(_) | Product::Received(_) => {
+        match finished.output {
+            OperationOutput::SizeBytes(size_bytes) => Ok(size_bytes),
+            OperationOutput::Nothing
+            | OperationOutput::Descriptor(_)
+            | OperationOutput::Received(_) => {
                 unreachable!("a size that was read is a size")
             }
         }
@@ -150,7 +154,7 @@ impl Disk for RingDisk {
         offset_bytes: u64,
         size_bytes: u64,
     ) -> io::Result<()> {
-        self.run(Operation::Punch {
+        self.run(Operation::PunchHole {
             file: Rc::clone(&file.0),
             offset_bytes,
             size_bytes,
@@ -164,7 +168,7 @@ impl Disk for RingDisk {
         offset_bytes: u64,
         buffer: Block,
     ) -> (io::Result<usize>, Block) {
-        self.admit(buffer.written_bytes()).await;
+        self.wait_for_budget(buffer.written_bytes()).await;
         let finished = self
             .io
             .run(Operation::Read {
@@ -173,7 +177,7 @@ impl Disk for RingDisk {
                 block: buffer,
             })
             .await;
-        let count = moved(&finished);
+        let count = transferred_bytes(&finished);
         let Operation::Read { block, .. } = finished.operation else {
             unreachable!("a read comes back as a read")
         };
@@ -181,7 +185,7 @@ impl Disk for RingDisk {
     }
 
     async fn write(&self, file: &RingFile, offset_bytes: u64, bytes: Slice) -> io::Result<usize> {
-        self.admit(bytes.len()).await;
+        self.wait_for_budget(bytes.len()).await;
         let finished = self
             .io
             .run(Operation::Write {
@@ -190,7 +194,7 @@ impl Disk for RingDisk {
                 bytes,
             })
             .await;
-        moved(&finished)
+        transferred_bytes(&finished)
     }
 
     async fn sync(&self, file: &RingFile) -> io::Result<()> {
@@ -200,13 +204,13 @@ impl Disk for RingDisk {
 
     async fn sync_directory(&self, path: &Path) -> io::Result<()> {
         let file = self
-            .open_flags(path, libc::O_RDONLY | libc::O_DIRECTORY)
+            .open_with_flags(path, libc::O_RDONLY | libc::O_DIRECTORY)
             .await?;
         self.run(Operation::Sync { file }).await
     }
 
     async fn create_directory(&self, path: &Path) -> io::Result<()> {
-        let path = path_of(path)?;
+        let path = c_path(path)?;
         match self.run(Operation::MakeDirectory { path }).await {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             result => result,
@@ -216,21 +220,21 @@ impl Disk for RingDisk {
     const HAS_THREADS: bool = true;
 
     async fn spawn_blocking(&self, work: BlockingJob) -> io::Result<()> {
-        let JobAnswer::Begun(begun) = self.io.ask(Job::Aside(work)).await? else {
+        let JobAnswer::Spawned(spawned) = self.io.run_job(Job::Blocking(work)).await? else {
             unreachable!("a thread was asked for")
         };
-        begun
+        spawned
     }
 
     async fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        let JobAnswer::Listed(names) = self.io.ask(Job::List(path.to_owned())).await? else {
+        let JobAnswer::Listed(names) = self.io.run_job(Job::List(path.to_owned())).await? else {
             unreachable!("a list was asked for")
         };
         names
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
-        let path = path_of(path)?;
+        let path = c_path(path)?;
         self.run(Operation::Remove { path }).await
     }
 
@@ -239,7 +243,7 @@ impl Disk for RingDisk {
     }
 
     fn share_free_pages(&self) {
-        allocator::share_pages();
+        allocator::abandon_thread_pages();
     }
 
     fn reserve_memory(&self, before_bytes: u64, bytes: u64) -> u64 {
@@ -247,7 +251,7 @@ impl Disk for RingDisk {
     }
 
     async fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        let JobAnswer::FreeBytes(bytes) = self.io.ask(Job::FreeBytes(path.to_owned())).await?
+        let JobAnswer::FreeBytes(bytes) = self.io.run_job(Job::FreeBytes(path.to_owned())).await?
         else {
             unreachable!("free bytes were asked for")
         };
@@ -266,19 +270,19 @@ impl Disk for RingDisk {
         self.budget.clone()
     }
 
-    fn book(&self, chore: BackgroundIo, pause: Duration) -> Duration {
+    fn book(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
         // A removal moves no bytes.
         if let Some(budget) = self
             .budget
             .as_ref()
-            .filter(|it| it.has_both_limits() && chore != BackgroundIo::Removal)
+            .filter(|it| it.has_both_limits() && io_kind != BackgroundIo::Removal)
         {
             return Duration::from_nanos(
                 budget.book_background_io(nanoseconds(pause), BootClock.now_ns()),
             );
         }
         let book =
-            |it: &BackgroundIoBudgets| it.book(chore, nanoseconds(pause), BootClock.now_ns());
+            |it: &BackgroundIoBudgets| it.book(io_kind, nanoseconds(pause), BootClock.now_ns());
         Duration::from_nanos(self.budgets.as_deref().map_or(0, book))
     }
 
@@ -287,7 +291,7 @@ impl Disk for RingDisk {
     }
 }
 
-fn moved(finished: &Finished) -> io::Result<usize> {
+fn transferred_bytes(finished: &OperationResult) -> io::Result<usize> {
     match &finished.result {
         Ok(count) => Ok(usize::try_from(*count).expect("a count of 32 bits")),
         Err(error) => Err(io::Error::from_raw_os_error(
@@ -298,7 +302,7 @@ fn moved(finished: &Finished) -> io::Result<usize> {
     }
 }
 
-fn path_of(path: &Path) -> io::Result<CString> {
+fn c_path(path: &Path) -> io::Result<CString> {
     CString::new(path.as_os_str().as_bytes())
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "a path with a zero byte"))
 }

@@ -14,9 +14,9 @@
 //!   orphan behind, whose operation is cancelled and whose completion frees the place.
 //! * After `stop` nothing starts: what is asked for answers with ECANCELED at once.
 
-use super::helper::{Job, JobAnswer};
+use super::blocking_threads::{Job, JobAnswer};
 use crate::runtime::kernel::operation::Operation;
-use crate::runtime::kernel::ring::{Completion, Product};
+use crate::runtime::kernel::ring::{Completion, OperationOutput};
 use crate::runtime::slots::{Key, Slots};
 use margay_engine::storage::ColdTask;
 use std::cell::{Cell, RefCell};
@@ -31,23 +31,23 @@ use std::task::{Context, Poll, Wake, Waker};
 
 /// The result of an operation of a cold task.
 #[derive(Debug)]
-pub(crate) struct Finished {
+pub(crate) struct OperationResult {
     /// Bytes moved, or the error.
     pub(crate) result: io::Result<u32>,
     /// What it made.
-    pub(crate) product: Product,
+    pub(crate) output: OperationOutput,
     /// The operation, with its memory.
     pub(crate) operation: Operation,
 }
 
 /// What a future waits for.
-enum Waiting {
+enum WaitState {
     /// For the kernel.
     Kernel(Option<Waker>),
     /// For the helper thread.
-    Helper(Option<Waker>),
+    Job(Option<Waker>),
     /// The kernel is done.
-    Finished(Finished),
+    Finished(OperationResult),
     /// The helper is done.
     Answered(JobAnswer),
     /// The core stops, and the helper's answer is not waited for.
@@ -56,16 +56,16 @@ enum Waiting {
     Orphan,
 }
 
-impl Waiting {
+impl WaitState {
     fn is_under_way(&self) -> bool {
         match self {
-            Self::Kernel(_) | Self::Helper(_) | Self::Orphan => true,
+            Self::Kernel(_) | Self::Job(_) | Self::Orphan => true,
             Self::Finished(_) | Self::Answered(_) | Self::Stopped => false,
         }
     }
 }
 
-/// What the loop takes out of [`Io`] for the ring.
+/// What the loop takes out of [`ColdIo`] for the ring.
 pub(crate) enum Request {
     /// Start this for that place.
     Start(Key, Operation),
@@ -74,8 +74,8 @@ pub(crate) enum Request {
 }
 
 /// All cold work of a core.
-pub(crate) struct Io {
-    waiting: RefCell<Slots<Waiting>>,
+pub(crate) struct ColdIo {
+    waiting: RefCell<Slots<WaitState>>,
     requests: RefCell<VecDeque<Request>>,
     jobs: RefCell<VecDeque<(Key, Job)>>,
     ready: RefCell<VecDeque<Waker>>,
@@ -86,7 +86,7 @@ pub(crate) struct Io {
     woken: Arc<AtomicBool>,
 }
 
-impl Io {
+impl ColdIo {
     /// No cold work yet.
     pub(crate) fn new() -> Rc<Self> {
         Rc::new(Self {
@@ -103,35 +103,38 @@ impl Io {
     }
 
     /// Runs one operation in the ring.
-    pub(crate) fn run(self: &Rc<Self>, operation: Operation) -> Running {
+    pub(crate) fn run(self: &Rc<Self>, operation: Operation) -> OperationFuture {
         if self.stopping.get() {
-            return Running::Refused(Some(operation));
+            return OperationFuture::Refused(Some(operation));
         }
-        let key = self.waiting.borrow_mut().insert(Waiting::Kernel(None));
+        let key = self.waiting.borrow_mut().insert(WaitState::Kernel(None));
         self.requests
             .borrow_mut()
             .push_back(Request::Start(key, operation));
-        Running::Started(Place {
+        OperationFuture::Started(SlotGuard {
             io: Rc::clone(self),
             key,
         })
     }
 
     /// Has the helper thread do something that may block.
-    pub(crate) async fn ask(self: &Rc<Self>, job: Job) -> io::Result<JobAnswer> {
+    pub(crate) async fn run_job(self: &Rc<Self>, job: Job) -> io::Result<JobAnswer> {
         if self.stopping.get() {
             return Err(cancelled());
         }
-        let key = self.waiting.borrow_mut().insert(Waiting::Helper(None));
+        let key = self.waiting.borrow_mut().insert(WaitState::Job(None));
         self.jobs.borrow_mut().push_back((key, job));
-        let place = Place {
+        let slot = SlotGuard {
             io: Rc::clone(self),
             key,
         };
-        match std::future::poll_fn(|context| place.poll(context)).await {
-            Waiting::Answered(answer) => Ok(answer),
-            Waiting::Stopped => Err(cancelled()),
-            Waiting::Kernel(_) | Waiting::Helper(_) | Waiting::Finished(_) | Waiting::Orphan => {
+        match std::future::poll_fn(|context| slot.poll(context)).await {
+            WaitState::Answered(answer) => Ok(answer),
+            WaitState::Stopped => Err(cancelled()),
+            WaitState::Kernel(_)
+            | WaitState::Job(_)
+            | WaitState::Finished(_)
+            | WaitState::Orphan => {
                 unreachable!("the helper answers what the helper was asked")
             }
         }
@@ -140,7 +143,7 @@ impl Io {
     /// Starts a task; the loop runs it between two turns.
     pub(crate) fn spawn(self: &Rc<Self>, task: ColdTask) {
         self.live.set(self.live.get() + 1);
-        self.spawned.borrow_mut().push_back(Box::pin(Counted {
+        self.spawned.borrow_mut().push_back(Box::pin(CountedTask {
             io: Rc::clone(self),
             task,
         }));
@@ -172,9 +175,9 @@ impl Io {
         let operation = completion.operation.expect("cold operations complete once");
         self.settle(
             key,
-            Waiting::Finished(Finished {
+            WaitState::Finished(OperationResult {
                 result: completion.result,
-                product: completion.product,
+                output: completion.output,
                 operation,
             }),
         );
@@ -187,9 +190,9 @@ impl Io {
             .waiting
             .borrow()
             .find(key)
-            .is_some_and(Waiting::is_under_way)
+            .is_some_and(WaitState::is_under_way)
         {
-            self.settle(key, Waiting::Answered(answer));
+            self.settle(key, WaitState::Answered(answer));
         }
     }
 
@@ -233,9 +236,9 @@ impl Io {
             match request {
                 Request::Start(key, operation) => self.settle(
                     key,
-                    Waiting::Finished(Finished {
+                    WaitState::Finished(OperationResult {
                         result: Err(cancelled()),
-                        product: Product::Nothing,
+                        output: OperationOutput::Nothing,
                         operation,
                     }),
                 ),
@@ -243,34 +246,34 @@ impl Io {
                 Request::Cancel(_) => {}
             }
         }
-        for key in self.keys_at_helper() {
-            self.settle(key, Waiting::Stopped);
+        for key in self.pending_job_keys() {
+            self.settle(key, WaitState::Stopped);
         }
     }
 
-    fn keys_at_helper(&self) -> Vec<Key> {
+    fn pending_job_keys(&self) -> Vec<Key> {
         let waiting = self.waiting.borrow();
-        let at_helper = waiting
+        let pending = waiting
             .iter()
-            .filter(|(_, state)| matches!(state, Waiting::Helper(_)));
-        at_helper.map(|(key, _)| key).collect()
+            .filter(|(_, state)| matches!(state, WaitState::Job(_)));
+        pending.map(|(key, _)| key).collect()
     }
 
-    fn settle(&self, key: Key, outcome: Waiting) {
+    fn settle(&self, key: Key, outcome: WaitState) {
         let mut waiting = self.waiting.borrow_mut();
-        let place = waiting
+        let slot = waiting
             .find_mut(key)
             .expect("a place is kept until its completion");
-        let waker = match std::mem::replace(place, outcome) {
-            Waiting::Kernel(waker) | Waiting::Helper(waker) => waker,
-            Waiting::Orphan => {
+        let waker = match std::mem::replace(slot, outcome) {
+            WaitState::Kernel(waker) | WaitState::Job(waker) => waker,
+            WaitState::Orphan => {
                 let outcome = waiting.remove(key);
                 drop(waiting);
                 // An opened file is closed here, and blocks go back to their pools.
                 drop(outcome);
                 return;
             }
-            Waiting::Finished(_) | Waiting::Answered(_) | Waiting::Stopped => {
+            WaitState::Finished(_) | WaitState::Answered(_) | WaitState::Stopped => {
                 unreachable!("place {key} completed twice")
             }
         };
@@ -285,49 +288,52 @@ pub(crate) fn cancelled() -> io::Error {
 }
 
 /// A future's place in the table.
-pub(crate) struct Place {
-    io: Rc<Io>,
+pub(crate) struct SlotGuard {
+    io: Rc<ColdIo>,
     key: Key,
 }
 
-impl Place {
-    fn poll(&self, context: &mut Context<'_>) -> Poll<Waiting> {
+impl SlotGuard {
+    fn poll(&self, context: &mut Context<'_>) -> Poll<WaitState> {
         let mut waiting = self.io.waiting.borrow_mut();
         let state = waiting
             .find_mut(self.key)
             .expect("a future that ended is not polled");
         match state {
-            Waiting::Kernel(waker) | Waiting::Helper(waker) => {
+            WaitState::Kernel(waker) | WaitState::Job(waker) => {
                 *waker = Some(context.waker().clone());
                 Poll::Pending
             }
-            Waiting::Finished(_) | Waiting::Answered(_) | Waiting::Stopped => {
+            WaitState::Finished(_) | WaitState::Answered(_) | WaitState::Stopped => {
                 Poll::Ready(waiting.remove(self.key).expect("found above"))
             }
-            Waiting::Orphan => unreachable!("an orphan's future is gone"),
+            WaitState::Orphan => unreachable!("an orphan's future is gone"),
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
         let mut waiting = self.io.waiting.borrow_mut();
         let outcome = match waiting.find_mut(self.key) {
             None => None,
-            Some(state @ Waiting::Kernel(_)) => {
-                *state = Waiting::Orphan;
+            Some(state @ WaitState::Kernel(_)) => {
+                *state = WaitState::Orphan;
                 self.io
                     .requests
                     .borrow_mut()
                     .push_back(Request::Cancel(self.key));
                 None
             }
-            Some(state @ Waiting::Helper(_)) => {
-                *state = Waiting::Orphan;
+            Some(state @ WaitState::Job(_)) => {
+                *state = WaitState::Orphan;
                 None
             }
             Some(
-                Waiting::Finished(_) | Waiting::Answered(_) | Waiting::Stopped | Waiting::Orphan,
+                WaitState::Finished(_)
+                | WaitState::Answered(_)
+                | WaitState::Stopped
+                | WaitState::Orphan,
             ) => waiting.remove(self.key),
         };
         drop(waiting);
@@ -336,32 +342,32 @@ impl Drop for Place {
 }
 
 /// The future of one operation.
-pub(crate) enum Running {
+pub(crate) enum OperationFuture {
     /// It is under way.
-    Started(Place),
+    Started(SlotGuard),
     /// The core stops.
     Refused(Option<Operation>),
 }
 
-impl Future for Running {
-    type Output = Finished;
+impl Future for OperationFuture {
+    type Output = OperationResult;
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Finished> {
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<OperationResult> {
         match self.get_mut() {
-            Self::Started(place) => match place.poll(context) {
+            Self::Started(slot) => match slot.poll(context) {
                 Poll::Pending => Poll::Pending,
-                Poll::Ready(Waiting::Finished(finished)) => Poll::Ready(finished),
+                Poll::Ready(WaitState::Finished(finished)) => Poll::Ready(finished),
                 Poll::Ready(
-                    Waiting::Kernel(_)
-                    | Waiting::Helper(_)
-                    | Waiting::Answered(_)
-                    | Waiting::Stopped
-                    | Waiting::Orphan,
+                    WaitState::Kernel(_)
+                    | WaitState::Job(_)
+                    | WaitState::Answered(_)
+                    | WaitState::Stopped
+                    | WaitState::Orphan,
                 ) => unreachable!("the ring answers what the ring was asked"),
             },
-            Self::Refused(operation) => Poll::Ready(Finished {
+            Self::Refused(operation) => Poll::Ready(OperationResult {
                 result: Err(cancelled()),
-                product: Product::Nothing,
+                output: OperationOutput::Nothing,
                 operation: operation.take().expect("a future that ended is not polled"),
             }),
         }
@@ -369,17 +375,17 @@ impl Future for Running {
 }
 
 /// Counts the polls and the end of a task, and notices when it is woken.
-struct Counted {
-    io: Rc<Io>,
+struct CountedTask {
+    io: Rc<ColdIo>,
     task: ColdTask,
 }
 
-impl Future for Counted {
+impl Future for CountedTask {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         self.io.polls.set(self.io.polls.get() + 1);
-        let waker = Waker::from(Arc::new(Noticed {
+        let waker = Waker::from(Arc::new(NotifyingWaker {
             waker: context.waker().clone(),
             woken: Arc::clone(&self.io.woken),
         }));
@@ -389,12 +395,12 @@ impl Future for Counted {
 
 /// Wakes a task and tells the loop that it did: a shard may wake tasks itself, and the executor cannot be asked
 /// whether something is ready.
-struct Noticed {
+struct NotifyingWaker {
     waker: Waker,
     woken: Arc<AtomicBool>,
 }
 
-impl Wake for Noticed {
+impl Wake for NotifyingWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -405,7 +411,7 @@ impl Wake for Noticed {
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedTask {
     fn drop(&mut self) {
         self.io.live.set(self.io.live.get() - 1);
     }

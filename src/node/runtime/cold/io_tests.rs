@@ -7,7 +7,7 @@ fn poll<F: Future + ?Sized>(future: Pin<&mut F>) -> Poll<F::Output> {
     future.poll(&mut Context::from_waker(Waker::noop()))
 }
 
-fn started(io: &Io) -> (Key, Operation) {
+fn started(io: &ColdIo) -> (Key, Operation) {
     match io.take_request() {
         Some(Request::Start(key, operation)) => (key, operation),
         Some(Request::Cancel(_)) | None => panic!("nothing was started"),
@@ -16,9 +16,9 @@ fn started(io: &Io) -> (Key, Operation) {
 
 fn completed(operation: Operation) -> Completion {
     Completion {
-        purpose: crate::runtime::kernel::operation::Purpose::Nobody,
+        purpose: crate::runtime::kernel::operation::Purpose::Detached,
         result: Ok(0),
-        product: Product::Nothing,
+        output: OperationOutput::Nothing,
         operation: Some(operation),
     }
 }
@@ -31,7 +31,7 @@ fn removal() -> Operation {
 
 #[test]
 fn a_future_ends_with_its_completion_and_its_place_is_free() {
-    let io = Io::new();
+    let io = ColdIo::new();
     let mut future = pin!(io.run(removal()));
     assert!(poll(future.as_mut()).is_pending());
     let (key, operation) = started(&io);
@@ -44,7 +44,7 @@ fn a_future_ends_with_its_completion_and_its_place_is_free() {
 /// The operation's memory must live until the kernel is done, whatever becomes of the future.
 #[test]
 fn a_dropped_future_leaves_an_orphan_that_its_completion_frees() {
-    let io = Io::new();
+    let io = ColdIo::new();
     let mut block = Block::with_capacity(4096);
     block.append(&[1]);
     let future = io.run(removal());
@@ -58,10 +58,10 @@ fn a_dropped_future_leaves_an_orphan_that_its_completion_frees() {
 
 #[test]
 fn after_stop_everything_answers_that_it_is_cancelled() {
-    let io = Io::new();
+    let io = ColdIo::new();
     let mut waiting = pin!(io.run(removal()));
     assert!(poll(waiting.as_mut()).is_pending());
-    let mut asking = pin!(io.ask(Job::List("/".into())));
+    let mut asking = pin!(io.run_job(Job::List("/".into())));
     assert!(poll(asking.as_mut()).is_pending());
     let (key, _) = io.take_job().unwrap();
     io.stop();
@@ -82,7 +82,7 @@ fn after_stop_everything_answers_that_it_is_cancelled() {
 
 #[test]
 fn tasks_are_counted_until_they_end() {
-    let io = Io::new();
+    let io = ColdIo::new();
     io.spawn(Box::pin(std::future::ready(())));
     assert_eq!(io.live_count(), 1);
     assert!(io.has_ready());

@@ -12,21 +12,21 @@
 //!   in the executor's queue.
 //! * It ends only when the kernel has completed everything and every cold task has ended.
 
-use super::letter::{Letter, Visit};
+use super::mailbox_message::{MailboxMessage, ShardVisitor};
 use super::shards::Shards;
 use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::cold::blocking_threads::BlockingThreads;
 use crate::runtime::cold::disk::RingDisk;
-use crate::runtime::cold::helper::Helper;
-use crate::runtime::cold::io::{Io, Request};
-use crate::runtime::driven::Core;
+use crate::runtime::cold::io::{ColdIo, Request};
+use crate::runtime::core_trait::Core;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::facts::Facts;
 use crate::runtime::kernel::operation::{Descriptor, Operation, Purpose};
 use crate::runtime::kernel::ring::{Completion, Ring, Wait};
-use crate::runtime::limits::{COMPLETIONS_TIME, SLICE, TICK};
+use crate::runtime::limits::{COLD_SLICE_TIME, COMPLETIONS_TIME_MAX, TICK};
+use crate::runtime::loop_counters::LoopCounters;
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
-use crate::runtime::sockets::handed::HandedSocket;
-use crate::runtime::sockets::network::{Network, Surroundings};
+use crate::runtime::sockets::handed_socket::HandedSocket;
+use crate::runtime::sockets::network::{CoreContext, Network};
 use margay_engine::shard::{Clock, SiblingMessage};
 use margay_engine::storage::{ColdTask, WriteToken};
 use margay_types::ShardId;
@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A shard that is being made, or why it cannot be.
-pub(crate) type Made<C> = Rc<RefCell<Option<Result<C, RuntimeError>>>>;
+pub(crate) type StartupResult<C> = Rc<RefCell<Option<Result<C, RuntimeError>>>>;
 
 /// The stage of the loop.
 pub(crate) enum Stage {
@@ -52,7 +52,7 @@ pub(crate) enum Stage {
 }
 
 /// The executor, as far as the loop needs it.
-pub(crate) struct Tasks<'a, Y> {
+pub(crate) struct TaskHooks<'a, Y> {
     /// Hands a task to the executor.
     pub(crate) spawn: &'a dyn Fn(ColdTask),
     /// Lets every task that is ready run once.
@@ -60,34 +60,34 @@ pub(crate) struct Tasks<'a, Y> {
 }
 
 /// The parts of a loop.
-pub(crate) struct Parts<C> {
+pub(crate) struct LoopParts<C> {
     pub(crate) ring: Ring,
-    pub(crate) io: Rc<Io>,
+    pub(crate) io: Rc<ColdIo>,
     pub(crate) disk: RingDisk,
     pub(crate) network: Network,
     /// The shard of this core.
     pub(crate) shard: ShardId,
     /// The port of the node. All cores have the same socket.
     pub(crate) listener: Descriptor,
-    pub(crate) mailbox: Mailbox<Letter<C>>,
-    pub(crate) helper: Helper<Letter<C>>,
-    pub(crate) made: Made<C>,
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) mailbox: Mailbox<MailboxMessage<C>>,
+    pub(crate) blocking_threads: BlockingThreads<MailboxMessage<C>>,
+    pub(crate) startup: StartupResult<C>,
+    pub(crate) counters: Arc<LoopCounters>,
     /// All shards of the process.
     pub(crate) shards: Shards<C>,
 }
 
 /// The loop of a core.
 pub(crate) struct CoreLoop<C> {
-    pub(crate) parts: Parts<C>,
-    pub(crate) sender: MailboxSender<Letter<C>>,
+    pub(crate) parts: LoopParts<C>,
+    pub(crate) sender: MailboxSender<MailboxMessage<C>>,
     pub(crate) core: Option<C>,
     pub(crate) stage: Stage,
     pub(crate) failure: Option<RuntimeError>,
     /// Writes of the shard that is being made; it hears of them when it is there.
     pub(crate) early_writes: Vec<(WriteToken, io::Result<usize>)>,
     /// Visits of a shard that is being made.
-    pub(crate) early_visits: Vec<Visit<C>>,
+    pub(crate) early_visits: Vec<ShardVisitor<C>>,
     /// Sockets for it.
     pub(crate) early_sockets: Vec<HandedSocket>,
     /// Messages from other shards that arrived before the shard was ready.
@@ -95,17 +95,17 @@ pub(crate) struct CoreLoop<C> {
     pub(crate) next_tick_ns: u64,
     pub(crate) stop_by_ns: Option<u64>,
     /// Accepts that are under way.
-    pub(crate) accepts: usize,
+    pub(crate) pending_accepts: usize,
     /// Whether a connection waited at the last look at the port.
-    pub(crate) saw_waiting: bool,
+    pub(crate) saw_accept_backlog: bool,
     /// For how long it polls after its last work, and when that was. A tick is no work.
     poll_ns: u64,
-    pub(super) worked_ns: u64,
+    pub(super) last_work_ns: u64,
 }
 
 impl<C: Core + 'static> CoreLoop<C> {
     /// A loop that has not begun.
-    pub(crate) fn new(parts: Parts<C>, poll: Duration) -> Self {
+    pub(crate) fn new(parts: LoopParts<C>, poll: Duration) -> Self {
         Self {
             sender: parts.mailbox.sender(),
             parts,
@@ -118,10 +118,10 @@ impl<C: Core + 'static> CoreLoop<C> {
             early_messages: Vec::new(),
             next_tick_ns: 0,
             stop_by_ns: None,
-            accepts: 0,
-            saw_waiting: false,
+            pending_accepts: 0,
+            saw_accept_backlog: false,
             poll_ns: nanoseconds(poll),
-            worked_ns: 0,
+            last_work_ns: 0,
         }
     }
 
@@ -129,12 +129,13 @@ impl<C: Core + 'static> CoreLoop<C> {
     /// shard was there.
     pub(crate) async fn run<Y: AsyncFn()>(
         mut self,
-        tasks: Tasks<'_, Y>,
+        tasks: TaskHooks<'_, Y>,
     ) -> Result<Option<C>, RuntimeError> {
-        self.arm().map_err(|source| RuntimeError::Kernel {
-            what: "watch the mailbox",
-            source,
-        })?;
+        self.arm_wake_and_tick()
+            .map_err(|source| RuntimeError::Kernel {
+                what: "watch the mailbox",
+                source,
+            })?;
         // The first slice starts the tasks that were spawned before the loop began.
         let mut again = true;
         loop {
@@ -142,22 +143,23 @@ impl<C: Core + 'static> CoreLoop<C> {
             let mut ran = false;
             if again || self.parts.io.has_ready() {
                 self.enter(Wait::Poll)?;
-                (again, ran) = self.slice(&tasks).await;
-                self.start_cold();
+                (again, ran) = self.run_cold_slice(&tasks).await;
+                self.submit_pending_io();
             }
             // What machines have not applied when a shard stops, its next life applies.
             let core = self.core.as_ref().filter(|_| self.is_armed());
-            let has_more = self.parts.network.has_unheard() || core.is_some_and(Core::has_more);
+            let has_more =
+                self.parts.network.has_starved_receives() || core.is_some_and(Core::has_more);
             let is_quiet = !again && !ran && !has_more && !self.parts.io.has_ready();
             if is_quiet && self.is_drained() {
                 break;
             }
-            if is_quiet && self.poll_ns > 0 && self.poll()? {
+            if is_quiet && self.poll_ns > 0 && self.busy_poll()? {
                 continue;
             }
             if is_quiet && self.parts.mailbox.prepare_sleep() {
                 self.enter(Wait::Block)?;
-                self.parts.mailbox.awake();
+                self.parts.mailbox.mark_awake();
             } else {
                 self.enter(Wait::Poll)?;
             }
@@ -169,10 +171,10 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     /// Looks for work without sleeping, until the time for that is over. Returns whether there is some.
-    fn poll(&mut self) -> Result<bool, RuntimeError> {
-        while BootClock.now_ns() < self.worked_ns + self.poll_ns {
+    fn busy_poll(&mut self) -> Result<bool, RuntimeError> {
+        while BootClock.now_ns() < self.last_work_ns + self.poll_ns {
             self.enter(Wait::Poll)?;
-            if self.parts.ring.peek() || self.parts.mailbox.has_mail() {
+            if self.parts.ring.peek_completion() || self.parts.mailbox.has_input() {
                 return Ok(true);
             }
             // The kernel ends a durable write on a thread of its own, which may need this core.
@@ -191,11 +193,11 @@ impl<C: Core + 'static> CoreLoop<C> {
             })
     }
 
-    fn arm(&mut self) -> io::Result<()> {
-        let bell = Rc::new(self.parts.mailbox.bell()?);
+    fn arm_wake_and_tick(&mut self) -> io::Result<()> {
+        let wake_fd = Rc::new(self.parts.mailbox.wake_fd()?);
         self.parts
             .ring
-            .start(Purpose::Bell, Operation::Watch { file: bell });
+            .start(Purpose::Wake, Operation::Watch { file: wake_fd });
         self.arm_tick(BootClock.now_ns());
         Ok(())
     }
@@ -218,31 +220,33 @@ impl<C: Core + 'static> CoreLoop<C> {
             core.begin_turn();
         }
         self.take_completions(now_ns);
-        self.take_letters(now_ns);
-        if self.parts.mailbox.take_stop() {
+        self.take_messages(now_ns);
+        if self.parts.mailbox.take_stop_request() {
             self.request_stop(now_ns);
         }
         self.advance_stage(now_ns);
         self.hand_sockets_over(now_ns);
-        self.parts.facts.count_turn();
-        self.parts.facts.set_receives(self.parts.network.receives);
+        self.parts.counters.count_turn();
+        self.parts
+            .counters
+            .set_receives(self.parts.network.receives);
         if let Some(core) = &mut self.core {
             core.end_turn();
             self.parts
                 .network
-                .flush(&mut self.parts.ring, &mut Surroundings { core, now_ns });
+                .flush(&mut self.parts.ring, &mut CoreContext { core, now_ns });
         }
-        self.tell_siblings();
-        self.start_cold();
+        self.send_to_siblings();
+        self.submit_pending_io();
     }
 
     /// Takes what the kernel has done, while the turn has time: small questions by the thousand would else hold up
     /// ticks, heartbeats and sends.
     fn take_completions(&mut self, now_ns: u64) {
-        let end_ns = BootClock.now_ns() + nanoseconds(COMPLETIONS_TIME);
+        let end_ns = BootClock.now_ns() + nanoseconds(COMPLETIONS_TIME_MAX);
         while let Some(completion) = self.parts.ring.next_completion() {
             if completion.purpose != Purpose::Tick {
-                self.worked_ns = now_ns;
+                self.last_work_ns = now_ns;
             }
             self.on_completion(completion, now_ns);
             if BootClock.now_ns() >= end_ns {
@@ -252,12 +256,12 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     /// Hands to the ring what the disk and cold tasks ask for.
-    pub(crate) fn start_cold(&mut self) {
-        let Parts {
+    pub(crate) fn submit_pending_io(&mut self) {
+        let LoopParts {
             ring,
             io,
             disk,
-            helper,
+            blocking_threads,
             ..
         } = &mut self.parts;
         while let Some((token, write)) = disk.take_write() {
@@ -272,14 +276,14 @@ impl<C: Core + 'static> CoreLoop<C> {
             }
         }
         while let Some((key, job)) = io.take_job() {
-            if let Err(job) = helper.send(job, key, self.sender.clone()) {
-                io.answer(key, job.refused());
+            if let Err(job) = blocking_threads.send(job, key, self.sender.clone()) {
+                io.answer(key, job.busy_answer());
             }
         }
     }
 
     /// Lets cold tasks run. Says whether more of them can go on, and whether any ran.
-    async fn slice<Y: AsyncFn()>(&mut self, tasks: &Tasks<'_, Y>) -> (bool, bool) {
+    async fn run_cold_slice<Y: AsyncFn()>(&mut self, tasks: &TaskHooks<'_, Y>) -> (bool, bool) {
         let io = Rc::clone(&self.parts.io);
         let begin_ns = BootClock.now_ns();
         let begin_polls = io.polls();
@@ -296,7 +300,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             if !ran && !woke && !io.has_ready() {
                 return (false, io.polls() != begin_polls);
             }
-            if BootClock.now_ns() - begin_ns > nanoseconds(SLICE) {
+            if BootClock.now_ns() - begin_ns > nanoseconds(COLD_SLICE_TIME) {
                 return (true, true);
             }
         }
@@ -318,16 +322,16 @@ impl<C: Core + 'static> CoreLoop<C> {
                 }
             }
             Purpose::Cold(key) => self.parts.io.complete(key, completion),
-            Purpose::Bell => {
-                self.parts.mailbox.hush();
+            Purpose::Wake => {
+                self.parts.mailbox.clear_wake_fd();
                 if let Some(watch) = completion.operation
                     && self.is_armed()
                 {
-                    self.parts.ring.start(Purpose::Bell, watch);
+                    self.parts.ring.start(Purpose::Wake, watch);
                 }
             }
             Purpose::Tick => self.on_tick(now_ns),
-            Purpose::Nobody => {}
+            Purpose::Detached => {}
         }
     }
 
@@ -341,20 +345,20 @@ impl<C: Core + 'static> CoreLoop<C> {
             .core
             .as_mut()
             .expect("sockets are opened when the shard is there");
-        let Parts { ring, network, .. } = &mut self.parts;
-        let mut around = Surroundings { core, now_ns };
+        let LoopParts { ring, network, .. } = &mut self.parts;
+        let mut context = CoreContext { core, now_ns };
         match completion.purpose {
-            Purpose::Receive(key) => network.on_received(ring, key, completion, &mut around),
-            Purpose::Send(key) => network.on_sent(ring, key, completion, &mut around),
+            Purpose::Receive(key) => network.on_received(ring, key, completion, &mut context),
+            Purpose::Send(key) => network.on_sent(ring, key, completion, &mut context),
             Purpose::Connect(key) => {
-                network.on_connected(ring, key, completion.result, &mut around);
+                network.on_connected(ring, key, completion.result, &mut context);
             }
             other @ (Purpose::Accept
             | Purpose::Write(_)
             | Purpose::Cold(_)
-            | Purpose::Bell
+            | Purpose::Wake
             | Purpose::Tick
-            | Purpose::Nobody) => unreachable!("{other:?} is no socket's"),
+            | Purpose::Detached) => unreachable!("{other:?} is no socket's"),
         }
     }
 
@@ -367,21 +371,21 @@ impl<C: Core + 'static> CoreLoop<C> {
             return;
         }
         if matches!(self.stage, Stage::Running) {
-            self.tend_accepts();
+            self.arm_missing_accepts();
         }
         if let Some(core) = &mut self.core {
             core.on_tick();
-            let Parts {
+            let LoopParts {
                 ring,
                 network,
                 io,
-                facts,
+                counters,
                 ..
             } = &mut self.parts;
-            network.on_tick(ring, io, &mut Surroundings { core, now_ns });
-            facts.set_tls_refusals(network.tls_refusals);
-            facts.set_broken_frames(network.broken_frames);
-            facts.set_connections(network.connection_count(), network.client_count());
+            network.on_tick(ring, io, &mut CoreContext { core, now_ns });
+            counters.set_tls_refusals(network.tls_refusals);
+            counters.set_broken_frames(network.broken_frames);
+            counters.set_connections(network.connection_count(), network.client_count());
         }
     }
 }

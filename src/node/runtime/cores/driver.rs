@@ -5,7 +5,7 @@
 
 use crate::config::Driver;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::host::probe::process_limits;
+use crate::runtime::host::resource_limits::process_limits;
 use crate::runtime::kernel::buffers::ReceiveBufferSizes;
 use crate::runtime::kernel::files::FileOptions;
 use crate::runtime::kernel::ring::Ring;
@@ -36,8 +36,8 @@ impl DriverChoice {
         sizes: ReceiveBufferSizes,
         files: &FileOptions,
     ) -> Result<(Ring, Option<String>), RuntimeError> {
-        let tried =
-            (self.wanted != Driver::Epoll).then(|| Ring::uring(sizes, files.kept.as_deref()));
+        let tried = (self.wanted != Driver::Epoll)
+            .then(|| Ring::uring(sizes, files.directory_lock.as_deref()));
         let uring = tried.and_then(|it| it.map_err(|refusal| self.refusal.set(refusal)).ok());
         let epoll_because = self.wait()?;
         let uring = uring.filter(|_| epoll_because.is_none());
@@ -68,7 +68,7 @@ pub fn try_io_uring(shard_count: usize) -> Result<(), RuntimeError> {
     // The buffers themselves are not locked.
     let sizes = ReceiveBufferSizes {
         buffer_bytes: 1,
-        ..ReceiveBufferSizes::USUAL
+        ..ReceiveBufferSizes::DEFAULT
     };
     let rings: Result<Vec<Ring>, _> = (0..shard_count).map(|_| Ring::uring(sizes, None)).collect();
     rings

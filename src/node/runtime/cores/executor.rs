@@ -1,34 +1,34 @@
 //! Starts the shards of a server, each on a thread and an executor of its own, and waits for them.
 
-use super::core_loop::{CoreLoop, Made, Parts};
+use super::core_loop::{CoreLoop, LoopParts, StartupResult};
 use super::driver::DriverChoice;
-use super::ending::{Alive, Ending};
-use super::letter::Letter;
+use super::mailbox_message::MailboxMessage;
 use super::shards::Shards;
+use super::shutdown_watch::{ShardGuard, ShutdownWatch};
 use super::tasks;
 use crate::config::Driver;
 use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::cold::blocking_threads::BlockingThreads;
 use crate::runtime::cold::disk::RingDisk;
-use crate::runtime::cold::helper::Helper;
-use crate::runtime::cold::io::Io;
-use crate::runtime::driven::Core;
+use crate::runtime::cold::io::ColdIo;
+use crate::runtime::core_trait::Core;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::facts::Facts;
-use crate::runtime::host::placement::{ShardPlacement, keep_off};
-use crate::runtime::host::probe;
+use crate::runtime::host::placement::{ShardPlacement, avoid_shard_cores};
+use crate::runtime::host::resource_limits;
 use crate::runtime::host::signal::Signals;
 use crate::runtime::kernel::buffers::ReceiveBufferSizes;
 use crate::runtime::kernel::files::FileOptions;
 use crate::runtime::kernel::listener;
 use crate::runtime::limits::{
     CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT,
-    LETTERS_MAX, PARTIAL_FRAMES_BYTES_MAX,
+    MAILBOX_MESSAGES_MAX, PARTIAL_FRAMES_BYTES_MAX,
 };
+use crate::runtime::loop_counters::LoopCounters;
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
 use crate::runtime::security::Security;
 use crate::runtime::sockets::network::{Network, NetworkLimits};
-use crate::runtime::sockets::outbox::{BacklogLimits, Outgoing, RingOutbox};
-use crate::runtime::sockets::tls::Securing;
+use crate::runtime::sockets::outbox::{BacklogLimits, RingOutbox, SendQueues};
+use crate::runtime::sockets::tls::TlsContext;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{BackgroundIoBudgets, DiskBudget, FileAccess};
@@ -75,7 +75,7 @@ pub struct ExecutorConfig {
     /// Time for a hello.
     pub handshake_timeout: Duration,
     /// The lock of the data directory. The kernel keeps it until the I/O of all shards has completed.
-    pub kept: Option<Arc<OwnedFd>>,
+    pub directory_lock: Option<Arc<OwnedFd>>,
     /// `None` without TLS.
     pub security: Option<Arc<Security>>,
 }
@@ -92,14 +92,14 @@ impl ExecutorConfig {
             writes_in_flight: margay_engine::limits::WRITES_IN_FLIGHT,
             disk_budget: None,
             poll: Duration::ZERO,
-            receive_buffers: ReceiveBufferSizes::USUAL,
+            receive_buffers: ReceiveBufferSizes::DEFAULT,
             clients_max: crate::runtime::limits::CLIENTS_MAX,
             client_backlog_bytes_max: CLIENT_BACKLOG_BYTES_MAX,
             client_backlogs_bytes_max: CLIENT_BACKLOGS_BYTES_MAX,
             partial_frames_bytes_max: PARTIAL_FRAMES_BYTES_MAX,
             frame_pause: FRAME_PAUSE_MAX,
             handshake_timeout: HANDSHAKE_TIMEOUT,
-            kept: None,
+            directory_lock: None,
             security: None,
         }
     }
@@ -107,7 +107,7 @@ impl ExecutorConfig {
 
 /// What a shard gets from the runtime: its disk, its sockets, its clock and its place in the node.
 #[derive(Clone)]
-pub struct CoreSeams {
+pub struct CoreEnvironment {
     /// The shard's number.
     pub shard: ShardId,
     /// Number of shards on the node.
@@ -123,7 +123,7 @@ pub struct CoreSeams {
     /// Why the node does not use io_uring; `None` if it does.
     pub epoll_because: Option<String>,
     /// Counters of the loop.
-    pub facts: Arc<Facts>,
+    pub counters: Arc<LoopCounters>,
 }
 
 /// How a server ended, if the runtime itself did not fail.
@@ -136,22 +136,22 @@ pub struct Exit {
 /// A running server.
 pub struct Executor<C> {
     address: SocketAddr,
-    senders: Vec<MailboxSender<Letter<C>>>,
-    facts: Vec<Arc<Facts>>,
+    senders: Vec<MailboxSender<MailboxMessage<C>>>,
+    counters: Vec<Arc<LoopCounters>>,
     threads: Vec<JoinHandle<Result<Option<Code>, RuntimeError>>>,
-    helper: JoinHandle<()>,
-    ending: Ending,
+    files_thread: JoinHandle<()>,
+    shutdown: ShutdownWatch,
 }
 
 /// Everything that is moved to the thread of a shard.
-struct Start<C> {
+struct ShardLaunch<C> {
     config: ExecutorConfig,
     shard: ShardId,
     address: SocketAddr,
     listener: OwnedFd,
     budgets: Option<Arc<BackgroundIoBudgets>>,
-    mailbox: Mailbox<Letter<C>>,
-    helper: Helper<Letter<C>>,
+    mailbox: Mailbox<MailboxMessage<C>>,
+    blocking_threads: BlockingThreads<MailboxMessage<C>>,
 }
 
 impl<C: Core + 'static> Executor<C> {
@@ -166,54 +166,60 @@ impl<C: Core + 'static> Executor<C> {
         make_core: F,
     ) -> Result<Self, RuntimeError>
     where
-        F: Fn(CoreSeams) -> M + Clone + Send + 'static,
+        F: Fn(CoreEnvironment) -> M + Clone + Send + 'static,
         M: Future<Output = Result<C, RuntimeError>> + 'static,
     {
         assert!(!config.shards.is_empty(), "a server has at least one shard");
-        let limits = probe::process_limits();
-        let shares = probe::descriptor_shares(limits, config.shards.len())?;
+        let limits = resource_limits::process_limits();
+        let shares = resource_limits::descriptor_shares(limits, config.shards.len())?;
         let clients_max = shares.clients_max.min(config.clients_max);
         let config = ExecutorConfig {
             clients_max,
             ..config
         };
         let listener = listener::bind(config.listen)?;
-        let address = listener::local_address(&listener).map_err(kernel("read the port"))?;
-        let (helper, helper_thread) = Helper::start().map_err(kernel("start the helper thread"))?;
+        let address = listener::local_address(&listener).map_err(kernel_error("read the port"))?;
+        let (blocking_threads, files_thread) =
+            BlockingThreads::start().map_err(kernel_error("start the helper thread"))?;
         let signals = signals.map(Signals::descriptor).transpose();
-        let signals = signals.map_err(kernel("read signals"))?;
-        let ending =
-            Ending::new(signals, config.shards.len()).map_err(kernel("make an eventfd"))?;
+        let signals = signals.map_err(kernel_error("read signals"))?;
+        let shutdown = ShutdownWatch::new(signals, config.shards.len())
+            .map_err(kernel_error("make an eventfd"))?;
         let mut executor = Self {
             address,
             senders: Vec::new(),
-            facts: Vec::new(),
+            counters: Vec::new(),
             threads: Vec::new(),
-            helper: helper_thread,
-            ending,
+            files_thread,
+            shutdown,
         };
-        let mut starts = Vec::new();
+        let mut launches = Vec::new();
         let budgets = (config.shards.len() > 1).then(Arc::default);
         for number in 0..u16::try_from(config.shards.len()).expect("shards are cores") {
-            let start = Start {
+            let start = ShardLaunch {
                 config: config.clone(),
                 shard: ShardId::new(number),
                 address,
-                listener: listener.try_clone().map_err(kernel("share the port"))?,
+                listener: listener
+                    .try_clone()
+                    .map_err(kernel_error("share the port"))?,
                 budgets: budgets.clone(),
-                mailbox: Mailbox::new(LETTERS_MAX).map_err(kernel("make a mailbox"))?,
-                helper: helper.clone(),
+                mailbox: Mailbox::new(MAILBOX_MESSAGES_MAX)
+                    .map_err(kernel_error("make a mailbox"))?,
+                blocking_threads: blocking_threads.clone(),
             };
             executor.senders.push(start.mailbox.sender());
-            executor.facts.push(Arc::default());
-            starts.push(start);
+            executor.counters.push(Arc::default());
+            launches.push(start);
         }
-        drop(helper);
+        drop(blocking_threads);
         let choice = DriverChoice::new(config.driver);
-        for start in starts {
-            let alive = executor.ending.alive(start.shard, executor.shards());
+        for start in launches {
+            let guard = executor
+                .shutdown
+                .shard_guard(start.shard, executor.shards());
             let thread =
-                start.spawn(alive, choice.clone(), executor.shards(), make_core.clone())?;
+                start.spawn(guard, choice.clone(), executor.shards(), make_core.clone())?;
             executor.threads.push(thread);
         }
         if let Some(reason) = choice.wait()?.filter(|_| config.driver == Driver::Auto) {
@@ -231,7 +237,7 @@ impl<C: Core + 'static> Executor<C> {
     /// A way to reach the shards from other threads.
     #[must_use]
     pub fn shards(&self) -> Shards<C> {
-        Shards::new(&self.senders, &self.facts)
+        Shards::new(&self.senders, &self.counters)
     }
 
     /// Waits until all shards have stopped. A signal asks them to, and so does the end of any of them.
@@ -241,18 +247,18 @@ impl<C: Core + 'static> Executor<C> {
     /// # Errors
     /// The first failure of a shard.
     pub fn wait(self) -> Result<Exit, RuntimeError> {
-        let deadline = self.ending.wait_for_stop();
+        let deadline = self.shutdown.wait_for_stop();
         self.shards().stop();
-        let deadline = deadline.map_err(kernel("wait for signals"))?;
+        let deadline = deadline.map_err(kernel_error("wait for signals"))?;
         let mut ended = Ok(Exit { failure: None });
         for (number, thread) in (0..).zip(self.threads) {
-            if !deadline.wait_until(&self.facts, || self.ending.has_ended(number)) {
+            if !deadline.wait_until(&self.counters, || self.shutdown.has_ended(number)) {
                 tracing::error!(code = %Code::StopTooLong, "shard {number} hangs: the node ends without it");
                 continue;
             }
             let result = thread
                 .join()
-                .unwrap_or_else(|panic| Err(failure_of(number, &*panic)));
+                .unwrap_or_else(|panic| Err(panic_error(number, &*panic)));
             match (result, &ended) {
                 (Ok(failure), Ok(Exit { failure: None })) => ended = Ok(Exit { failure }),
                 (Err(error), Ok(_)) => ended = Err(error),
@@ -260,10 +266,10 @@ impl<C: Core + 'static> Executor<C> {
             }
         }
         // A shard that hangs keeps the helper, too, and a disk that hangs may hold it.
-        if !deadline.wait_until(&self.facts, || self.helper.is_finished()) {
+        if !deadline.wait_until(&self.counters, || self.files_thread.is_finished()) {
             return ended;
         }
-        self.helper.join().map_err(|_| RuntimeError::Kernel {
+        self.files_thread.join().map_err(|_| RuntimeError::Kernel {
             what: "end the helper thread",
             source: std::io::Error::other("it panicked"),
         })?;
@@ -271,23 +277,23 @@ impl<C: Core + 'static> Executor<C> {
     }
 }
 
-impl<C: Core + 'static> Start<C> {
+impl<C: Core + 'static> ShardLaunch<C> {
     fn spawn<F, M>(
         self,
-        alive: Alive<C>,
+        guard: ShardGuard<C>,
         choice: DriverChoice,
         shards: Shards<C>,
         make_core: F,
     ) -> Result<JoinHandle<Result<Option<Code>, RuntimeError>>, RuntimeError>
     where
-        F: FnOnce(CoreSeams) -> M + Send + 'static,
+        F: FnOnce(CoreEnvironment) -> M + Send + 'static,
         M: Future<Output = Result<C, RuntimeError>> + 'static,
     {
         let shard = self.shard.number();
         thread::Builder::new()
             .name(format!("shard-{shard}"))
             .spawn(move || {
-                let _alive = (alive, self.config.kept.clone());
+                let _guard = (guard, self.config.directory_lock.clone());
                 self.run(choice, shards, make_core)
             })
             .map_err(|error| RuntimeError::Executor {
@@ -296,17 +302,17 @@ impl<C: Core + 'static> Start<C> {
             })
     }
 
-    fn files(&self) -> FileOptions {
+    fn file_options(&self) -> FileOptions {
         FileOptions {
             access: self.config.access,
             // The witness of an idle log is written beside the batches.
             writes_max: self.config.writes_in_flight + 1,
-            kept: self.config.kept.clone(),
-            unpin: || keep_off(&[]),
+            directory_lock: self.config.directory_lock.clone(),
+            unpin: || avoid_shard_cores(&[]),
         }
     }
 
-    fn network(&self, outgoing: Rc<RefCell<Outgoing>>) -> Network {
+    fn network(&self, outgoing: Rc<RefCell<SendQueues>>) -> Network {
         let limits = NetworkLimits {
             clients_max: self.config.clients_max,
             handshake_timeout_ns: nanoseconds(self.config.handshake_timeout),
@@ -315,9 +321,10 @@ impl<C: Core + 'static> Start<C> {
         };
         let mut network = Network::new(self.shard, outgoing, limits, BootClock.now_ns());
         let sender = self.mailbox.sender();
-        let reply = Arc::new(move |stepped| sender.answer(Letter::Stepped(stepped)));
+        let reply =
+            Arc::new(move |result| sender.force_send(MailboxMessage::HandshakeStep(result)));
         let security = self.config.security.clone();
-        network.securing = security.map(|it| Securing::new(it, reply));
+        network.tls_context = security.map(|it| TlsContext::new(it, reply));
         network
     }
 
@@ -328,28 +335,31 @@ impl<C: Core + 'static> Start<C> {
         make_core: F,
     ) -> Result<Option<Code>, RuntimeError>
     where
-        F: FnOnce(CoreSeams) -> M,
+        F: FnOnce(CoreEnvironment) -> M,
         M: Future<Output = Result<C, RuntimeError>> + 'static,
     {
         let shard = self.shard.number();
         if let Some(placement) = self.config.shards.get(usize::from(shard)) {
-            placement.take().map_err(|error| RuntimeError::Executor {
-                shard,
-                reason: format!("{placement:?}: {error}"),
-            })?;
+            placement
+                .pin_this_thread()
+                .map_err(|error| RuntimeError::Executor {
+                    shard,
+                    reason: format!("{placement:?}: {error}"),
+                })?;
         }
-        let (ring, epoll_because) = choice.ring(self.config.receive_buffers, &self.files())?;
-        let facts = shards.facts_of(self.shard);
-        let io = Io::new();
-        let _tasks = Tasked(Rc::clone(&io));
+        let (ring, epoll_because) =
+            choice.ring(self.config.receive_buffers, &self.file_options())?;
+        let counters = shards.counters_of(self.shard);
+        let io = ColdIo::new();
+        let _tasks = SpawnedTasksGuard(Rc::clone(&io));
         let (budgets, budget) = (self.budgets.clone(), self.config.disk_budget.clone());
         let disk = RingDisk::new(Rc::clone(&io), budgets, budget, self.config.access);
-        let outgoing = Outgoing::new(BacklogLimits {
+        let outgoing = SendQueues::new(BacklogLimits {
             client_bytes_max: self.config.client_backlog_bytes_max,
             clients_bytes_max: self.config.client_backlogs_bytes_max,
         });
-        let made: Made<C> = Rc::new(RefCell::new(None));
-        let core = make_core(CoreSeams {
+        let startup: StartupResult<C> = Rc::new(RefCell::new(None));
+        let core = make_core(CoreEnvironment {
             shard: self.shard,
             shard_count: u16::try_from(self.config.shards.len()).expect("shards are cores"),
             address: self.address,
@@ -357,15 +367,15 @@ impl<C: Core + 'static> Start<C> {
             outbox: RingOutbox::new(Rc::clone(&outgoing)),
             clock: BootClock,
             epoll_because,
-            facts: Arc::clone(&facts),
+            counters: Arc::clone(&counters),
         });
-        let place = Rc::clone(&made);
+        let startup_slot = Rc::clone(&startup);
         io.spawn(Box::pin(async move {
             let result = core.await;
-            *place.borrow_mut() = Some(result);
+            *startup_slot.borrow_mut() = Some(result);
         }));
         let network = self.network(outgoing);
-        let parts = Parts {
+        let parts = LoopParts {
             ring,
             io,
             disk,
@@ -373,9 +383,9 @@ impl<C: Core + 'static> Start<C> {
             shard: self.shard,
             listener: Rc::new(self.listener),
             mailbox: self.mailbox,
-            helper: self.helper,
-            made,
-            facts,
+            blocking_threads: self.blocking_threads,
+            startup,
+            counters,
             shards,
         };
         let core = tasks::run(CoreLoop::new(parts, self.config.poll))?;
@@ -384,16 +394,16 @@ impl<C: Core + 'static> Start<C> {
 }
 
 /// The cold work of a core, which ends with its thread.
-struct Tasked(Rc<Io>);
+struct SpawnedTasksGuard(Rc<ColdIo>);
 
-impl Drop for Tasked {
+impl Drop for SpawnedTasksGuard {
     fn drop(&mut self) {
         self.0.abandon_spawned();
     }
 }
 
 /// Why the thread of a shard failed.
-fn failure_of(shard: u16, panic: &(dyn Any + Send)) -> RuntimeError {
+fn panic_error(shard: u16, panic: &(dyn Any + Send)) -> RuntimeError {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
     RuntimeError::Panicked {
@@ -402,7 +412,7 @@ fn failure_of(shard: u16, panic: &(dyn Any + Send)) -> RuntimeError {
     }
 }
 
-fn kernel(what: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
+fn kernel_error(what: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
     move |source| RuntimeError::Kernel { what, source }
 }
 

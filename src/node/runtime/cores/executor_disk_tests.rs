@@ -3,7 +3,7 @@
 use super::*;
 
 /// A server whose disk work runs in `directory` while the core is being made.
-async fn exercise_disk(seams: &CoreSeams, directory: std::path::PathBuf) {
+async fn exercise_disk(seams: &CoreEnvironment, directory: std::path::PathBuf) {
     let disk = &seams.disk;
     let inner = directory.join("log-0");
     disk.create_directory(&inner).await.unwrap();
@@ -44,7 +44,7 @@ async fn exercise_disk(seams: &CoreSeams, directory: std::path::PathBuf) {
 fn every_disk_operation_goes_through_the_ring() {
     let directory = tempfile::tempdir_in(".").unwrap();
     let path = directory.path().to_owned();
-    let server = Server::with_core(1, config(), async move |seams: &CoreSeams| {
+    let server = Server::with_core(1, config(), async move |seams: &CoreEnvironment| {
         exercise_disk(seams, path.clone()).await;
     });
     Client::connect(server.address());
@@ -56,7 +56,7 @@ fn durable_writes_complete_and_read_back_beside_load_and_cold_work() {
     let directory = tempfile::tempdir_in(".").unwrap();
     let path = directory.path().join("file");
     let in_server = path.clone();
-    let server = Server::with_core(1, config(), async move |seams: &CoreSeams| {
+    let server = Server::with_core(1, config(), async move |seams: &CoreEnvironment| {
         let disk = seams.disk.clone();
         let file = disk.open(&in_server, OpenMode::New).await.unwrap();
         let pool = Pool::new(8192, 16_384);
@@ -87,6 +87,6 @@ fn durable_writes_complete_and_read_back_beside_load_and_cold_work() {
     let bytes = std::fs::read(path).unwrap();
     assert!(bytes[..8192].iter().all(|byte| *byte == 1) && bytes.len() == 16_384);
     assert!(bytes[8192..].iter().all(|byte| *byte == 2));
-    let facts = server.executor().shards().facts_of(ShardId::new(0));
-    assert!(facts.turns() > 0);
+    let counters = server.executor().shards().counters_of(ShardId::new(0));
+    assert!(counters.turns() > 0);
 }

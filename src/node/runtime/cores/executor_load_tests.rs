@@ -35,10 +35,10 @@ fn fill(shards: &Shards<Echo>, shard: ShardId) {
 
 /// Turns that the first core does until `until` is over.
 fn turns_during(server: &Server, until: impl FnOnce()) -> u64 {
-    let facts = server.executor().shards().facts_of(ShardId::FIRST);
-    let before = facts.turns();
+    let counters = server.executor().shards().counters_of(ShardId::FIRST);
+    let before = counters.turns();
     until();
-    facts.turns() - before
+    counters.turns() - before
 }
 
 /// Waits for so many ticks of the first core.
@@ -123,7 +123,7 @@ fn a_connection_for_a_core_whose_mailbox_is_full_waits_for_it() {
 
 #[test]
 fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
-    use crate::runtime::limits::{DISPLACED_MAX, HANDED_SOCKETS_MAX};
+    use crate::runtime::limits::{EVICTED_CONNECTIONS_MAX, HANDED_SOCKETS_MAX};
     const CLIENTS_MAX: usize = 8;
     let server = Server::start(
         1,
@@ -143,7 +143,7 @@ fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
         client
     };
     // Its share, and those that may wait at the first core.
-    let held = CLIENTS_MAX + PEERS_RESERVED + DISPLACED_MAX + HANDED_SOCKETS_MAX;
+    let held = CLIENTS_MAX + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX + HANDED_SOCKETS_MAX;
     for _ in 0..held {
         // A client that has left still takes a descriptor here.
         let _client = knock();
@@ -164,7 +164,7 @@ fn another_core_accepts_while_the_first_hangs() {
     };
     operator.socket.write_all(&hello.encode()).unwrap();
     // More than the accepts that the first core has under way.
-    for to_shard in [SECOND, ShardId::ANY].repeat(crate::runtime::limits::ACCEPTS) {
+    for to_shard in [SECOND, ShardId::ANY].repeat(crate::runtime::limits::PENDING_ACCEPTS_MAX) {
         let mut client = Client::stranger(server.address());
         let answer = client.greet(&Hello {
             to_shard,
@@ -234,13 +234,13 @@ fn a_crowd_that_speaks_at_once_costs_in_proportion() {
     for client in &mut crowd {
         client.send(FrameKind::Command, 1, b"all at once");
     }
-    let facts = server.executor().shards().facts_of(ShardId::FIRST);
-    let before = facts.receives();
+    let counters = server.executor().shards().counters_of(ShardId::FIRST);
+    let before = counters.receives();
     drop(go_on);
     for client in &mut crowd {
         assert_eq!(client.answers(1), [(1, 11)]);
     }
-    let receives = facts.receives() - before;
+    let receives = counters.receives() - before;
     assert!(
         receives < 3 * CROWD as u64,
         "{receives} receives were armed"

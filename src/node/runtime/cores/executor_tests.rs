@@ -3,7 +3,7 @@
 //! Nothing sleeps: each test waits for bytes, for the end of a connection, or for an event of the core.
 
 use super::*;
-use crate::runtime::driven::{Identity, PeerHello};
+use crate::runtime::core_trait::{Identity, PeerHello};
 use crate::runtime::kernel::listener;
 use crate::runtime::limits::{OPERATORS_RESERVED, PEERS_RESERVED};
 use margay_engine::codes;
@@ -87,7 +87,7 @@ impl Core for Echo {
             cluster: CLUSTER,
             node: NodeId::new(self.node),
             incarnation: incarnation(self.node),
-            life: ProcessLife::new(u64::from(self.node)),
+            boot_id: ProcessLife::new(u64::from(self.node)),
             shard: self.shard,
             shard_count: self.shard_count,
             rules: Rules::FIRST,
@@ -125,7 +125,7 @@ impl Core for Echo {
     }
 
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello) {
-        self.tell(Event::PeerUp(peer, hello.life));
+        self.tell(Event::PeerUp(peer, hello.boot_id));
     }
 
     fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>) {
@@ -205,10 +205,10 @@ impl Server {
 
     fn with_core<P>(node: u16, config: ExecutorConfig, prepare: P) -> Self
     where
-        P: AsyncFn(&CoreSeams) + Clone + Send + 'static,
+        P: AsyncFn(&CoreEnvironment) + Clone + Send + 'static,
     {
         let (sender, events) = channel();
-        let make = move |seams: CoreSeams| {
+        let make = move |seams: CoreEnvironment| {
             let (sender, prepare) = (sender.clone(), prepare.clone());
             async move {
                 prepare(&seams).await;
@@ -642,7 +642,7 @@ fn a_core_that_panics_is_an_error_and_hangs_nobody() {
 
 #[test]
 fn a_core_that_cannot_be_made_ends_the_start() {
-    let make = async |_seams: CoreSeams| -> Result<Echo, RuntimeError> {
+    let make = async |_seams: CoreEnvironment| -> Result<Echo, RuntimeError> {
         Err(RuntimeError::Core {
             message: "the log does not recover".to_owned(),
             code: codes::Code::IdentityDamaged,
@@ -659,7 +659,7 @@ fn a_core_that_cannot_be_made_ends_the_start() {
 #[test]
 fn a_stop_during_recovery_ends_it() {
     let (sender, recovering) = channel();
-    let mut server = Server::with_core(1, config(), async move |seams: &CoreSeams| {
+    let mut server = Server::with_core(1, config(), async move |seams: &CoreEnvironment| {
         sender.send(()).unwrap();
         let paused = seams.disk.pause(Duration::from_secs(3600)).await;
         assert!(paused.is_err(), "whoever would pause again must end");
@@ -674,7 +674,7 @@ fn a_stop_during_recovery_ends_it() {
 fn a_port_in_use_is_refused_before_anything_starts() {
     let held = listener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let listen = listener::local_address(&held).unwrap();
-    let make = async |_seams: CoreSeams| -> Result<Echo, RuntimeError> { unreachable!() };
+    let make = async |_seams: CoreEnvironment| -> Result<Echo, RuntimeError> { unreachable!() };
     let config = ExecutorConfig { listen, ..config() };
     let Err(error) = Executor::start(config, None, make) else {
         panic!("a second server started on {listen}");

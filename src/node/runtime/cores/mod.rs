@@ -9,11 +9,11 @@
 pub(crate) mod accepting;
 pub(crate) mod core_loop;
 pub(crate) mod driver;
-mod ending;
 pub(crate) mod executor;
-pub(crate) mod letter;
-pub(crate) mod letters;
+pub(crate) mod mailbox_message;
+pub(crate) mod messaging;
 pub(crate) mod shard_core;
 pub(crate) mod shards;
+mod shutdown_watch;
 pub(crate) mod stage;
 mod tasks;

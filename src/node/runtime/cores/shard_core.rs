@@ -1,10 +1,10 @@
 //! A shard as the loop drives it.
 
-use crate::config::LACKS_MODE;
+use crate::config::MODE_WARNING;
 use crate::runtime::clock::BootClock;
 use crate::runtime::cold::disk::RingDisk;
-use crate::runtime::driven::{Core, Identity, PeerHello};
-use crate::runtime::limits::{FOUNDING_LISTEN_TICKS, SECURITY_TICKS};
+use crate::runtime::core_trait::{Core, Identity, PeerHello};
+use crate::runtime::limits::{FOUNDING_LISTEN_TICKS, SECURITY_REPORT_TICKS};
 use crate::runtime::security::Security;
 use crate::runtime::service_state;
 use crate::runtime::sockets::outbox::RingOutbox;
@@ -24,9 +24,9 @@ use std::io;
 use std::sync::Arc;
 
 /// The seams of a server: the ring's disk and sockets, and the machine's clock.
-pub struct RingSeams;
+pub struct RingEnvironment;
 
-impl margay_engine::shard::Environment for RingSeams {
+impl margay_engine::shard::Environment for RingEnvironment {
     type Disk = RingDisk;
     type Outbox = RingOutbox;
     type Clock = BootClock;
@@ -50,7 +50,7 @@ impl margay_engine::shard::Environment for RingSeams {
 
 /// A server's shard.
 pub struct ShardCore {
-    shard: Shard<RingSeams>,
+    shard: Shard<RingEnvironment>,
     facts: NodeFacts,
     failure: Option<Code>,
     /// Only the first shard has it, and tells operators of it.
@@ -58,13 +58,13 @@ pub struct ShardCore {
     ticks: u64,
     lacks_security_mode: bool,
     /// Whether the log has told that the certificate is for another cluster.
-    is_foreign: bool,
+    has_foreign_certificate: bool,
 }
 
 impl ShardCore {
     /// The shard of a node.
     #[must_use]
-    pub fn new(facts: NodeFacts, shard: Shard<RingSeams>) -> Self {
+    pub fn new(facts: NodeFacts, shard: Shard<RingEnvironment>) -> Self {
         Self {
             shard,
             facts,
@@ -72,7 +72,7 @@ impl ShardCore {
             security: None,
             ticks: 0,
             lacks_security_mode: false,
-            is_foreign: false,
+            has_foreign_certificate: false,
         }
     }
 
@@ -95,7 +95,7 @@ impl ShardCore {
             "off".clone_into(&mut report.mode);
             let problem = self
                 .lacks_security_mode
-                .then(|| (Code::Unprotected, LACKS_MODE.to_owned()));
+                .then(|| (Code::Unprotected, MODE_WARNING.to_owned()));
             return self
                 .shard
                 .on_security(report, problem.into_iter().collect());
@@ -106,18 +106,18 @@ impl ShardCore {
         }
         let problems = security.problems(address);
         let foreign = match self.shard.sample().formation {
-            Formation::Member { name, .. } => security.foreign_in_words(&name),
+            Formation::Member { name, .. } => security.foreign_cluster_warning(&name),
             Formation::Blank => None,
         };
-        if let Some(text) = foreign.as_ref().filter(|_| !self.is_foreign) {
+        if let Some(text) = foreign.as_ref().filter(|_| !self.has_foreign_certificate) {
             tracing::warn!(code = %Code::CertificateOfOtherCluster, "{text}");
         }
-        self.is_foreign = foreign.is_some();
+        self.has_foreign_certificate = foreign.is_some();
         self.shard.on_security(security.report(), problems);
     }
 
     /// The shard, for a visitor who looks at it.
-    pub(crate) fn shard(&mut self) -> &mut Shard<RingSeams> {
+    pub(crate) fn shard(&mut self) -> &mut Shard<RingEnvironment> {
         &mut self.shard
     }
 
@@ -137,7 +137,7 @@ impl Core for ShardCore {
             cluster,
             node,
             incarnation: self.facts.incarnation,
-            life: self.facts.boot_id,
+            boot_id: self.facts.boot_id,
             shard: self.facts.shard,
             shard_count: self.facts.shard_count,
             rules: self.shard.rules(),
@@ -154,7 +154,7 @@ impl Core for ShardCore {
         if self.ticks == FOUNDING_LISTEN_TICKS && self.facts.shard == ShardId::FIRST {
             service_state::update(|it| it.has_listened = true);
         }
-        if self.security.is_some() && self.ticks.is_multiple_of(SECURITY_TICKS) {
+        if self.security.is_some() && self.ticks.is_multiple_of(SECURITY_REPORT_TICKS) {
             self.report_security();
         }
     }
@@ -185,21 +185,21 @@ impl Core for ShardCore {
     fn admit_peer(
         &mut self,
         peer: PeerId,
-        life: ProcessLife,
+        boot_id: ProcessLife,
         counts: Counts,
     ) -> Result<(), AnyCode> {
-        self.shard.admit_peer(peer, life, counts)
+        self.shard.admit_peer(peer, boot_id, counts)
     }
 
-    fn places(&self) -> NodeLocations {
+    fn node_locations(&self) -> NodeLocations {
         self.shard.node_locations()
     }
 
-    fn on_probed(&mut self, incarnation: Incarnation, life: ProcessLife) {
-        self.shard.on_probed(incarnation, life);
+    fn on_probed(&mut self, incarnation: Incarnation, boot_id: ProcessLife) {
+        self.shard.on_probed(incarnation, boot_id);
     }
 
-    fn on_twin(&mut self, reason: &str) {
+    fn on_duplicate_node(&mut self, reason: &str) {
         let (code, own) = (Code::NodeIsTwin, &self.facts.address);
         if self.failure.is_none() {
             tracing::error!(%code, "this process, at {own}, ends: {reason}");
@@ -213,7 +213,7 @@ impl Core for ShardCore {
 
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello) {
         self.shard.on_peer_offer(peer, hello.newest);
-        self.shard.on_peer_up(peer, hello.life);
+        self.shard.on_peer_up(peer, hello.boot_id);
     }
 
     fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>) {
@@ -246,9 +246,9 @@ impl Core for ShardCore {
 
     fn end_turn(&mut self) {
         self.shard.end_turn();
-        for news in self.shard.take_notices() {
-            let is_routine = news.is_routine();
-            let Notice { code, group, text } = news;
+        for notice in self.shard.take_notices() {
+            let is_routine = notice.is_routine();
+            let Notice { code, group, text } = notice;
             match group {
                 Some(group) if is_routine => tracing::info!(%code, %group, "{text}"),
                 None if is_routine => tracing::info!(%code, "{text}"),

@@ -1,31 +1,34 @@
 //! How other threads reach the shards of a running server.
 
-use super::letter::{Letter, Visit};
-use crate::runtime::facts::Facts;
+use super::mailbox_message::{MailboxMessage, ShardVisitor};
+use crate::runtime::loop_counters::LoopCounters;
 use crate::runtime::mailbox::MailboxSender;
-use crate::runtime::sockets::handed::HandedSocket;
+use crate::runtime::sockets::handed_socket::HandedSocket;
 use margay_types::ShardId;
 use std::sync::Arc;
 
 /// Reaches the shards of a running server from other threads; cheap to clone.
 pub struct Shards<C> {
-    senders: Arc<[MailboxSender<Letter<C>>]>,
-    facts: Arc<[Arc<Facts>]>,
+    senders: Arc<[MailboxSender<MailboxMessage<C>>]>,
+    counters: Arc<[Arc<LoopCounters>]>,
 }
 
 impl<C> Shards<C> {
     /// The shards with these mailboxes and counters, by number.
-    pub(crate) fn new(senders: &[MailboxSender<Letter<C>>], facts: &[Arc<Facts>]) -> Self {
+    pub(crate) fn new(
+        senders: &[MailboxSender<MailboxMessage<C>>],
+        counters: &[Arc<LoopCounters>],
+    ) -> Self {
         Self {
             senders: senders.into(),
-            facts: facts.into(),
+            counters: counters.into(),
         }
     }
 
     /// Asks all shards to stop.
     pub fn stop(&self) {
         for sender in self.senders.iter() {
-            sender.ask_to_stop();
+            sender.request_stop();
         }
     }
 
@@ -37,9 +40,13 @@ impl<C> Shards<C> {
         clippy::result_large_err,
         reason = "it is the letter itself, which the caller still needs"
     )]
-    pub(crate) fn send(&self, to: ShardId, letter: Letter<C>) -> Result<(), Letter<C>> {
+    pub(crate) fn send(
+        &self,
+        to: ShardId,
+        message: MailboxMessage<C>,
+    ) -> Result<(), MailboxMessage<C>> {
         match self.senders.get(usize::from(to.number())) {
-            Some(sender) => sender.send(letter),
+            Some(sender) => sender.send(message),
             None => Ok(()),
         }
     }
@@ -53,25 +60,25 @@ impl<C> Shards<C> {
         clippy::result_large_err,
         reason = "it is the letter itself, which the caller still needs"
     )]
-    pub(crate) fn hand(
+    pub(crate) fn send_socket(
         &self,
         to: ShardId,
         socket: HandedSocket,
         sockets_max: usize,
-    ) -> Result<(), Letter<C>> {
-        let letter = Letter::Socket(socket);
-        let Some(facts) = self.facts.get(usize::from(to.number())) else {
+    ) -> Result<(), MailboxMessage<C>> {
+        let message = MailboxMessage::Socket(socket);
+        let Some(counters) = self.counters.get(usize::from(to.number())) else {
             return Ok(());
         };
-        let sent = match facts.count_handed() + facts.connections() < sockets_max {
-            true => self.send(to, letter),
-            false => Err(letter),
+        let sent = match counters.add_handed_socket() + counters.connections() < sockets_max {
+            true => self.send(to, message),
+            false => Err(message),
         };
-        sent.inspect_err(|_| facts.forget_handed())
+        sent.inspect_err(|_| counters.remove_handed_socket())
     }
 
     /// All of them.
-    pub fn numbers(&self) -> impl Iterator<Item = ShardId> + use<C> {
+    pub fn ids(&self) -> impl Iterator<Item = ShardId> + use<C> {
         (0..).map(ShardId::new).take(self.senders.len())
     }
 
@@ -80,9 +87,9 @@ impl<C> Shards<C> {
     /// # Panics
     /// If there is no such shard.
     #[must_use]
-    pub fn facts_of(&self, shard: ShardId) -> Arc<Facts> {
-        let facts = self.facts.get(usize::from(shard.number()));
-        Arc::clone(facts.expect("the shards of a server are known by their number"))
+    pub fn counters_of(&self, shard: ShardId) -> Arc<LoopCounters> {
+        let counters = self.counters.get(usize::from(shard.number()));
+        Arc::clone(counters.expect("the shards of a server are known by their number"))
     }
 
     /// Has a shard run `visit` between two events. The visitor answers by a channel of its own, and waits with a
@@ -91,15 +98,15 @@ impl<C> Shards<C> {
     /// # Errors
     /// Gives false when there is no such shard, or its mailbox is full.
     #[must_use]
-    pub fn visit(&self, shard: ShardId, visit: Visit<C>) -> bool {
+    pub fn visit(&self, shard: ShardId, visit: ShardVisitor<C>) -> bool {
         let sender = self.senders.get(usize::from(shard.number()));
-        sender.is_some_and(|sender| sender.send(Letter::Visit(visit)).is_ok())
+        sender.is_some_and(|sender| sender.send(MailboxMessage::Visit(visit)).is_ok())
     }
 
     /// The same, however full the mailbox is: for what ends a shard, and is said once.
-    pub fn insist(&self, shard: ShardId, visit: Visit<C>) {
+    pub fn force_visit(&self, shard: ShardId, visit: ShardVisitor<C>) {
         if let Some(sender) = self.senders.get(usize::from(shard.number())) {
-            sender.answer(Letter::Visit(visit));
+            sender.force_send(MailboxMessage::Visit(visit));
         }
     }
 }
@@ -108,7 +115,7 @@ impl<C> Clone for Shards<C> {
     fn clone(&self) -> Self {
         Self {
             senders: Arc::clone(&self.senders),
-            facts: Arc::clone(&self.facts),
+            counters: Arc::clone(&self.counters),
         }
     }
 }

@@ -5,11 +5,11 @@
 //!         └────────────── stop, or the shard cannot be made ────────────────────────────^
 //! ```
 
-use super::core_loop::{CoreLoop, Parts, Stage};
+use super::core_loop::{CoreLoop, LoopParts, Stage};
 use crate::runtime::clock::{BootClock, nanoseconds};
-use crate::runtime::driven::Core;
+use crate::runtime::core_trait::Core;
 use crate::runtime::limits::{LINGER, STOP_TIMEOUT};
-use crate::runtime::sockets::network::Surroundings;
+use crate::runtime::sockets::network::CoreContext;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
 
@@ -30,7 +30,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     pub(crate) fn request_stop(&mut self, now_ns: u64) {
-        self.parts.facts.set_asked_to_stop();
+        self.parts.counters.set_asked_to_stop();
         match (&self.stage, &mut self.core) {
             (Stage::Running, Some(core)) => {
                 core.request_stop();
@@ -45,26 +45,26 @@ impl<C: Core + 'static> CoreLoop<C> {
 
     pub(crate) fn advance_stage(&mut self, now_ns: u64) {
         match self.stage {
-            Stage::Starting => self.take_made(now_ns),
+            Stage::Starting => self.take_startup_result(now_ns),
             Stage::Running => {
                 let core = self.core.as_mut().expect("a shard that runs is there");
                 let is_late = self.stop_by_ns.is_some_and(|by_ns| {
-                    self.parts.facts.delay_stop(core.stop_delay_ns());
-                    by_ns + self.parts.facts.stop_delay_ns() <= now_ns
+                    self.parts.counters.delay_stop(core.stop_delay_ns());
+                    by_ns + self.parts.counters.stop_delay_ns() <= now_ns
                 });
                 if is_late {
                     tracing::error!(code = %Code::StopTooLong, "the shard was not ready to stop in time");
                 }
                 if core.is_stopped() || is_late {
-                    let mut around = Surroundings { core, now_ns };
-                    self.parts.network.leave_all(&mut around);
+                    let mut context = CoreContext { core, now_ns };
+                    self.parts.network.close_all_gracefully(&mut context);
                     self.stage = Stage::Leaving {
                         until_ns: now_ns + nanoseconds(LINGER),
                     };
                 }
             }
             Stage::Leaving { until_ns } => {
-                if now_ns >= until_ns || !self.parts.network.is_busy() {
+                if now_ns >= until_ns || !self.parts.network.has_unsent_bytes() {
                     self.drain();
                 }
             }
@@ -73,9 +73,9 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     /// The shard is there, or will never be.
-    fn take_made(&mut self, now_ns: u64) {
-        let made = self.parts.made.borrow_mut().take();
-        match made {
+    fn take_startup_result(&mut self, now_ns: u64) {
+        let startup = self.parts.startup.borrow_mut().take();
+        match startup {
             None => {}
             Some(Ok(mut core)) => {
                 core.begin_turn();
@@ -89,17 +89,17 @@ impl<C: Core + 'static> CoreLoop<C> {
                     visit(&mut core);
                 }
                 for handed in self.early_sockets.drain(..) {
-                    let Parts { ring, network, .. } = &mut self.parts;
-                    let mut around = Surroundings {
+                    let LoopParts { ring, network, .. } = &mut self.parts;
+                    let mut context = CoreContext {
                         core: &mut core,
                         now_ns,
                     };
-                    network.on_handed(ring, handed, &mut around);
+                    network.on_handed_socket(ring, handed, &mut context);
                 }
                 self.core = Some(core);
                 self.stage = Stage::Running;
-                self.tend_accepts();
-                self.parts.facts.set_recovered();
+                self.arm_missing_accepts();
+                self.parts.counters.set_recovered();
             }
             Some(Err(error)) => {
                 self.failure = Some(error);
@@ -115,9 +115,9 @@ impl<C: Core + 'static> CoreLoop<C> {
         if let Some(core) = &mut self.core {
             self.parts
                 .network
-                .end_all(&mut Surroundings { core, now_ns });
+                .close_all(&mut CoreContext { core, now_ns });
         }
-        self.start_cold();
+        self.submit_pending_io();
         self.parts.io.stop();
         self.parts.ring.cancel_waiting();
     }

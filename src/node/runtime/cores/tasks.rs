@@ -2,10 +2,10 @@
 //!
 //! glommio needs io_uring, and locks memory for rings of its own. Without either, the loop polls a set of futures.
 
-use super::core_loop::{CoreLoop, Tasks};
-use crate::runtime::driven::Core;
+use super::core_loop::{CoreLoop, TaskHooks};
+use crate::runtime::core_trait::Core;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::host::probe::process_limits;
+use crate::runtime::host::resource_limits::process_limits;
 use crate::runtime::limits::{
     EXECUTOR_IO_MEMORY_BYTES, EXECUTOR_LOCKABLE_BYTES, EXECUTOR_PREEMPT_TIME, EXECUTOR_RING_ENTRIES,
 };
@@ -18,9 +18,9 @@ use std::cell::RefCell;
 pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>, RuntimeError> {
     let parts = &core_loop.parts;
     if parts.ring.is_uring()
-        && let Some(executor) = executor(parts.shards.numbers().count())
+        && let Some(executor) = executor(parts.shards.ids().count())
     {
-        return executor.run(core_loop.run(Tasks {
+        return executor.run(core_loop.run(TaskHooks {
             // `Io` counts the task until it ends, and the loop waits for it.
             spawn: &|task| drop(glommio::spawn_local(task).detach()),
             yield_once: async || glommio::executor().yield_now().await,
@@ -28,7 +28,7 @@ pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>
     }
     let set = RefCell::new(FuturesUnordered::new());
     let poll = || set.borrow_mut().next().now_or_never().flatten();
-    let tasks = Tasks {
+    let tasks = TaskHooks {
         spawn: &|task| set.borrow().push(task),
         yield_once: async || while poll().is_some() {},
     };

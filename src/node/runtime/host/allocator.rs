@@ -1,6 +1,6 @@
 //! The allocator for servers, which counts what it has handed out, and the thread that gives its free memory back.
 
-use super::root::Root;
+use super::root::HostRoot;
 use libmimalloc_sys as allocator;
 use mimalloc::MiMalloc;
 use nix::sys::signal::{SigSet, SigmaskHow};
@@ -69,9 +69,9 @@ pub(super) fn allocated_bytes() -> u64 {
 
 /// `mi_option_purge_delay`, by its number: for so many milliseconds memory stays free before it is given back.
 const PURGE_DELAY: allocator::mi_option_t = 15;
-/// Longer than it ever takes until [`give_back`] comes by.
+/// Longer than it ever takes until [`run_purge_loop`] comes by.
 const PURGE_DELAY_MS: std::ffi::c_long = 600_000;
-const PAUSE: Duration = Duration::from_secs(1);
+const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of the option for the size of the next range of addresses that the allocator takes for itself.
 const ARENA_RESERVE: allocator::mi_option_t = 23;
 /// Their sizes are multiples of this.
@@ -80,22 +80,22 @@ const ARENA_BYTES_MIN: u64 = 32 << 20;
 const ARENA_BYTES_MAX: u64 = 8 << 30;
 /// The number of the option for how many pages with holes a thread keeps, for each size of block.
 const PAGE_MAX_RECLAIM: allocator::mi_option_t = 41;
-/// [`share_pages`] visits each hole of those pages. Without a bound it takes up to 0.5 s for a GiB.
+/// [`abandon_thread_pages`] visits each hole of those pages. Without a bound it takes up to 0.5 s for a GiB.
 const OWN_PAGES_MAX: std::ffi::c_long = 256;
 
 /// Gives free memory back to the system on a thread of its own. The allocator would have it done by whoever asks for
 /// memory next. After a large checkpoint that is a shard, and all of its core would wait for tens of milliseconds.
-fn give_back() {
+fn run_purge_loop() {
     loop {
-        thread::sleep(PAUSE);
+        thread::sleep(PURGE_INTERVAL);
         // SAFETY: any thread may call it at any time.
         unsafe { allocator::mi_collect(true) };
     }
 }
 
 /// Gives up the pages of the calling thread, as if it had ended. Only then can another thread fill their holes, or
-/// empty them for [`give_back`].
-pub(crate) fn share_pages() {
+/// empty them for [`run_purge_loop`].
+pub(crate) fn abandon_thread_pages() {
     // The heap of the main thread cannot be made a second time. No shard runs there.
     if rustix::thread::gettid() != rustix::process::getpid() {
         // SAFETY: what the thread has allocated stays valid, and it has a new heap before it allocates again.
@@ -108,12 +108,12 @@ pub(crate) fn share_pages() {
 
 /// Starts that thread, and says whether it runs. Signals are for others: it is born with all of them blocked, because
 /// one that it took would end the process.
-fn begin_to_give_back() -> bool {
+fn spawn_purge_thread() -> bool {
     let Ok(before) = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK) else {
         return false;
     };
-    let giving = thread::Builder::new().name("memory".to_owned());
-    let is_begun = giving.spawn(give_back).is_ok();
+    let builder = thread::Builder::new().name("memory".to_owned());
+    let is_begun = builder.spawn(run_purge_loop).is_ok();
     before.thread_set_mask().is_ok() && is_begun
 }
 
@@ -127,7 +127,7 @@ fn is_in_use() -> bool {
 /// Resource limits count addresses, and the allocator takes 128 MiB or more at a time. That may be all that is left,
 /// and the next thread or table would end the process. So it takes most of the limit now, and later only what it needs.
 fn reserve_within_limits() {
-    let root = Root::real();
+    let root = HostRoot::real();
     let left = |(resource, title): (Resource, &str)| {
         let taken_kib: u64 = root
             .row("/proc/self/status", title)
@@ -170,7 +170,7 @@ pub fn tune() {
     reserve_within_limits();
     // SAFETY: it only sets a number, and no other thread runs yet.
     unsafe { allocator::mi_option_set(PAGE_MAX_RECLAIM, OWN_PAGES_MAX) };
-    if begin_to_give_back() {
+    if spawn_purge_thread() {
         // SAFETY: options are set here alone, at the start of the program. The new thread sleeps meanwhile.
         unsafe { allocator::mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) };
     }

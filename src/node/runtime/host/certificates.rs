@@ -6,7 +6,7 @@
 use super::signal::Signals;
 use crate::runtime::clock::BootClock;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::limits::{CERTIFICATES_PAUSE, EXPIRY_WARNING_PAUSE};
+use crate::runtime::limits::{CERTIFICATES_POLL_INTERVAL, EXPIRY_WARNING_INTERVAL};
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
 use margay_tls::{ReloadResult, Store};
@@ -19,45 +19,46 @@ use std::time::Duration;
 ///
 /// # Errors
 /// If the kernel refuses a descriptor or a thread.
-pub fn follow(store: &Arc<Store>) -> Result<(), RuntimeError> {
-    follow_with(std::slice::from_ref(store), |_| ())
+pub fn watch(store: &Arc<Store>) -> Result<(), RuntimeError> {
+    watch_with(std::slice::from_ref(store), |_| ())
 }
 
 /// The same for the stores of a door. It has no `health`, so its log warns of an expiry.
 ///
 /// # Errors
-/// As [`follow`].
-pub fn follow_and_warn(stores: &[Arc<Store>]) -> Result<(), RuntimeError> {
-    let mut told_ns: BTreeMap<String, u64> = BTreeMap::new();
-    follow_with(stores, move |store| {
+/// As [`watch`].
+pub fn watch_and_warn(stores: &[Arc<Store>]) -> Result<(), RuntimeError> {
+    let mut warned_ns: BTreeMap<String, u64> = BTreeMap::new();
+    watch_with(stores, move |store| {
         let now_ns = BootClock.now_ns();
-        told_ns.retain(|_, at_ns| Duration::from_nanos(now_ns - *at_ns) < EXPIRY_WARNING_PAUSE);
+        warned_ns
+            .retain(|_, at_ns| Duration::from_nanos(now_ns - *at_ns) < EXPIRY_WARNING_INTERVAL);
         if let Some(text) = store
             .current()
             .expiry_warning()
-            .filter(|it| !told_ns.contains_key(it))
+            .filter(|it| !warned_ns.contains_key(it))
         {
             tracing::warn!(code = %Code::CertificateExpires, "{text}");
-            told_ns.insert(text, now_ns);
+            warned_ns.insert(text, now_ns);
         }
     })
 }
 
-fn follow_with(
+fn watch_with(
     stores: &[Arc<Store>],
-    mut after_look: impl FnMut(&Store) + Send + 'static,
+    mut after_poll: impl FnMut(&Store) + Send + 'static,
 ) -> Result<(), RuntimeError> {
     let (hangup, stores): (_, Vec<Weak<Store>>) = (
         Signals::hangup()?,
         stores.iter().map(Arc::downgrade).collect(),
     );
     let work = move || {
-        while let Ok(is_asked) = hangup.came_within(CERTIFICATES_PAUSE)
+        while let Ok(is_forced) = hangup.wait_timeout(CERTIFICATES_POLL_INTERVAL)
             && let Some(stores) = stores.iter().map(Weak::upgrade).collect::<Option<Vec<_>>>()
         {
             for store in stores {
-                look(&store, is_asked);
-                after_look(&store);
+                reload_if_changed(&store, is_forced);
+                after_poll(&store);
             }
         }
     };
@@ -70,12 +71,12 @@ fn follow_with(
     })
 }
 
-fn look(store: &Store, is_asked: bool) {
-    let reload = match is_asked {
+fn reload_if_changed(store: &Store, is_forced: bool) {
+    let reload = match is_forced {
         true => store.reload(),
         false => store.reload_if_settled(),
     };
-    if reload == ReloadResult::Unchanged && !is_asked {
+    if reload == ReloadResult::Unchanged && !is_forced {
         return;
     }
     if let Some(error) = store.refusal() {

@@ -1,10 +1,10 @@
 //! The limit of memory that the control groups of this process set, in either version.
 
-use super::root::Root;
+use super::root::HostRoot;
 use std::path::Path;
 
 /// The lowest limit from the group of this process upwards. `None` if there is none, or none that can be seen.
-pub(super) fn memory_bytes_max(root: &Root) -> Option<u64> {
+pub(super) fn memory_bytes_max(root: &HostRoot) -> Option<u64> {
     let groups = root.text("/proc/self/cgroup").ok()?;
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;

@@ -28,7 +28,7 @@ pub fn turn_off(folder: &Path) {
 
 /// Gives the files of a node blocks of their own. Returns why writes still need new room, if they do.
 pub fn avoid(data: &Path) -> Option<String> {
-    let kind_of = |path: &Path| Mount::below(path).map(|it| it.file_system);
+    let kind_of = |path: &Path| Mount::containing(path).map(|it| it.file_system);
     let kinds = Vec::from_iter(file_systems(data).iter().filter_map(|it| kind_of(it)));
     let always_copies = |kind: &&String| ["zfs", "bcachefs", "nilfs2"].contains(&kind.as_str());
     if let Some(kind) = kinds.iter().find(always_copies) {
@@ -106,7 +106,7 @@ struct ExtentMap {
     length: u64,
     flags: u32,
     mapped_count: u32,
-    room_count: u32,
+    extent_count: u32,
     reserved: u32,
     extents: [Extent; EXTENTS as usize],
 }
@@ -132,11 +132,11 @@ fn count_shared_bytes(file: &File) -> u64 {
         let mut map = ExtentMap {
             start,
             length: u64::MAX - start,
-            room_count: EXTENTS,
+            extent_count: EXTENTS,
             ..ExtentMap::default()
         };
         // SAFETY: the map has the kernel's layout, and room for as many extents as it says.
-        let asked = unsafe { ioctl(file, Updater::<FIEMAP, ExtentMap>::new(&mut map)) };
+        let result = unsafe { ioctl(file, Updater::<FIEMAP, ExtentMap>::new(&mut map)) };
         for extent in map.extents.iter().take(map.mapped_count as usize) {
             shared_bytes += if extent.flags & SHARED == 0 {
                 0
@@ -145,7 +145,7 @@ fn count_shared_bytes(file: &File) -> u64 {
             };
             start = extent.logical + extent.length;
         }
-        if asked.is_err() || map.mapped_count < EXTENTS || start <= map.start {
+        if result.is_err() || map.mapped_count < EXTENTS || start <= map.start {
             return shared_bytes;
         }
     }

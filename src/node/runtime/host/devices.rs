@@ -1,6 +1,6 @@
 //! Finds the devices that a node uses: the disks below its directory, and the network cards.
 
-use super::root::{Root, strange};
+use super::root::{HostRoot, format_error};
 use margay_engine::storage::segment::log_directory;
 use rustix::fs::{Mode, OFlags, open, stat};
 use std::os::fd::AsRawFd;
@@ -18,7 +18,7 @@ pub(super) struct Mount {
 
 impl Mount {
     /// The file system of a directory, whose path is absolute and has no links.
-    pub(super) fn of(root: &Root, directory: &Path) -> Result<Self, String> {
+    pub(super) fn of(root: &HostRoot, directory: &Path) -> Result<Self, String> {
         let path = "/proc/self/mountinfo";
         let text = root.text(path)?;
         // Paths alone would also find a mount that a later one hides.
@@ -34,33 +34,34 @@ impl Mount {
         // Of several at one point this takes the last, which hides the others.
         above
             .max_by_key(|mount| mount.point.len())
-            .ok_or_else(|| strange(path))
+            .ok_or_else(|| format_error(path))
     }
 
     /// The file system of any directory of this host.
-    pub(super) fn below(directory: &Path) -> Option<Self> {
-        Self::of(&Root::real(), &directory.canonicalize().ok()?).ok()
+    pub(super) fn containing(directory: &Path) -> Option<Self> {
+        Self::of(&HostRoot::real(), &directory.canonicalize().ok()?).ok()
     }
 
     /// Does a program serve it? Then the kernel cannot know which other mounts show the same files.
-    fn has_server(&self) -> bool {
+    fn is_served_by_process(&self) -> bool {
         let kind = self.file_system.split('.').next().unwrap_or_default();
         ["fuse", "fuseblk", "virtiofs", "9p", "vboxsf"].contains(&kind)
     }
 
     /// Its device, if a lock here may not keep out a process that has the same files through another mount.
-    pub(super) fn scope_of_locks(self) -> Option<String> {
+    pub(super) fn lock_scope(self) -> Option<String> {
         // NFS shows `nolock` as the first of these. The last one is of SMB.
         let options = ["local_lock=all", "local_lock=flock", "nobrl"];
-        let is_confined = self.has_server() || options.iter().any(|it| self.has_option(it));
+        let is_confined =
+            self.is_served_by_process() || options.iter().any(|it| self.has_option(it));
         is_confined.then_some(self.device)
     }
 
     /// Why direct I/O would not do here what it says, even if the file system accepts it. A FUSE server, for one, need
     /// not make a write durable unless a sync follows.
-    pub(super) fn direct_io_flaw(&self) -> Option<String> {
+    pub(super) fn direct_io_problem(&self) -> Option<String> {
         let cache = "scrubs may read its cache instead of the disk";
-        if self.has_server() {
+        if self.is_served_by_process() {
             let kind = &self.file_system;
             return Some(format!(
                 "{kind} is as durable as its server makes a sync, and {cache}"
@@ -74,7 +75,7 @@ impl Mount {
     }
 
     /// The folders of the disks that hold the data: for a logical volume or a RAID, those that it is made of.
-    pub(super) fn disks(&self, root: &Root) -> Result<Vec<String>, String> {
+    pub(super) fn disks(&self, root: &HostRoot) -> Result<Vec<String>, String> {
         if self.device.starts_with("0:") {
             return Err(format!("{} names no block device", self.file_system));
         }
@@ -98,14 +99,15 @@ impl Mount {
     }
 
     /// Is all or a part of it in memory: the file system itself, a disk below it, or the file of a loop device?
-    pub(super) fn is_in_memory(&self, root: &Root) -> bool {
+    pub(super) fn is_in_memory(&self, root: &HostRoot) -> bool {
         let is_of_memory = |mount: &Self| {
             ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&mount.file_system.as_str())
         };
         let is_disk_of_memory = |disk: &String| {
             let file = root.text(&format!("{disk}/loop/backing_file"));
-            let below = file.and_then(|file| Self::of(root, Path::new(&file)));
-            is_called(disk, &["ram", "zram"]) || below.is_ok_and(|below| is_of_memory(&below))
+            let backing = file.and_then(|file| Self::of(root, Path::new(&file)));
+            has_name_prefix(disk, &["ram", "zram"])
+                || backing.is_ok_and(|backing| is_of_memory(&backing))
         };
         is_of_memory(self)
             || self
@@ -114,9 +116,9 @@ impl Mount {
     }
 
     /// Are all disks below it known, and none of them virtual by its name?
-    pub(super) fn is_on_real_disks(&self, root: &Root) -> bool {
+    pub(super) fn is_on_real_disks(&self, root: &HostRoot) -> bool {
         let is_virtual =
-            |disk: &String| is_called(disk, &["vd", "xvd", "loop", "dm-", "ram", "zram"]);
+            |disk: &String| has_name_prefix(disk, &["vd", "xvd", "loop", "dm-", "ram", "zram"]);
         self.disks(root)
             .is_ok_and(|disks| !disks.iter().any(is_virtual))
     }
@@ -124,13 +126,13 @@ impl Mount {
     fn parse(line: &str) -> Option<Self> {
         let (mount, kind) = line.split_once(" - ")?;
         let mut point = mount.split(' ').nth(4)?.to_owned();
-        for (escape, letter) in [
+        for (escape, character) in [
             (r"\040", " "),
             (r"\011", "\t"),
             (r"\012", "\n"),
             (r"\134", r"\"),
         ] {
-            point = point.replace(escape, letter);
+            point = point.replace(escape, character);
         }
         Some(Self {
             point,
@@ -143,11 +145,11 @@ impl Mount {
 
 /// Returns the folders of the disks at the bottom of the block device that `link` leads to. A plain disk is its own
 /// only member.
-pub(super) fn member_disks(root: &Root, link: &str) -> Result<Vec<String>, String> {
+pub(super) fn member_disks(root: &HostRoot, link: &str) -> Result<Vec<String>, String> {
     let mut disks = Vec::new();
     let mut links = vec![link.to_owned()];
     while let Some(link) = links.pop() {
-        let disk = root.owner(&link, "queue")?;
+        let disk = root.ancestor_with(&link, "queue")?;
         let parts = root.names(&format!("{disk}/slaves"))?;
         links.extend(parts.iter().map(|part| format!("{disk}/slaves/{part}")));
         if parts.is_empty() && !disks.contains(&disk) {
@@ -179,30 +181,30 @@ pub(super) fn file_systems(data: &Path) -> Vec<PathBuf> {
     folders
 }
 
-fn mount_id(root: &Root, path: &Path) -> Option<String> {
+fn mount_id(root: &HostRoot, path: &Path) -> Option<String> {
     let opened = open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
     let details = format!("/proc/self/fdinfo/{}", opened.as_raw_fd());
     root.row(&details, "mnt_id:").ok()?.pop()
 }
 
 /// Does the name of the disk with this folder begin with one of these?
-fn is_called(disk: &str, prefixes: &[&str]) -> bool {
+fn has_name_prefix(disk: &str, prefixes: &[&str]) -> bool {
     let name = disk.rsplit('/').next().unwrap_or(disk);
     prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// The I/O scheduler of a disk. The kernel lists all, with the one in use in brackets.
-pub(super) fn scheduler(root: &Root, disk: &str) -> Result<String, String> {
+pub(super) fn scheduler(root: &HostRoot, disk: &str) -> Result<String, String> {
     let all = root.text(&format!("{disk}/queue/scheduler"))?;
     Ok(all.split(['[', ']']).nth(1).unwrap_or(&all).to_owned())
 }
 
 /// The links to the network cards that are not down. Bridges, bonds and the loopback have no device.
-pub(super) fn network_cards(root: &Root) -> Result<Vec<String>, String> {
+pub(super) fn network_cards(root: &HostRoot) -> Result<Vec<String>, String> {
     let mut cards = Vec::new();
     for name in root.names("/sys/class/net")? {
         let card = format!("/sys/class/net/{name}/device");
-        if root.has(&card) && root.text(&format!("/sys/class/net/{name}/operstate"))? != "down" {
+        if root.exists(&card) && root.text(&format!("/sys/class/net/{name}/operstate"))? != "down" {
             cards.push(card);
         }
     }

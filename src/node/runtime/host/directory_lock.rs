@@ -11,7 +11,7 @@
 
 use super::lock_marker::LockMarker;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::limits::{LOCK_PATIENCE, LOCK_PAUSE};
+use crate::runtime::limits::{LOCK_POLL_INTERVAL, LOCK_TIMEOUT};
 use rustix::fs::{
     CWD, FlockOperation, Mode, OFlags, Stat, flock, ftruncate, major, minor, openat, stat,
 };
@@ -56,7 +56,7 @@ impl DirectoryLock {
             Err(Errno::WOULDBLOCK) => Ok(Some(holder(&file))),
             Err(error) => Err(failed(error)),
         };
-        if let Some(holder) = once_the_dead_let_go(attempt)? {
+        if let Some(holder) = wait_for_dead_holder(attempt)? {
             return Err(RuntimeError::DirectoryLocked {
                 directory: directory.to_owned(),
                 holder,
@@ -65,13 +65,13 @@ impl DirectoryLock {
         let (marker, file) = (Some(LockMarker::set(directory)?), Arc::new(file));
         HELD_COUNT.fetch_add(1, Ordering::Relaxed);
         let lock = Self { marker, file };
-        lock.name_holder().map_err(failed)?;
+        lock.write_holder_pid().map_err(failed)?;
         Ok(lock)
     }
 
     /// Overwrites the old content and then cuts the file. If the file were emptied first, a full disk might have no
     /// block for it. That can also happen to a new file; the name is only for people, so it is no error.
-    fn name_holder(&self) -> rustix::io::Result<()> {
+    fn write_holder_pid(&self) -> rustix::io::Result<()> {
         let name = format!("{}\n", std::process::id());
         match rustix::io::pwrite(&self.file, name.as_bytes(), 0) {
             Ok(count) => ftruncate(&self.file, count as u64),
@@ -100,9 +100,9 @@ impl DirectoryLock {
             Err(Errno::NOENT) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        once_the_dead_let_go(|| {
+        wait_for_dead_holder(|| {
             let locks = fs::read_to_string("/proc/locks")?;
-            Ok(locks.lines().find_map(|line| holder_in(line, &file)))
+            Ok(locks.lines().find_map(|line| parse_holder(line, &file)))
         })
     }
 }
@@ -117,11 +117,11 @@ impl Drop for DirectoryLock {
     }
 }
 
-/// Waits while a dead process holds the lock, up to [`LOCK_PATIENCE`].
-fn once_the_dead_let_go<E>(
+/// Waits while a dead process holds the lock, up to [`LOCK_TIMEOUT`].
+fn wait_for_dead_holder<E>(
     mut holder: impl FnMut() -> Result<Option<String>, E>,
 ) -> Result<Option<String>, E> {
-    let mut patience = LOCK_PATIENCE;
+    let mut remaining = LOCK_TIMEOUT;
     loop {
         let Some(process) = holder()? else {
             return Ok(None);
@@ -129,13 +129,13 @@ fn once_the_dead_let_go<E>(
         if is_alive(&process) {
             return Ok(Some(process));
         }
-        let Some(left) = patience.checked_sub(LOCK_PAUSE) else {
+        let Some(left) = remaining.checked_sub(LOCK_POLL_INTERVAL) else {
             return Ok(Some(format!(
                 "{process}, which has ended, but its last writes are still under way"
             )));
         };
-        patience = left;
-        thread::sleep(LOCK_PAUSE);
+        remaining = left;
+        thread::sleep(LOCK_POLL_INTERVAL);
     }
 }
 
@@ -160,19 +160,19 @@ fn is_alive(process: &str) -> bool {
 
 /// The process in a line such as `1: FLOCK  ADVISORY  WRITE 4711 fe:00:131090 0 EOF`, if it is about `file`. A line of
 /// one that waits has an arrow in the second place.
-fn holder_in(line: &str, file: &Stat) -> Option<String> {
+fn parse_holder(line: &str, file: &Stat) -> Option<String> {
     let mut words = line.split_whitespace().skip(1);
     let is_flock = words.next() == Some("FLOCK");
-    let (process, place) = (words.nth(2)?, words.next()?);
-    let mut parts = place.split(':');
+    let (process, file_id) = (words.nth(2)?, words.next()?);
+    let mut parts = file_id.split(':');
     let mut device = || u32::from_str_radix(parts.next()?, 16).ok();
     let device = (device()?, device()?);
     let inode = parts.next()?.parse::<u64>().ok()?;
     let own = (major(file.st_dev), minor(file.st_dev));
     // A file system without a device of its own may show another number in each place.
     let is_own_device = device == own || own.0 == 0;
-    let is_it = is_flock && inode == file.st_ino && is_own_device;
-    is_it.then(|| process.to_owned())
+    let is_match = is_flock && inode == file.st_ino && is_own_device;
+    is_match.then(|| process.to_owned())
 }
 
 /// The process id in the file.
@@ -230,9 +230,9 @@ mod tests {
         );
         drop(ring);
         // The kernel takes a ring apart when it has time.
-        let attempts = LOCK_PATIENCE.as_millis() / LOCK_PAUSE.as_millis();
+        let attempts = LOCK_TIMEOUT.as_millis() / LOCK_POLL_INTERVAL.as_millis();
         let is_free = (0..attempts).any(|_| {
-            thread::sleep(LOCK_PAUSE);
+            thread::sleep(LOCK_POLL_INTERVAL);
             DirectoryLock::acquire(directory.path()).is_ok()
         });
         assert!(is_free);
@@ -265,7 +265,7 @@ mod tests {
         drop(held);
         // A child that another test is starting may still have a copy of the file.
         assert!((0..2_000).any(|_| {
-            thread::sleep(LOCK_PAUSE);
+            thread::sleep(LOCK_POLL_INTERVAL);
             DirectoryLock::holder_of(directory.path())
                 .unwrap()
                 .is_none()
@@ -277,20 +277,20 @@ mod tests {
     fn a_line_of_another_file_another_kind_or_one_that_waits_names_nobody() {
         let mut file = stat("/").unwrap();
         file.st_dev = makedev(254, 1);
-        let place = |inode| {
+        let file_id = |inode| {
             format!(
                 "{:02x}:{:02x}:{inode}",
                 major(file.st_dev),
                 minor(file.st_dev)
             )
         };
-        let own = place(file.st_ino);
+        let own = file_id(file.st_ino);
         let line = format!("1: FLOCK  ADVISORY  WRITE 4711 {own} 0 EOF");
-        assert_eq!(holder_in(&line, &file).as_deref(), Some("4711"));
+        assert_eq!(parse_holder(&line, &file).as_deref(), Some("4711"));
         for other in [
             format!(
                 "1: FLOCK  ADVISORY  WRITE 4711 {} 0 EOF",
-                place(file.st_ino + 1)
+                file_id(file.st_ino + 1)
             ),
             format!("1: POSIX  ADVISORY  WRITE 4711 {own} 0 EOF"),
             format!("1: -> FLOCK  ADVISORY  WRITE 4711 {own} 0 EOF"),
@@ -300,7 +300,7 @@ mod tests {
             ),
             String::new(),
         ] {
-            assert_eq!(holder_in(&other, &file), None, "{other}");
+            assert_eq!(parse_holder(&other, &file), None, "{other}");
         }
     }
 

@@ -25,17 +25,17 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Time between two looks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A message to the watch.
-enum Word {
+enum WatchCommand {
     Begin,
     End,
 }
 
 /// A watch that runs.
 pub struct DirectoryWatch {
-    tell: Sender<Word>,
+    sender: Sender<WatchCommand>,
     thread: JoinHandle<Option<PathBuf>>,
 }
 
@@ -52,39 +52,42 @@ impl DirectoryWatch {
         on_missing: impl FnOnce(&Path) + Send + 'static,
     ) -> io::Result<Self> {
         let directory = directory.to_owned();
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         let thread = std::thread::Builder::new()
             .name("watch".to_owned())
             .spawn(move || {
-                let Ok(Word::Begin) = told.recv() else {
+                let Ok(WatchCommand::Begin) = receiver.recv() else {
                     return None;
                 };
-                let missing = watch(&Expected::find(&directory, &lock, log_count), &told)?;
+                let missing = watch(
+                    &ExpectedFiles::find(&directory, &lock, log_count),
+                    &receiver,
+                )?;
                 on_missing(&missing);
                 Some(missing)
             })?;
-        Ok(Self { tell, thread })
+        Ok(Self { sender, thread })
     }
 
     /// A function that starts the watch, callable from any thread. Before that, the directory is still being created.
-    pub fn beginning(&self) -> impl FnOnce() + Send + use<> {
-        let tell = self.tell.clone();
+    pub fn start_trigger(&self) -> impl FnOnce() + Send + use<> {
+        let sender = self.sender.clone();
         move || {
             // A watch that has ended needs no beginning.
-            let _ = tell.send(Word::Begin);
+            let _ = sender.send(WatchCommand::Begin);
         }
     }
 
     /// Ends the watch, and gives what was missing, if anything was.
     pub fn finish(self) -> Option<PathBuf> {
         // A watch that has ended by itself listens no more.
-        let _ = self.tell.send(Word::End);
+        let _ = self.sender.send(WatchCommand::End);
         self.thread.join().unwrap_or(None)
     }
 }
 
 /// Checks the directory until something is missing, or until the watch is stopped.
-fn watch(expected: &Expected, told: &Receiver<Word>) -> Option<PathBuf> {
+fn watch(expected: &ExpectedFiles, receiver: &Receiver<WatchCommand>) -> Option<PathBuf> {
     let mut is_over = false;
     loop {
         // Also when the node ends: a log that could not make a file may have noticed it first.
@@ -92,9 +95,9 @@ fn watch(expected: &Expected, told: &Receiver<Word>) -> Option<PathBuf> {
         if missing.is_some() || is_over {
             return missing;
         }
-        is_over = match told.recv_timeout(LOOK_INTERVAL) {
-            Ok(Word::Begin) | Err(RecvTimeoutError::Timeout) => false,
-            Ok(Word::End) | Err(RecvTimeoutError::Disconnected) => true,
+        is_over = match receiver.recv_timeout(POLL_INTERVAL) {
+            Ok(WatchCommand::Begin) | Err(RecvTimeoutError::Timeout) => false,
+            Ok(WatchCommand::End) | Err(RecvTimeoutError::Disconnected) => true,
         };
     }
 }
@@ -103,32 +106,32 @@ fn watch(expected: &Expected, told: &Receiver<Word>) -> Option<PathBuf> {
 type FileIdentity = (u64, u64);
 
 /// The files that must exist at each check.
-struct Expected {
+struct ExpectedFiles {
     /// Paths that must refer to the same files as at the start.
-    same: Vec<(PathBuf, FileIdentity)>,
+    unchanged: Vec<(PathBuf, FileIdentity)>,
     /// Any of that name.
-    there: Vec<PathBuf>,
+    existing: Vec<PathBuf>,
 }
 
-impl Expected {
+impl ExpectedFiles {
     /// The files that a running node needs. It may serve already, so some of them may be gone by now.
     fn find(directory: &Path, lock: &OwnedFd, log_count: u32) -> Self {
         let mut expected = Self {
-            same: Vec::new(),
-            there: manifest::FILE_NAMES
+            unchanged: Vec::new(),
+            existing: manifest::FILE_NAMES
                 .map(|name| directory.join(name))
                 .to_vec(),
         };
         if let Ok(found) = fstat(lock) {
             let path = directory.join(super::directory_lock::FILE_NAME);
-            expected.same.push((path, identity(&found)));
+            expected.unchanged.push((path, identity(&found)));
         }
         for log in (0..log_count).map(|id| log_directory(directory, id)) {
             let manifests = manifest::FILE_NAMES.map(|name| log.join(name));
-            expected.there.extend(manifests);
+            expected.existing.extend(manifests);
 
             if let Ok(found) = stat(&log) {
-                expected.same.push((log, identity(&found)));
+                expected.unchanged.push((log, identity(&found)));
             }
         }
         expected
@@ -138,11 +141,13 @@ impl Expected {
     fn missing(&self) -> Option<PathBuf> {
         let is_other = |(path, known): &&(PathBuf, FileIdentity)| match stat(path) {
             Ok(found) => identity(&found) != *known,
-            Err(error) => says_gone(error),
+            Err(error) => is_gone_error(error),
         };
-        let is_gone = |path: &&PathBuf| stat(path.as_path()).is_err_and(says_gone);
-        let other = self.same.iter().find(is_other).map(|(path, _)| path);
-        other.or_else(|| self.there.iter().find(is_gone)).cloned()
+        let is_gone = |path: &&PathBuf| stat(path.as_path()).is_err_and(is_gone_error);
+        let other = self.unchanged.iter().find(is_other).map(|(path, _)| path);
+        other
+            .or_else(|| self.existing.iter().find(is_gone))
+            .cloned()
     }
 }
 
@@ -150,7 +155,7 @@ fn identity(found: &Stat) -> FileIdentity {
     (found.st_dev, found.st_ino)
 }
 
-fn says_gone(error: Errno) -> bool {
+fn is_gone_error(error: Errno) -> bool {
     matches!(error, Errno::NOENT | Errno::NOTDIR)
 }
 
@@ -176,7 +181,7 @@ mod tests {
     /// What is missing after `harm`.
     fn missing_after(harm: impl FnOnce(&Path)) -> Option<String> {
         let (directory, lock) = node();
-        let expected = Expected::find(directory.path(), &lock.file().unwrap(), 1);
+        let expected = ExpectedFiles::find(directory.path(), &lock.file().unwrap(), 1);
         assert_eq!(expected.missing(), None);
         harm(directory.path());
         let missing = expected.missing()?;
@@ -214,7 +219,7 @@ mod tests {
         let (directory, lock) = node();
         let log = directory.path().join("log-0");
         fs::remove_dir_all(&log).unwrap();
-        let expected = Expected::find(directory.path(), &lock.file().unwrap(), 1);
+        let expected = ExpectedFiles::find(directory.path(), &lock.file().unwrap(), 1);
         assert_eq!(expected.missing(), Some(log.join("manifest.a")));
     }
 

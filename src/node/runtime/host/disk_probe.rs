@@ -14,7 +14,7 @@ pub(super) mod write_cache;
 
 use super::devices::{Mount, file_systems};
 use super::directory_lock;
-use super::root::Root;
+use super::root::HostRoot;
 use crate::config::DirectIo;
 use crate::runtime::clock::BootClock;
 use crate::runtime::error::RuntimeError;
@@ -47,7 +47,7 @@ pub enum Durability {
     /// It was seen.
     Proven,
     /// By the device's word.
-    Told,
+    Reported,
     /// Unknown.
     Unproven,
 }
@@ -63,7 +63,7 @@ pub enum Hazard {
 }
 
 impl Hazard {
-    pub(super) fn of(root: &Root, mount: &Mount) -> Option<Self> {
+    pub(super) fn of(root: &HostRoot, mount: &Mount) -> Option<Self> {
         if mount.is_in_memory(root) {
             return Some(Self::InMemory);
         }
@@ -137,8 +137,8 @@ pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeErr
         path: directory.join(FILE_NAME),
         source: error.into(),
     };
-    let (root, mount) = (Root::real(), Mount::below(directory));
-    let direct = match mount.as_ref().and_then(Mount::direct_io_flaw) {
+    let (root, mount) = (HostRoot::real(), Mount::containing(directory));
+    let direct = match mount.as_ref().and_then(Mount::direct_io_problem) {
         Some(flaw) => Err(flaw),
         None if wanted == DirectIo::Off => Err("io.direct is off".to_owned()),
         None => match time_writes(directory, FileAccess::Direct) {
@@ -171,7 +171,7 @@ pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeErr
         synchronous_write_ns,
         durability: Durability::Unproven,
     };
-    facts.durability = facts.judge();
+    facts.durability = facts.classify_durability();
     Ok(facts)
 }
 
@@ -240,7 +240,7 @@ impl DiskFacts {
     }
 
     /// Returns the durability of the worst disk.
-    fn judge(&self) -> Durability {
+    fn classify_durability(&self) -> Durability {
         // A plain buffered write does not reach the device, so the difference would show more than the flush.
         let flush_is_seen = self.access() == FileAccess::Direct
             && self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
@@ -253,7 +253,7 @@ impl DiskFacts {
             WriteCache::Through | WriteCache::Unknown if flush_is_seen && is_single_disk => {
                 Durability::Proven
             }
-            WriteCache::Through if !self.is_virtual => Durability::Told,
+            WriteCache::Through if !self.is_virtual => Durability::Reported,
             WriteCache::Flushed
             | WriteCache::NeverFlushed
             | WriteCache::Through
@@ -380,22 +380,34 @@ mod tests {
 
     #[test]
     fn a_flush_that_takes_time_is_proof_and_one_that_does_not_is_none() {
-        assert_eq!(facts(&[Flushed], 40, 100).judge(), Durability::Proven);
-        assert_eq!(facts(&[Flushed], 40, 50).judge(), Durability::Unproven);
-        assert_eq!(facts(&[Unknown], 40, 41).judge(), Durability::Unproven);
-        let (write_ns, synchronous) = NOT_TIMED;
         assert_eq!(
-            facts(&[Flushed], write_ns, synchronous).judge(),
+            facts(&[Flushed], 40, 100).classify_durability(),
+            Durability::Proven
+        );
+        assert_eq!(
+            facts(&[Flushed], 40, 50).classify_durability(),
             Durability::Unproven
         );
-        assert_eq!(facts(&[Bypassed], 40, 41).judge(), Durability::Proven);
+        assert_eq!(
+            facts(&[Unknown], 40, 41).classify_durability(),
+            Durability::Unproven
+        );
+        let (write_ns, synchronous) = NOT_TIMED;
+        assert_eq!(
+            facts(&[Flushed], write_ns, synchronous).classify_durability(),
+            Durability::Unproven
+        );
+        assert_eq!(
+            facts(&[Bypassed], 40, 41).classify_durability(),
+            Durability::Proven
+        );
         let virtual_one = facts(&[Through], 40, 41);
-        assert_eq!(virtual_one.judge(), Durability::Unproven);
+        assert_eq!(virtual_one.classify_durability(), Durability::Unproven);
         let real_one = DiskFacts {
             is_virtual: false,
             ..virtual_one
         };
-        assert_eq!(real_one.judge(), Durability::Told);
+        assert_eq!(real_one.classify_durability(), Durability::Reported);
     }
 
     #[test]
@@ -403,7 +415,7 @@ mod tests {
         for hazard in [Hazard::InMemory, Hazard::NoFlushes] {
             let mut facts = facts(&[Bypassed], 40, 100);
             facts.hazard = Some(hazard);
-            assert_eq!(facts.judge(), Durability::Unproven);
+            assert_eq!(facts.classify_durability(), Durability::Unproven);
             assert!(!facts.is_persistent());
             facts.caches = vec![Through];
             assert_eq!(facts.is_persistent(), hazard == Hazard::NoFlushes);
@@ -415,13 +427,13 @@ mod tests {
         for (caches, is_virtual, durability) in [
             ([Bypassed, Flushed], true, Durability::Proven),
             ([Flushed, Through], true, Durability::Unproven),
-            ([Bypassed, Through], false, Durability::Told),
+            ([Bypassed, Through], false, Durability::Reported),
             ([Bypassed, Unknown], false, Durability::Unproven),
             ([NeverFlushed, Through], false, Durability::Unproven),
         ] {
             let mut facts = facts(&caches, 40, 100);
             facts.is_virtual = is_virtual;
-            assert_eq!(facts.judge(), durability, "{caches:?}");
+            assert_eq!(facts.classify_durability(), durability, "{caches:?}");
             facts.hazard = Some(Hazard::NoFlushes);
             assert!(!facts.is_persistent(), "{caches:?}");
             facts.caches = vec![Through, Through];
@@ -433,7 +445,7 @@ mod tests {
     fn the_times_of_a_buffered_file_prove_no_flush() {
         let mut facts = facts(&[Flushed], 1, 100);
         facts.buffered_because = Some(String::new());
-        assert_eq!(facts.judge(), Durability::Unproven);
+        assert_eq!(facts.classify_durability(), Durability::Unproven);
     }
 
     #[test]

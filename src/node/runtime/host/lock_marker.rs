@@ -10,7 +10,7 @@
 //! only be paused.
 
 use super::devices::Mount;
-use super::root::Root;
+use super::root::HostRoot;
 use crate::runtime::error::RuntimeError;
 use std::fs::{self, File};
 use std::io;
@@ -70,11 +70,14 @@ pub fn is_lock_marker(name: &str) -> bool {
 
 /// The kernel gives the number of a device to another mount only when no process has a file of the first one open.
 fn own_name(directory: &Path) -> String {
-    let Some(device) = Mount::below(directory).and_then(Mount::scope_of_locks) else {
+    let Some(device) = Mount::containing(directory).and_then(Mount::lock_scope) else {
         return LOCAL.to_owned();
     };
     let [machine, boot] = ["/etc/machine-id", "/proc/sys/kernel/random/boot_id"].map(|path| {
-        let id = Root::real().text(path).unwrap_or_default().replace('-', "");
+        let id = HostRoot::real()
+            .text(path)
+            .unwrap_or_default()
+            .replace('-', "");
         id.get(..ID_DIGITS).unwrap_or_default().to_owned()
     });
     format!("lock.{machine}.{boot}.{}", device.replace(':', "-"))

@@ -7,7 +7,7 @@
 pub(super) mod usable;
 
 use super::allocator;
-use super::root::Root;
+use super::root::HostRoot;
 use margay_engine::limits::MemoryUse;
 use rustix::process::{Resource, getrlimit};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -15,18 +15,18 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 /// The most that is taken off the resident memory, as a share of the limit.
-const GAPS_SHARE: u64 = 25;
+const GAPS_DIVISOR: u64 = 25;
 /// Resource limits also count what is mapped and not touched: stacks, and the allocator's margins.
 const MAPPED_BYTES_PER_THREAD: u64 = 2 << 20;
 const MAPPED_BYTES: u64 = 16 << 20;
 /// And the allocator rounds sizes up, so with some sizes this share of what it maps is never touched.
-const ROUNDING_SHARE: u64 = 4;
+const ROUNDING_DIVISOR: u64 = 4;
 /// No node grows faster than this, so the next look can wait for the time that the room lasts at this pace.
-const BYTES_PER_MILLISECOND: u64 = 2 << 20;
+const GROWTH_BYTES_PER_MS_MAX: u64 = 2 << 20;
 const PAUSE_MS_MIN: u64 = 10;
 const PAUSE_MS_MAX: u64 = 500;
 /// The limits are read again after so many looks: an administrator may change those of a running process.
-const LOOKS_PER_LIMIT: u64 = 8;
+const SAMPLES_PER_LIMIT_READ: u64 = 8;
 
 /// Zero until the memory is watched.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -58,16 +58,16 @@ pub fn usage() -> Option<MemoryUse> {
 /// The least of the usable memory of the host, the limits of the control groups, and what the resource limits leave.
 #[must_use]
 pub fn limit_bytes() -> Option<u64> {
-    let root = Root::real();
-    let number = |path: &str, title: &str| root.row(path, title).ok()?.first()?.parse::<u64>().ok();
-    let own = |title: &str| number("/proc/self/status", title).unwrap_or(0);
+    let root = HostRoot::real();
+    let number = |path: &str, label: &str| root.row(path, label).ok()?.first()?.parse::<u64>().ok();
+    let own = |label: &str| number("/proc/self/status", label).unwrap_or(0);
     let untouched = MAPPED_BYTES + own("Threads:") * MAPPED_BYTES_PER_THREAD;
     let not_data = own("VmSize:").saturating_sub(own("VmData:")) << 10;
     let left = |resource: Resource, taken: u64| {
         getrlimit(resource)
             .current
             .map(|it| it.saturating_sub(taken))
-            .map(|it| (it - it / ROUNDING_SHARE).max(1))
+            .map(|it| (it - it / ROUNDING_DIVISOR).max(1))
     };
     let limits = [
         usable::bytes(&root).ok(),
@@ -97,12 +97,12 @@ pub fn watch(
     };
     let mut gauge = Gauge::default();
     read_limit();
-    gauge.look();
+    gauge.sample();
     let measure = move || {
         prepare_thread();
         for count in 1_u64.. {
-            thread::sleep(gauge.look());
-            if count.is_multiple_of(LOOKS_PER_LIMIT) {
+            thread::sleep(gauge.sample());
+            if count.is_multiple_of(SAMPLES_PER_LIMIT_READ) {
                 read_limit();
             }
         }
@@ -122,7 +122,7 @@ struct Gauge {
 
 impl Gauge {
     /// Returns the time until the next look.
-    fn look(&mut self) -> Duration {
+    fn sample(&mut self) -> Duration {
         let (allocated, limit) = (allocator::allocated_bytes(), LIMIT_BYTES.load(Relaxed));
         let (resident, of_files) = resident_and_file_bytes().unwrap_or((allocated, 0));
         let used = self.used_bytes(allocated, resident, limit);
@@ -131,8 +131,10 @@ impl Gauge {
             Relaxed,
         );
         UNCOUNTED_BYTES.store(used.cast_signed() - allocated.cast_signed(), Relaxed);
-        let room = (limit - limit / 10).saturating_sub(used);
-        Duration::from_millis((room / BYTES_PER_MILLISECOND).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX))
+        let headroom = (limit - limit / 10).saturating_sub(used);
+        Duration::from_millis(
+            (headroom / GROWTH_BYTES_PER_MS_MAX).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX),
+        )
     }
 
     fn used_bytes(&mut self, allocated: u64, resident: u64, limit: u64) -> u64 {
@@ -141,7 +143,7 @@ impl Gauge {
                 (allocated, resident.saturating_sub(allocated));
         }
         (allocated + self.overhead_bytes)
-            .clamp(resident.saturating_sub(limit / GAPS_SHARE), resident)
+            .clamp(resident.saturating_sub(limit / GAPS_DIVISOR), resident)
     }
 }
 

@@ -21,7 +21,7 @@ impl ShardPlacement {
     ///
     /// # Errors
     /// If this process may not use the core.
-    pub(crate) fn take(self) -> io::Result<()> {
+    pub(crate) fn pin_this_thread(self) -> io::Result<()> {
         let Self::Core(core) = self else {
             return Ok(());
         };
@@ -50,7 +50,7 @@ pub struct HostCores {
 impl HostCores {
     /// Why these shards should not keep their cores busy, if there is a reason.
     #[must_use]
-    pub fn against_polling(&self, shards: &[ShardPlacement]) -> Option<&'static str> {
+    pub fn reason_not_to_poll(&self, shards: &[ShardPlacement]) -> Option<&'static str> {
         if shards.contains(&ShardPlacement::Anywhere) {
             return Some("they are not pinned");
         }
@@ -59,14 +59,15 @@ impl HostCores {
     }
 
     /// Asks the kernel.
-    pub fn find() -> Self {
+    pub fn detect() -> Self {
         let allowed = allowed_cores();
         Self {
             quota: thread::available_parallelism().map_or(allowed.len(), usize::from),
             allowed,
-            isolated: listed("isolated"),
+            isolated: read_core_list("isolated"),
             can_pin: |core| {
-                let trial = thread::Builder::new().spawn(move || ShardPlacement::Core(core).take());
+                let trial = thread::Builder::new()
+                    .spawn(move || ShardPlacement::Core(core).pin_this_thread());
                 trial.is_ok_and(|trial| matches!(trial.join(), Ok(Ok(()))))
             },
         }
@@ -81,18 +82,18 @@ pub fn allowed_cores() -> Vec<usize> {
             .filter(|core| set.is_set(*core))
             .collect(),
         // The host could have more cores than a set has room for.
-        Err(_) => listed("online"),
+        Err(_) => read_core_list("online"),
     }
 }
 
 /// The physical core of a hardware thread, named by its first thread. Without a topology, each is a core of its own.
 #[must_use]
 pub fn physical_core(thread: usize) -> usize {
-    let siblings = listed(&format!("cpu{thread}/topology/thread_siblings_list"));
+    let siblings = read_core_list(&format!("cpu{thread}/topology/thread_siblings_list"));
     siblings.first().copied().unwrap_or(thread)
 }
 
-fn listed(name: &str) -> Vec<usize> {
+fn read_core_list(name: &str) -> Vec<usize> {
     let list = fs::read_to_string(format!("/sys/devices/system/cpu/{name}"));
     parse_core_list(list.unwrap_or_default().trim()).unwrap_or_default()
 }
@@ -118,7 +119,7 @@ pub fn parse_core_list(list: &str) -> Option<Vec<usize>> {
 }
 
 /// Keeps this thread, and those that it starts, on the cores without a shard.
-pub fn keep_off(shards: &[ShardPlacement]) {
+pub fn avoid_shard_cores(shards: &[ShardPlacement]) {
     let mut cores = CpuSet::new();
     for core in allowed_cores() {
         if core < CpuSet::MAX_CPU && !shards.contains(&ShardPlacement::Core(core)) {

@@ -45,12 +45,12 @@ impl Signals {
         let mut ignored = SigSet::empty();
         for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2] {
             // A server of somebody's own may have started threads before, which do not inherit the mask.
-            signal_hook::flag::register(signal as i32, Arc::default()).map_err(refused)?;
+            signal_hook::flag::register(signal as i32, Arc::default()).map_err(signal_error)?;
             ignored.add(signal);
         }
         ignored
             .thread_block()
-            .map_err(|error| refused(error.into()))?;
+            .map_err(|error| signal_error(error.into()))?;
         Ok(signals)
     }
 
@@ -76,31 +76,35 @@ impl Signals {
         for signal in signals {
             set.add(*signal);
         }
-        set.thread_block().map_err(|error| refused(error.into()))?;
+        set.thread_block()
+            .map_err(|error| signal_error(error.into()))?;
         let descriptor = SignalFd::with_flags(&set, SfdFlags::SFD_CLOEXEC);
-        let descriptor = descriptor.map_err(|error| refused(error.into()))?;
-        let descriptor = descriptor.as_fd().try_clone_to_owned().map_err(refused)?;
+        let descriptor = descriptor.map_err(|error| signal_error(error.into()))?;
+        let descriptor = descriptor
+            .as_fd()
+            .try_clone_to_owned()
+            .map_err(signal_error)?;
         Ok(Self { descriptor })
     }
 
-    /// The same signals, each of which arrives only after `first` has run on another thread.
+    /// The same signals, each of which arrives only after `hook` has run on another thread.
     ///
     /// # Errors
     /// `Kernel` when there is no descriptor or thread left.
-    pub fn after(self, first: impl Fn() + Send + 'static) -> Result<Self, RuntimeError> {
-        let (reader, mut writer) = io::pipe().map_err(refused)?;
+    pub fn with_hook(self, hook: impl Fn() + Send + 'static) -> Result<Self, RuntimeError> {
+        let (reader, mut writer) = io::pipe().map_err(signal_error)?;
         // If this ends, the closed pipe reads as a signal. So a process never becomes deaf to them.
         let relay = move || {
             let mut signal = [0; SIGNAL_BYTES];
             while retry_on_intr(|| read(&self.descriptor, &mut signal)).is_ok() {
-                first();
+                hook();
                 if writer.write_all(&signal).is_err() {
                     return;
                 }
             }
         };
         let thread = thread::Builder::new().name("signals".to_owned());
-        thread.spawn(relay).map_err(refused)?;
+        thread.spawn(relay).map_err(signal_error)?;
         Ok(Self {
             descriptor: reader.into(),
         })
@@ -110,16 +114,17 @@ impl Signals {
     ///
     /// # Errors
     /// `Kernel`, when the descriptor cannot be read.
-    pub fn came_within(&self, time: Duration) -> Result<bool, RuntimeError> {
-        let time = Timespec::try_from(time).map_err(|_| refused(ErrorKind::InvalidInput.into()))?;
+    pub fn wait_timeout(&self, time: Duration) -> Result<bool, RuntimeError> {
+        let time =
+            Timespec::try_from(time).map_err(|_| signal_error(ErrorKind::InvalidInput.into()))?;
         let mut descriptors = [PollFd::new(&self.descriptor, PollFlags::IN)];
         match poll(&mut descriptors, Some(&time)) {
             // A process that was stopped and goes on sees its wait interrupted.
             Ok(0) | Err(Errno::INTR) => return Ok(false),
             Ok(_) => {}
-            Err(error) => return Err(refused(error.into())),
+            Err(error) => return Err(signal_error(error.into())),
         }
-        take(&self.descriptor).map(|_| true).map_err(refused)
+        take(&self.descriptor).map(|_| true).map_err(signal_error)
     }
 
     /// The descriptor, for another owner to wait on.
@@ -136,7 +141,7 @@ pub(crate) fn take(descriptor: impl AsFd) -> io::Result<u32> {
     Ok(u32::from_ne_bytes([a, b, c, d]))
 }
 
-fn refused(source: io::Error) -> RuntimeError {
+fn signal_error(source: io::Error) -> RuntimeError {
     RuntimeError::Kernel {
         what: "read signals",
         source,
@@ -162,7 +167,7 @@ mod tests {
         let signals = Signals::of(&[Signal::SIGUSR2]).expect("signals can be read");
         let came = || {
             signals
-                .came_within(Duration::from_millis(1))
+                .wait_timeout(Duration::from_millis(1))
                 .expect("it is read")
         };
         assert!(!came());

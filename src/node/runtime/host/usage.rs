@@ -35,6 +35,6 @@ fn cpu_seconds() -> Option<f64> {
     // The name of the program may have spaces. User and system time are the 12th and 13th word after it.
     let (_, rest) = stat.rsplit_once(')')?;
     let times = rest.split_whitespace().skip(11).take(2);
-    let ticks: Option<f64> = times.map(|word| word.parse::<f64>().ok()).sum();
+    let ticks: Option<f64> = times.map(|field| field.parse::<f64>().ok()).sum();
     Some(ticks? / TICKS_PER_SECOND)
 }

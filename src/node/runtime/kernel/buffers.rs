@@ -40,7 +40,7 @@ pub struct ReceiveBufferSizes {
 }
 
 impl ReceiveBufferSizes {
-    pub(crate) const USUAL: Self = Self {
+    pub(crate) const DEFAULT: Self = Self {
         count: 256,
         buffer_bytes: 16 << 10,
     };
@@ -132,14 +132,14 @@ impl ReceiveBuffers {
 
     fn offer(&mut self, id: u16) {
         let offset = usize::from(id) * self.sizes.buffer_bytes as usize;
-        let place = usize::from(self.tail & (self.sizes.count - 1));
+        let index = usize::from(self.tail & (self.sizes.count - 1));
         let entries = self.entries.as_mut_ptr().cast::<BufRingEntry>();
         self.tail = self.tail.wrapping_add(1);
-        // SAFETY: `place` is below the entry count, for which `entries` was allocated, and entries at or behind the
+        // SAFETY: `index` is below the entry count, for which `entries` was allocated, and entries at or behind the
         // tail belong to us until the tail passes them. The buffer's address lies inside `memory`. The tail shares
         // the first entry with fields that `set_*` writes beside it; the kernel reads it atomically.
         unsafe {
-            let entry = &mut *entries.add(place);
+            let entry = &mut *entries.add(index);
             entry.set_addr(self.memory.as_ptr().cast::<u8>().add(offset) as u64);
             entry.set_len(self.sizes.buffer_bytes);
             entry.set_bid(id);

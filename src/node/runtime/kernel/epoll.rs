@@ -14,8 +14,8 @@
 //!   while it is registered.
 
 use super::buffers::{PlainBuffers, ReceiveBufferSizes};
-use super::operation::{Operation, Outcome, Part, Product, Wait};
-use super::request::Started;
+use super::operation::{Operation, OperationOutput, Outcome, SendPart, Wait};
+use super::request::StartedOperation;
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::slots::{Key, Slots};
 use margay_engine::shard::Clock;
@@ -30,14 +30,14 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
 /// Each write to an eventfd and each expiry of a timer is one event, even if nobody reads them.
-const EACH_TIME: EventFlags = EventFlags::IN.union(EventFlags::ET);
+const EDGE_TRIGGERED: EventFlags = EventFlags::IN.union(EventFlags::ET);
 
 /// The epoll of a core.
 pub(super) struct Epoll {
     epoll: OwnedFd,
     events: Vec<Event>,
     /// Operations that were not tried yet.
-    fresh: VecDeque<Key>,
+    submitted: VecDeque<Key>,
     /// Operations that wait, each with the event that it waits for.
     waiters: BTreeMap<u64, Vec<(Key, EventFlags)>>,
     /// Operations to try in this call of `enter`.
@@ -53,7 +53,7 @@ impl Epoll {
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
             // The other half of the buffers is for sockets with much to say, such as those of peers.
             events: Vec::with_capacity(usize::from(sizes.count).div_ceil(2)),
-            fresh: VecDeque::new(),
+            submitted: VecDeque::new(),
             waiters: BTreeMap::new(),
             ready: VecDeque::new(),
             pauses: Pauses::new()?,
@@ -65,17 +65,21 @@ impl Epoll {
     }
 
     /// Lets a descriptor end the sleep in `enter`.
-    pub(super) fn wake_on(&self, bell: &OwnedFd) -> io::Result<()> {
-        let data = EventData::new_u64(number_of(bell));
-        Ok(epoll::add(&self.epoll, bell, data, EACH_TIME)?)
+    pub(super) fn wake_on(&self, wake_fd: &OwnedFd) -> io::Result<()> {
+        let data = EventData::new_u64(fd_number(wake_fd));
+        Ok(epoll::add(&self.epoll, wake_fd, data, EDGE_TRIGGERED)?)
     }
 
     pub(super) fn submit(&mut self, key: Key) {
-        self.fresh.push_back(key);
+        self.submitted.push_back(key);
     }
 
-    pub(super) fn enter(&mut self, started: &Slots<Started>, wait: Wait) -> io::Result<()> {
-        while let Some(key) = self.fresh.pop_front() {
+    pub(super) fn enter(
+        &mut self,
+        started: &Slots<StartedOperation>,
+        wait: Wait,
+    ) -> io::Result<()> {
+        while let Some(key) = self.submitted.pop_front() {
             self.begin(started, key);
         }
         // A socket that is reported and finds no buffer would lose its turn.
@@ -101,7 +105,7 @@ impl Epoll {
         self.outcomes.pop_front()
     }
 
-    fn begin(&mut self, started: &Slots<Started>, key: Key) {
+    fn begin(&mut self, started: &Slots<StartedOperation>, key: Key) {
         let operation = operation_of(started, key);
         if let Operation::Pause { duration } = operation {
             return self.pauses.insert(key, *duration);
@@ -163,7 +167,7 @@ impl Epoll {
                 sent_bytes,
             } => send(socket, parts, *sent_bytes).map(done),
             Operation::Accept { listener } => net::accept_with(listener, SocketFlags::CLOEXEC)
-                .map(|socket| done(0).with(Product::Descriptor(socket))),
+                .map(|socket| done(0).with(OperationOutput::Descriptor(socket))),
             Operation::Connect { socket, .. } => {
                 sockopt::socket_error(socket).flatten().map(|()| done(0))
             }
@@ -187,26 +191,26 @@ impl Epoll {
     }
 
     fn receive(&mut self, key: Key, socket: &OwnedFd) -> Result<Outcome, Errno> {
-        let room = self.buffers.next_free().ok_or(Errno::AGAIN)?;
-        let room_bytes = room.len();
-        let (count, _) = net::recv(socket, room, RecvFlags::DONTWAIT)?;
+        let buffer = self.buffers.next_free().ok_or(Errno::AGAIN)?;
+        let buffer_bytes = buffer.len();
+        let (count, _) = net::recv(socket, buffer, RecvFlags::DONTWAIT)?;
         let outcome = Outcome::last(key, Ok(count));
         if count == 0 {
             return Ok(outcome);
         }
-        if count == room_bytes {
+        if count == buffer_bytes {
             self.ready.push_back(key);
         }
-        let product = Product::Received(self.buffers.lend(count));
+        let output = OperationOutput::Received(self.buffers.lend(count));
         Ok(Outcome {
             is_last: false,
-            ..outcome.with(product)
+            ..outcome.with(output)
         })
     }
 
     fn wait_for(&mut self, key: Key, operation: &Operation) -> Result<(), Errno> {
-        let (descriptor, wanted) = awaited(operation).expect("it waits for a descriptor");
-        let number = number_of(descriptor);
+        let (descriptor, wanted) = awaited_event(operation).expect("it waits for a descriptor");
+        let number = fd_number(descriptor);
         let before = self
             .waiters
             .get(&number)
@@ -218,10 +222,10 @@ impl Epoll {
 
     /// Ends the wait of an operation. Returns whether it waited.
     fn forget(&mut self, key: Key, operation: &Operation) -> bool {
-        let Some((descriptor, _)) = awaited(operation) else {
+        let Some((descriptor, _)) = awaited_event(operation) else {
             return self.pauses.remove(key);
         };
-        let Some(waiters) = self.waiters.get_mut(&number_of(descriptor)) else {
+        let Some(waiters) = self.waiters.get_mut(&fd_number(descriptor)) else {
             return false;
         };
         let Some(at) = waiters.iter().position(|(it, _)| *it == key) else {
@@ -232,7 +236,7 @@ impl Epoll {
         register(&self.epoll, descriptor, before, interest(waiters))
             .expect("the descriptor is open and registered, and less interest takes no memory");
         if waiters.is_empty() {
-            self.waiters.remove(&number_of(descriptor));
+            self.waiters.remove(&fd_number(descriptor));
         }
         true
     }
@@ -269,7 +273,7 @@ fn prepare(operation: &Operation) -> Result<FirstTry, Errno> {
     clippy::wildcard_enum_match_arm,
     reason = "the others wait for no descriptor"
 )]
-fn awaited(operation: &Operation) -> Option<(&OwnedFd, EventFlags)> {
+fn awaited_event(operation: &Operation) -> Option<(&OwnedFd, EventFlags)> {
     match operation {
         Operation::Accept { listener: socket } | Operation::Receive { socket } => {
             Some((socket, EventFlags::IN))
@@ -277,16 +281,16 @@ fn awaited(operation: &Operation) -> Option<(&OwnedFd, EventFlags)> {
         Operation::Send { socket, .. } | Operation::Connect { socket, .. } => {
             Some((socket, EventFlags::OUT))
         }
-        Operation::Watch { file } => Some((file, EACH_TIME)),
+        Operation::Watch { file } => Some((file, EDGE_TRIGGERED)),
         _ => None,
     }
 }
 
-fn operation_of(started: &Slots<Started>, key: Key) -> &Operation {
+fn operation_of(started: &Slots<StartedOperation>, key: Key) -> &Operation {
     &started.find(key).expect("it has not ended").operation
 }
 
-fn number_of(descriptor: &OwnedFd) -> u64 {
+fn fd_number(descriptor: &OwnedFd) -> u64 {
     descriptor.as_raw_fd().cast_unsigned().into()
 }
 
@@ -300,7 +304,7 @@ fn register(
     before: EventFlags,
     after: EventFlags,
 ) -> Result<(), Errno> {
-    let data = EventData::new_u64(number_of(descriptor));
+    let data = EventData::new_u64(fd_number(descriptor));
     if before == after {
         Ok(())
     } else if before.is_empty() {
@@ -312,7 +316,7 @@ fn register(
     }
 }
 
-fn send(socket: &OwnedFd, parts: &[Part], sent_bytes: usize) -> Result<usize, Errno> {
+fn send(socket: &OwnedFd, parts: &[SendPart], sent_bytes: usize) -> Result<usize, Errno> {
     let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
     if let [only] = parts {
         return net::send(socket, &only.bytes()[sent_bytes..], flags);

@@ -10,7 +10,7 @@
 //! * A durable write never waits for cold work.
 //! * Each thread holds the lock of the data directory, so no late write reaches a log that another process has opened.
 
-use super::operation::{DIRECTORY_MODE, FILE_MODE, Operation, Outcome, Product};
+use super::operation::{DIRECTORY_MODE, FILE_MODE, Operation, OperationOutput, Outcome};
 use crate::runtime::limits::{COLD_FILE_THREADS, FILE_THREAD_STACK_BYTES};
 use crate::runtime::slots::Key;
 use crossbeam::queue::SegQueue;
@@ -34,7 +34,7 @@ pub(crate) struct FileOptions {
     /// Durable writes that may be under way at once.
     pub(crate) writes_max: usize,
     /// The lock of the data directory.
-    pub(crate) kept: Option<Arc<OwnedFd>>,
+    pub(crate) directory_lock: Option<Arc<OwnedFd>>,
     /// Called by each thread, to leave the core of its shard.
     pub(crate) unpin: fn(),
 }
@@ -50,8 +50,8 @@ struct Shared {
     durable: Queue,
     cold: Queue,
     outcomes: SegQueue<Outcome>,
-    bell: OwnedFd,
-    _kept: Option<Arc<OwnedFd>>,
+    wake_fd: OwnedFd,
+    _directory_lock: Option<Arc<OwnedFd>>,
 }
 
 /// The system calls of one operation.
@@ -64,8 +64,8 @@ impl FileThreads {
                 durable: Queue::default(),
                 cold: Queue::default(),
                 outcomes: SegQueue::new(),
-                bell: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
-                _kept: options.kept.clone(),
+                wake_fd: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
+                _directory_lock: options.directory_lock.clone(),
             }),
             threads: Vec::new(),
             access: options.access,
@@ -92,7 +92,7 @@ impl FileThreads {
             while let Some(call) = queue(&shared).take() {
                 shared.outcomes.push(call());
                 // Nobody reads the counter, but it has 64 bits.
-                let _ = rustix::io::write(&shared.bell, &1_u64.to_ne_bytes());
+                let _ = rustix::io::write(&shared.wake_fd, &1_u64.to_ne_bytes());
             }
         })?;
         self.threads.push(thread);
@@ -100,8 +100,8 @@ impl FileThreads {
     }
 
     /// An eventfd that is written after each outcome.
-    pub(super) fn bell(&self) -> &OwnedFd {
-        &self.shared.bell
+    pub(super) fn wake_fd(&self) -> &OwnedFd {
+        &self.shared.wake_fd
     }
 
     /// Hands an operation to a thread.
@@ -175,7 +175,7 @@ fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Ca
     let moved = move |result| Outcome::last(key, result);
     let done = move |result: Result<(), Errno>| moved(result.map(|()| 0));
     let made = move |result| match result {
-        Ok(product) => moved(Ok(0)).with(product),
+        Ok(output) => moved(Ok(0)).with(output),
         Err(error) => moved(Err(error)),
     };
     match *operation {
@@ -209,7 +209,7 @@ fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Ca
         }
         Operation::Size { ref file } => {
             let file = borrowed(file);
-            Box::new(move || made(file.size_bytes().map(Product::SizeBytes)))
+            Box::new(move || made(file.size_bytes().map(OperationOutput::SizeBytes)))
         }
         Operation::Allocate {
             ref file,
@@ -218,7 +218,7 @@ fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Ca
             let file = borrowed(file);
             Box::new(move || done(file.allocate(FallocateFlags::empty(), 0, size_bytes)))
         }
-        Operation::Punch {
+        Operation::PunchHole {
             ref file,
             offset_bytes,
             size_bytes,
@@ -229,7 +229,7 @@ fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Ca
         }
         Operation::Open { ref path, flags } => {
             let path = path.clone();
-            Box::new(move || made(open(&path, flags).map(Product::Descriptor)))
+            Box::new(move || made(open(&path, flags).map(OperationOutput::Descriptor)))
         }
         Operation::MakeDirectory { ref path } => {
             let path = path.clone();
@@ -282,7 +282,7 @@ impl File<'_> {
     }
 
     fn write_all(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
-        self.whole(bytes.len(), |at| {
+        self.transfer_all(bytes.len(), |at| {
             pwrite(self.0, &bytes[at..], offset_bytes + at as u64)
         })
     }
@@ -290,7 +290,7 @@ impl File<'_> {
     /// Recovery and scrubs want to know what the disk has.
     fn read(self, offset_bytes: u64, bytes: &mut [u8]) -> Result<usize, Errno> {
         self.evict(offset_bytes, bytes.len());
-        let read = self.whole(bytes.len(), |at| {
+        let read = self.transfer_all(bytes.len(), |at| {
             pread(self.0, &mut bytes[at..], offset_bytes + at as u64)
         });
         self.evict(offset_bytes, bytes.len());
@@ -298,7 +298,7 @@ impl File<'_> {
     }
 
     /// Repeats a short transfer for the rest. Not with direct I/O, where the rest may not be aligned.
-    fn whole(
+    fn transfer_all(
         self,
         size_bytes: usize,
         mut transfer: impl FnMut(usize) -> Result<usize, Errno>,

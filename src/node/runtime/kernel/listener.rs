@@ -40,7 +40,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<OwnedFd, RuntimeError> {
 /// # Errors
 /// Those of the kernel.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = bound(address)?;
+    let socket = bind_socket(address)?;
     rustix::net::listen(&socket, BACKLOG)?;
     Ok(socket.into())
 }
@@ -48,13 +48,13 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 /// Does another socket listen there? The probe itself does not listen, so it is in the way of no server that starts.
 #[must_use]
 pub fn is_taken(address: SocketAddr) -> bool {
-    bound(address).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
+    bind_socket(address).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
 }
 
-fn bound(address: SocketAddr) -> io::Result<OwnedFd> {
+fn bind_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     let takes_both = address.ip() == Ipv6Addr::UNSPECIFIED;
     let socket = match new_socket(address) {
-        Err(_) if takes_both => return bound((Ipv4Addr::UNSPECIFIED, address.port()).into()),
+        Err(_) if takes_both => return bind_socket((Ipv4Addr::UNSPECIFIED, address.port()).into()),
         socket => socket?,
     };
     if takes_both {
@@ -66,7 +66,7 @@ fn bound(address: SocketAddr) -> io::Result<OwnedFd> {
 }
 
 /// Does a connection wait to be accepted? It does not block.
-pub(crate) fn has_waiting(listener: &OwnedFd) -> bool {
+pub(crate) fn has_pending_connection(listener: &OwnedFd) -> bool {
     let mut watched = [PollFd::new(listener, PollFlags::IN)];
     poll(&mut watched, Some(&Timespec::default())) == Ok(1)
 }
@@ -89,13 +89,13 @@ pub(crate) fn remote_address(socket: &OwnedFd) -> Option<SocketAddr> {
 /// A socket to dial `address` with.
 pub(crate) fn dialing_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     let socket = new_socket(address)?;
-    prepare(&socket)?;
+    set_connection_options(&socket)?;
     Ok(socket)
 }
 
 /// Sets the options of every connection: small frames are sent at once, and a machine that disappears is noticed, even
 /// if the connection is idle.
-pub(crate) fn prepare(socket: &OwnedFd) -> io::Result<()> {
+pub(crate) fn set_connection_options(socket: &OwnedFd) -> io::Result<()> {
     sockopt::set_tcp_nodelay(socket, true)?;
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE)?;

@@ -37,23 +37,23 @@ pub(crate) enum Purpose {
     /// An operation of a cold task.
     Cold(Key),
     /// Another thread put something into the mailbox.
-    Bell,
+    Wake,
     /// Time for a tick.
     Tick,
     /// Nobody waits for the completion.
-    Nobody,
+    Detached,
 }
 
 /// Bytes that leave in one send, pinned until they have.
 #[derive(Debug)]
-pub(crate) enum Part {
+pub(crate) enum SendPart {
     /// Frames that were copied together.
     Bytes(Vec<u8>),
     /// Records out of a batch.
     Records(Slice),
 }
 
-impl Part {
+impl SendPart {
     /// The bytes to send.
     pub(crate) fn bytes(&self) -> &[u8] {
         match self {
@@ -74,7 +74,7 @@ pub(crate) enum Operation {
     /// Sends all parts, from `sent_bytes` of the first on.
     Send {
         socket: Descriptor,
-        parts: Vec<Part>,
+        parts: Vec<SendPart>,
         sent_bytes: usize,
     },
     /// Connects a socket.
@@ -95,7 +95,7 @@ pub(crate) enum Operation {
     /// Reserves disk space for a file.
     Allocate { file: Descriptor, size_bytes: u64 },
     /// Gives room back, in the middle of a file.
-    Punch {
+    PunchHole {
         file: Descriptor,
         offset_bytes: u64,
         size_bytes: u64,
@@ -129,7 +129,7 @@ pub(crate) enum Operation {
 impl Operation {
     /// May it be cancelled when the core stops? Work on files ends by itself, and a write that has begun must not
     /// be half done; all else may wait for ever.
-    pub(crate) fn waits_for_others(&self) -> bool {
+    pub(crate) fn can_wait_forever(&self) -> bool {
         match self {
             Self::Accept { .. }
             | Self::Receive { .. }
@@ -141,7 +141,7 @@ impl Operation {
             | Self::Open { .. }
             | Self::Size { .. }
             | Self::Allocate { .. }
-            | Self::Punch { .. }
+            | Self::PunchHole { .. }
             | Self::Read { .. }
             | Self::Write { .. }
             | Self::Sync { .. }
@@ -153,19 +153,19 @@ impl Operation {
 
     /// Does it wait for a disk?
     pub(super) fn is_on_file(&self) -> bool {
-        !self.waits_for_others() && !matches!(self, Self::Cancel { .. })
+        !self.can_wait_forever() && !matches!(self, Self::Cancel { .. })
     }
 
     /// Does it do the same when it is done twice? A sync that failed once may tell nothing of what it lost the next
     /// time, so it is not repeated.
-    pub(crate) fn may_be_repeated(&self) -> bool {
+    pub(crate) fn is_retryable(&self) -> bool {
         self.is_on_file() && !matches!(self, Self::Sync { .. })
     }
 }
 
 /// What an operation produces in addition to its result code.
 #[derive(Debug)]
-pub(crate) enum Product {
+pub(crate) enum OperationOutput {
     /// Nothing else.
     Nothing,
     /// An accepted socket or an opened file.
@@ -189,7 +189,7 @@ pub(crate) enum Wait {
 pub(super) struct Outcome {
     pub(super) key: Key,
     pub(super) result: io::Result<u32>,
-    pub(super) product: Product,
+    pub(super) output: OperationOutput,
     /// Has the driver let go of the operation?
     pub(super) is_last: bool,
 }
@@ -201,12 +201,12 @@ impl Outcome {
         Self {
             key,
             result: result.map(count).map_err(io::Error::from),
-            product: Product::Nothing,
+            output: OperationOutput::Nothing,
             is_last: true,
         }
     }
 
-    pub(super) fn with(self, product: Product) -> Self {
-        Self { product, ..self }
+    pub(super) fn with(self, output: OperationOutput) -> Self {
+        Self { output, ..self }
     }
 }

@@ -4,7 +4,7 @@
 //! [`Scratch`]. Both stay in place until the request is completed: see `ring`.
 
 use super::address::RawAddress;
-use super::operation::{DIRECTORY_MODE, Descriptor, FILE_MODE, Operation, Part, Purpose};
+use super::operation::{DIRECTORY_MODE, Descriptor, FILE_MODE, Operation, Purpose, SendPart};
 use io_uring::types::{Fd, FsyncFlags, Timespec};
 use io_uring::{opcode, squeue};
 use margay_types::mutant::{self, Mutant};
@@ -16,7 +16,7 @@ use std::ptr;
 pub(crate) const RECEIVE_GROUP: u16 = 0;
 
 /// An operation that is under way, with what io_uring needs beside it.
-pub(super) struct Started {
+pub(super) struct StartedOperation {
     pub(super) purpose: Purpose,
     pub(super) operation: Operation,
     pub(super) scratch: Option<Box<Scratch>>,
@@ -24,7 +24,7 @@ pub(super) struct Started {
     pub(super) tries_failed: u8,
 }
 
-impl Started {
+impl StartedOperation {
     pub(super) fn new(purpose: Purpose, operation: Operation) -> Self {
         Self {
             purpose,
@@ -64,7 +64,7 @@ pub(crate) fn scratch_of(operation: &Operation) -> Option<Scratch> {
         | Operation::WriteDurable { .. }
         | Operation::Open { .. }
         | Operation::Allocate { .. }
-        | Operation::Punch { .. }
+        | Operation::PunchHole { .. }
         | Operation::Read { .. }
         | Operation::Write { .. }
         | Operation::Sync { .. }
@@ -76,7 +76,7 @@ pub(crate) fn scratch_of(operation: &Operation) -> Option<Scratch> {
 }
 
 /// The rest of `parts` after the first `sent_bytes`.
-fn vectors_of(parts: &[Part], sent_bytes: usize) -> Vec<libc::iovec> {
+fn vectors_of(parts: &[SendPart], sent_bytes: usize) -> Vec<libc::iovec> {
     let mut skip = sent_bytes;
     let mut vectors = Vec::with_capacity(parts.len());
     for part in parts {
@@ -170,7 +170,7 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
         Operation::Allocate { file, size_bytes } => {
             opcode::Fallocate::new(fd(file), *size_bytes).build()
         }
-        Operation::Punch {
+        Operation::PunchHole {
             file,
             offset_bytes,
             size_bytes,
@@ -207,7 +207,7 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
 }
 
 /// A send of one part; more of them have a message, see `scratch_of`.
-fn send_entry(socket: Fd, parts: &[Part], sent_bytes: usize) -> squeue::Entry {
+fn send_entry(socket: Fd, parts: &[SendPart], sent_bytes: usize) -> squeue::Entry {
     let [only] = parts else {
         unreachable!("a send of {} parts has a message", parts.len())
     };

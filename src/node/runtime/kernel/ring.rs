@@ -20,8 +20,8 @@ use super::epoll::Epoll;
 use super::files::{FileOptions, FileThreads};
 use super::listener;
 use super::operation::{Operation, Purpose};
-pub(crate) use super::operation::{Product, Wait};
-use super::request::Started;
+pub(crate) use super::operation::{OperationOutput, Wait};
+use super::request::StartedOperation;
 use super::uring::Uring;
 use crate::runtime::slots::{Key, Slots};
 use crate::runtime::uring_refusal::UringRefusal;
@@ -44,7 +44,7 @@ pub(crate) struct Completion {
     /// Bytes moved, or zero; or the error.
     pub(crate) result: io::Result<u32>,
     /// What the operation produced, such as a descriptor.
-    pub(crate) product: Product,
+    pub(crate) output: OperationOutput,
     /// The operation, when this was its last completion.
     pub(crate) operation: Option<Operation>,
 }
@@ -58,17 +58,18 @@ enum Backend {
 pub(crate) struct Ring {
     backend: Backend,
     files: Option<FileThreads>,
-    started: Slots<Started>,
+    started: Slots<StartedOperation>,
     buffer_count: usize,
 }
 
 impl Ring {
-    /// A ring on io_uring that has shown that it works. The kernel holds on to `kept` while anything is under way.
+    /// A ring on io_uring that has shown that it works. The kernel holds on to `directory_lock` while anything is under
+    /// way.
     pub(crate) fn uring(
         sizes: ReceiveBufferSizes,
-        kept: Option<&OwnedFd>,
+        directory_lock: Option<&OwnedFd>,
     ) -> Result<Self, UringRefusal> {
-        let mut ring = Self::new(Backend::Uring(Uring::new(sizes, kept)?), sizes);
+        let mut ring = Self::new(Backend::Uring(Uring::new(sizes, directory_lock)?), sizes);
         let tried = ring.try_receiving();
         tried.map_err(|error| UringRefusal::new("io_uring_enter", &error))?;
         Ok(ring)
@@ -91,10 +92,10 @@ impl Ring {
     /// Makes it ready for operations on files.
     pub(crate) fn with_files(mut self, options: &FileOptions) -> io::Result<Self> {
         if !self.is_uring() || options.access == FileAccess::Buffered {
-            let bell = self.files.insert(FileThreads::start(options)?).bell();
+            let wake_fd = self.files.insert(FileThreads::start(options)?).wake_fd();
             match &mut self.backend {
-                Backend::Uring(uring) => uring.wake_on(bell)?,
-                Backend::Epoll(epoll) => epoll.wake_on(bell)?,
+                Backend::Uring(uring) => uring.wake_on(wake_fd)?,
+                Backend::Epoll(epoll) => epoll.wake_on(wake_fd)?,
             }
         }
         Ok(self)
@@ -110,14 +111,14 @@ impl Ring {
         theirs.write_all(&[1])?;
         theirs.shutdown(Shutdown::Write)?;
         let socket = Rc::new(ours.into());
-        let receive = self.start(Purpose::Nobody, Operation::Receive { socket });
+        let receive = self.start(Purpose::Detached, Operation::Receive { socket });
         let mut has_received = false;
         while self.started_count() > 0 {
             let Some(completion) = self.next_completion() else {
                 self.enter(Wait::Block)?;
                 continue;
             };
-            if let Product::Received(buffer) = completion.product {
+            if let OperationOutput::Received(buffer) = completion.output {
                 self.give_back(buffer);
                 self.cancel(receive);
                 has_received = true;
@@ -137,7 +138,9 @@ impl Ring {
 
     /// Starts an operation, at the next `enter` or sooner.
     pub(crate) fn start(&mut self, purpose: Purpose, operation: Operation) -> Key {
-        let key = self.started.insert(Started::new(purpose, operation));
+        let key = self
+            .started
+            .insert(StartedOperation::new(purpose, operation));
         let started = self.started.find_mut(key).expect("inserted above");
         // SAFETY: only its last outcome takes the operation out of `started`, and `drop` leaks what is left there.
         unsafe {
@@ -157,7 +160,7 @@ impl Ring {
         let waiting: Vec<Key> = self
             .started
             .iter()
-            .filter(|(_, started)| started.operation.waits_for_others())
+            .filter(|(_, started)| started.operation.can_wait_forever())
             .map(|(key, _)| key)
             .collect();
         for operation in waiting {
@@ -167,7 +170,7 @@ impl Ring {
 
     /// Cancels an operation that was started.
     pub(crate) fn cancel(&mut self, operation: Key) {
-        self.start(Purpose::Nobody, Operation::Cancel { operation });
+        self.start(Purpose::Detached, Operation::Cancel { operation });
     }
 
     /// Cancels the operation that runs for `purpose`, if one does: seldom, because it is looked for.
@@ -193,10 +196,10 @@ impl Ring {
     }
 
     /// Returns whether a completion is there.
-    pub(crate) fn peek(&mut self) -> bool {
+    pub(crate) fn peek_completion(&mut self) -> bool {
         self.files.as_ref().is_some_and(FileThreads::has_outcomes)
             || match &mut self.backend {
-                Backend::Uring(uring) => uring.peek(),
+                Backend::Uring(uring) => uring.peek_completion(),
                 Backend::Epoll(epoll) => epoll.has_outcomes(),
             }
     }
@@ -217,7 +220,7 @@ impl Ring {
         Some(Completion {
             purpose,
             result: outcome.result,
-            product: outcome.product,
+            output: outcome.output,
             operation: ended.flatten().map(|started| started.operation),
         })
     }
@@ -248,8 +251,8 @@ impl Drop for Ring {
     fn drop(&mut self) {
         let left = self.started.take_all();
         match &mut self.backend {
-            Backend::Uring(uring) if left.is_empty() => uring.release(),
-            Backend::Uring(uring) => uring.abandon(),
+            Backend::Uring(uring) if left.is_empty() => uring.unregister_lock(),
+            Backend::Uring(uring) => uring.leak_buffers(),
             Backend::Epoll(_) => {}
         }
         // The thread is unwinding. The other sides of our sockets need not wait for the end of the process.

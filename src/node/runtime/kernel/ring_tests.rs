@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::runtime::clock::BootClock;
-use crate::runtime::kernel::operation::{Descriptor, Part};
+use crate::runtime::kernel::operation::{Descriptor, SendPart};
 use crate::runtime::limits::COLD_FILE_THREADS;
 use margay_engine::shard::Clock;
 use margay_engine::storage::Block;
@@ -55,7 +55,7 @@ impl Kind {
         let options = FileOptions {
             access: self.access,
             writes_max: 2,
-            kept: kept.map(Arc::new),
+            directory_lock: kept.map(Arc::new),
             unpin: || (),
         };
         ring.with_files(&options).unwrap()
@@ -110,7 +110,7 @@ fn purpose(number: usize) -> Purpose {
 fn next(ring: &mut Ring) -> Completion {
     loop {
         match ring.next_completion() {
-            Some(it) if it.purpose == Purpose::Nobody => {}
+            Some(it) if it.purpose == Purpose::Detached => {}
             Some(it) => return it,
             None => ring
                 .enter(Wait::Poll)
@@ -176,8 +176,8 @@ fn connection() -> (Descriptor, TcpStream) {
     (Rc::new(port.accept().unwrap().0.into()), theirs)
 }
 
-fn take_bytes(ring: &mut Ring, product: Product) -> Vec<u8> {
-    let Product::Received(buffer) = product else {
+fn take_bytes(ring: &mut Ring, output: OperationOutput) -> Vec<u8> {
+    let OperationOutput::Received(buffer) = output else {
         return Vec::new();
     };
     let bytes = ring.received(&buffer).to_vec();
@@ -221,7 +221,7 @@ fn all_that_waits_is_cancelled_once(kind: Kind) {
 fn an_accept_is_tried_before_it_is_cancelled(kind: Kind) {
     let (mut ring, port) = (kind.ring(), port());
     let _theirs = TcpStream::connect(port.local_addr().unwrap()).unwrap();
-    while !listener::has_waiting(&port.try_clone().unwrap().into()) {}
+    while !listener::has_pending_connection(&port.try_clone().unwrap().into()) {}
     for expected in [0, libc::ECANCELED] {
         let key = ring.start(Purpose::Accept, accept(&port));
         ring.cancel(key);
@@ -238,7 +238,10 @@ fn one_connection_ends_one_of_many_accepts(kind: Kind) {
     for left in [2, 1, 0] {
         run(&mut ring, pause(1));
         let _theirs = TcpStream::connect(address).unwrap();
-        assert!(matches!(next(&mut ring).product, Product::Descriptor(_)));
+        assert!(matches!(
+            next(&mut ring).output,
+            OperationOutput::Descriptor(_)
+        ));
         assert_eq!(ring.started_count(), left);
     }
 }
@@ -276,7 +279,7 @@ fn many_sockets_share_few_buffers_and_lose_nothing(kind: Kind) {
         let at = (0..sent.len())
             .find(|at| purpose(*at) == it.purpose)
             .unwrap();
-        heard[at].extend(take_bytes(&mut ring, it.product));
+        heard[at].extend(take_bytes(&mut ring, it.output));
         if let Some(again) = it.operation.filter(|_| !matches!(it.result, Ok(0))) {
             ring.start(it.purpose, again);
         }
@@ -290,8 +293,8 @@ fn a_cancelled_receive_leaves_its_socket_to_another_ring(kind: Kind) {
         theirs.write_all(b"hello").unwrap();
         run(&mut rings[1 - at], pause(1));
         let ring = &mut rings[at];
-        let product = run(ring, receive(&socket)).product;
-        assert_eq!(take_bytes(ring, product), b"hello");
+        let output = run(ring, receive(&socket)).output;
+        assert_eq!(take_bytes(ring, output), b"hello");
         ring.cancel_for(Purpose::Tick);
         assert_eq!(errno(&next(ring)), libc::ECANCELED);
         assert_eq!(Rc::strong_count(&socket), 1);
@@ -310,7 +313,7 @@ fn a_large_send_goes_in_parts_while_its_socket_receives(kind: Kind) {
     while sent_bytes < bytes.len() {
         let parts = bytes
             .chunks(700_001)
-            .map(|it| Part::Bytes(it.to_vec()))
+            .map(|it| SendPart::Bytes(it.to_vec()))
             .collect();
         let send = Operation::Send {
             socket: Rc::clone(&socket),
@@ -331,7 +334,7 @@ fn a_reset_is_an_error_for_receive_and_send(kind: Kind) {
     assert_eq!(errno(&run(&mut ring, receive(&socket))), libc::ECONNRESET);
     let send = Operation::Send {
         socket,
-        parts: vec![Part::Bytes(vec![1])],
+        parts: vec![SendPart::Bytes(vec![1])],
         sent_bytes: 0,
     };
     assert_eq!(errno(&run(&mut ring, send)), libc::EPIPE);
@@ -352,7 +355,7 @@ fn a_watch_tells_of_each_ring_of_a_bell(kind: Kind) {
         Rc::new(eventfd(0, EventfdFlags::CLOEXEC).unwrap()),
     );
     ring.start(
-        Purpose::Bell,
+        Purpose::Wake,
         Operation::Watch {
             file: Rc::clone(&bell),
         },
@@ -372,7 +375,8 @@ fn files_are_written_read_and_removed(kind: Kind) {
         path: path(),
         flags,
     };
-    let Product::Descriptor(file) = run(&mut ring, open(libc::O_RDWR | libc::O_CREAT)).product
+    let OperationOutput::Descriptor(file) =
+        run(&mut ring, open(libc::O_RDWR | libc::O_CREAT)).output
     else {
         panic!("no file");
     };

@@ -4,8 +4,8 @@
 //! (DEFER_TASKRUN), never in the middle of the core's work. Each request carries the key of its operation.
 
 use super::buffers::{ReceiveBufferSizes, ReceiveBuffers};
-use super::operation::{Operation, Outcome, Product, Wait};
-use super::request::{RECEIVE_GROUP, Scratch, Started, entry_of, scratch_of, watch_entry};
+use super::operation::{Operation, OperationOutput, Outcome, Wait};
+use super::request::{RECEIVE_GROUP, Scratch, StartedOperation, entry_of, scratch_of, watch_entry};
 use crate::runtime::slots::{Key, Slots};
 use crate::runtime::uring_refusal::UringRefusal;
 use io_uring::{EnterFlags, IoUring, cqueue, squeue};
@@ -15,13 +15,13 @@ use std::mem;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 /// Entries of the submission queue: about what one turn starts under load.
-const SUBMISSIONS: u32 = 512;
+const SUBMISSION_ENTRIES: u32 = 512;
 /// Entries of the completion queue: what a turn of thousands of connections completes without overflow.
-const COMPLETIONS: u32 = 4096;
+const COMPLETION_ENTRIES: u32 = 4096;
 /// Calls for more completions in one turn. What is left then waits for the next turn.
 const FURTHER_ENTERS_MAX: usize = 60;
 /// Stands for the bell in place of a key. No key has this number.
-const BELL: u64 = 0;
+const WAKE_USER_DATA: u64 = 0;
 
 /// How often an operation on a file is repeated if the kernel returns EAGAIN. Some kernels do so for valid reads and
 /// writes when a queue is full or memory is short.
@@ -35,33 +35,33 @@ pub(super) struct Uring {
     pub(super) buffers: ReceiveBuffers,
     /// Started operations that wait for a disk.
     on_disk_count: usize,
-    bell: Option<OwnedFd>,
+    wake_fd: Option<OwnedFd>,
 }
 
 impl Uring {
-    /// Makes a ring for the calling thread. The kernel holds on to `kept` until nothing of the ring is under way any
-    /// more, even when the process was killed: registered files are let go of when all requests have ended
+    /// Makes a ring for the calling thread. The kernel holds on to `directory_lock` until nothing of the ring is under
+    /// way any more, even when the process was killed: registered files are let go of when all requests have ended
     /// (`io_ring_ctx_free` in `io_uring/io_uring.c`).
     pub(super) fn new(
         sizes: ReceiveBufferSizes,
-        kept: Option<&OwnedFd>,
+        directory_lock: Option<&OwnedFd>,
     ) -> Result<Self, UringRefusal> {
         let unregistered = |error| UringRefusal::new("io_uring_register", &error);
         let kernel = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_taskrun_flag()
-            .setup_cqsize(COMPLETIONS)
-            .build(SUBMISSIONS)
+            .setup_cqsize(COMPLETION_ENTRIES)
+            .build(SUBMISSION_ENTRIES)
             .map_err(|error| UringRefusal::new("io_uring_setup", &error))?;
-        if let Some(kept) = kept {
+        if let Some(directory_lock) = directory_lock {
             kernel
                 .submitter()
-                .register_files(&[kept.as_raw_fd()])
+                .register_files(&[directory_lock.as_raw_fd()])
                 .map_err(unregistered)?;
         }
         let buffers = ReceiveBuffers::new(sizes);
-        // SAFETY: the entries are page aligned and stay where they are until this ring is dropped; `abandon` keeps
+        // SAFETY: the entries are page aligned and stay where they are until this ring is dropped; `leak_buffers` keeps
         // them alive if the kernel may still use them.
         unsafe {
             kernel
@@ -76,7 +76,7 @@ impl Uring {
         }
         Ok(Self {
             kernel,
-            bell: None,
+            wake_fd: None,
             unsent: VecDeque::new(),
             buffers,
             on_disk_count: 0,
@@ -84,28 +84,31 @@ impl Uring {
     }
 
     /// Lets each write to an eventfd end the sleep in `enter`.
-    pub(super) fn wake_on(&mut self, bell: &OwnedFd) -> io::Result<()> {
-        self.bell = Some(bell.try_clone()?);
-        self.watch_bell();
+    pub(super) fn wake_on(&mut self, wake_fd: &OwnedFd) -> io::Result<()> {
+        self.wake_fd = Some(wake_fd.try_clone()?);
+        self.watch_wake_fd();
         Ok(())
     }
 
-    fn watch_bell(&mut self) {
-        self.unsent
-            .extend(self.bell.iter().map(|it| watch_entry(it).user_data(BELL)));
+    fn watch_wake_fd(&mut self) {
+        self.unsent.extend(
+            self.wake_fd
+                .iter()
+                .map(|it| watch_entry(it).user_data(WAKE_USER_DATA)),
+        );
     }
 
     /// Hands an operation to the kernel, at the next `enter`.
     ///
     /// # Safety
     /// Until its last outcome is taken, the operation may be moved or leaked, but not dropped, and its bytes not used.
-    pub(super) unsafe fn submit(&mut self, key: Key, started: &mut Started) {
+    pub(super) unsafe fn submit(&mut self, key: Key, started: &mut StartedOperation) {
         started.scratch = scratch_of(&started.operation).map(Box::new);
         self.on_disk_count += usize::from(started.operation.is_on_file());
         self.push(key, started, squeue::Flags::empty());
     }
 
-    fn push(&mut self, key: Key, started: &mut Started, flags: squeue::Flags) {
+    fn push(&mut self, key: Key, started: &mut StartedOperation, flags: squeue::Flags) {
         let entry = entry_of(&mut started.operation, started.scratch.as_deref_mut())
             .flags(flags)
             .user_data(key.number());
@@ -115,11 +118,11 @@ impl Uring {
 
     /// Asks for an operation again for which the kernel only lacked something for a moment. Gives whether it did: then
     /// there is no completion yet.
-    fn try_again(&mut self, key: Key, started: &mut Started, result: i32) -> bool {
+    fn try_again(&mut self, key: Key, started: &mut StartedOperation, result: i32) -> bool {
         if !matches!(-result, libc::EAGAIN | libc::EINTR) {
             return false;
         }
-        if !started.operation.may_be_repeated() || started.tries_failed == TRIES_MAX {
+        if !started.operation.is_retryable() || started.tries_failed == TRIES_MAX {
             return false;
         }
         started.tries_failed += 1;
@@ -161,17 +164,17 @@ impl Uring {
         Ok(())
     }
 
-    pub(super) fn peek(&mut self) -> bool {
+    pub(super) fn peek_completion(&mut self) -> bool {
         !self.kernel.completion().is_empty()
     }
 
-    pub(super) fn next_outcome(&mut self, all: &mut Slots<Started>) -> Option<Outcome> {
+    pub(super) fn next_outcome(&mut self, all: &mut Slots<StartedOperation>) -> Option<Outcome> {
         loop {
             let entry = self.kernel.completion().next()?;
             let is_last = !cqueue::more(entry.flags());
-            if entry.user_data() == BELL {
+            if entry.user_data() == WAKE_USER_DATA {
                 if is_last {
-                    self.watch_bell();
+                    self.watch_wake_fd();
                 }
                 continue;
             }
@@ -184,17 +187,17 @@ impl Uring {
             }
             self.on_disk_count -= usize::from(started.operation.is_on_file());
             let buffer = cqueue::buffer_select(entry.flags());
-            let (result, product) = match u32::try_from(entry.result()) {
-                Ok(number) => (Ok(number), self.product_of(started, number, buffer)),
+            let (result, output) = match u32::try_from(entry.result()) {
+                Ok(number) => (Ok(number), self.output_of(started, number, buffer)),
                 Err(_) => (
                     Err(io::Error::from_raw_os_error(-entry.result())),
-                    Product::Nothing,
+                    OperationOutput::Nothing,
                 ),
             };
             return Some(Outcome {
                 key,
                 result,
-                product,
+                output,
                 is_last,
             });
         }
@@ -202,13 +205,13 @@ impl Uring {
 
     /// Lets go of the kept file. The kernel takes a ring apart later, and until then the file system could not be
     /// unmounted.
-    pub(super) fn release(&self) {
+    pub(super) fn unregister_lock(&self) {
         // An error says that no file was kept.
         let _ = self.kernel.submitter().unregister_files();
     }
 
     /// Leaks the receive buffers: the kernel takes its time to let go of a ring, and may write until then.
-    pub(super) fn abandon(&mut self) {
+    pub(super) fn leak_buffers(&mut self) {
         let empty = ReceiveBuffers::new(ReceiveBufferSizes {
             count: 1,
             buffer_bytes: 1,
@@ -216,22 +219,27 @@ impl Uring {
         mem::forget(mem::replace(&mut self.buffers, empty));
     }
 
-    fn product_of(&self, started: &Started, number: u32, buffer: Option<u16>) -> Product {
+    fn output_of(
+        &self,
+        started: &StartedOperation,
+        number: u32,
+        buffer: Option<u16>,
+    ) -> OperationOutput {
         if let Some(id) = buffer {
-            return Product::Received(self.buffers.lend(id, number));
+            return OperationOutput::Received(self.buffers.lend(id, number));
         }
         match (&started.operation, started.scratch.as_deref()) {
             (Operation::Accept { .. } | Operation::Open { .. }, _) => {
                 let descriptor =
                     i32::try_from(number).expect("the kernel's descriptors are positive");
                 // SAFETY: the kernel made this descriptor for this completion, and nobody else has its number.
-                Product::Descriptor(unsafe { OwnedFd::from_raw_fd(descriptor) })
+                OperationOutput::Descriptor(unsafe { OwnedFd::from_raw_fd(descriptor) })
             }
             (Operation::Size { .. }, Some(Scratch::Metadata(metadata))) => {
                 // SAFETY: the request succeeded, so the kernel has filled the structure; all of it is plain numbers.
-                Product::SizeBytes(unsafe { metadata.assume_init_ref() }.stx_size)
+                OperationOutput::SizeBytes(unsafe { metadata.assume_init_ref() }.stx_size)
             }
-            _ => Product::Nothing,
+            _ => OperationOutput::Nothing,
         }
     }
 
@@ -286,13 +294,13 @@ mod tests {
     use super::super::ring::tests::{SIZES, has_io_uring, null};
     use super::*;
 
-    fn start(ring: &mut Uring, all: &mut Slots<Started>, operation: Operation) {
-        let key = all.insert(Started::new(Purpose::Nobody, operation));
+    fn start(ring: &mut Uring, all: &mut Slots<StartedOperation>, operation: Operation) {
+        let key = all.insert(StartedOperation::new(Purpose::Detached, operation));
         // SAFETY: each test waits for what the kernel writes.
         unsafe { ring.submit(key, all.find_mut(key).unwrap()) };
     }
 
-    fn ring_with(operation: Operation) -> Option<(Uring, Slots<Started>)> {
+    fn ring_with(operation: Operation) -> Option<(Uring, Slots<StartedOperation>)> {
         let mut ring = has_io_uring().then(|| Uring::new(SIZES, None).unwrap())?;
         let mut all = Slots::new();
         start(&mut ring, &mut all, operation);
@@ -300,7 +308,7 @@ mod tests {
     }
 
     /// Lets the kernel end what was started, and tells the ring that the kernel could not do it just then.
-    fn fail_for_now(ring: &mut Uring, all: &mut Slots<Started>) -> bool {
+    fn fail_for_now(ring: &mut Uring, all: &mut Slots<StartedOperation>) -> bool {
         ring.enter(Wait::Block).unwrap();
         let entry = ring.kernel.completion().next().expect("it has ended");
         let key = Key::from_number(entry.user_data());
@@ -326,7 +334,7 @@ mod tests {
         assert!(fail_for_now(&mut ring, &mut all));
         ring.enter(Wait::Block).unwrap();
         let outcome = ring.next_outcome(&mut all).expect("it was done again");
-        assert!(matches!(outcome.product, Product::SizeBytes(0)));
+        assert!(matches!(outcome.output, OperationOutput::SizeBytes(0)));
         assert!(outcome.is_last);
     }
 

@@ -14,27 +14,27 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 /// How soon the thread notices that the node has ended.
-const LOOK: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Gives a result back to the core that has asked.
-pub(crate) type Reply = Arc<dyn Fn(Box<Stepped>) + Send + Sync>;
+pub(crate) type ReplyFn = Arc<dyn Fn(Box<StepResult>) + Send + Sync>;
 
 /// Received bytes of a handshake.
-pub(crate) struct Step {
+pub(crate) struct HandshakeStep {
     pub(crate) key: Key,
     /// The other side, for the log: its connection may be gone when the result comes.
     pub(crate) remote: String,
     pub(crate) stream: Stream,
     pub(crate) records: Vec<u8>,
     /// Whether it is the first step of a connection that the other side has made.
-    pub(crate) is_fresh: bool,
+    pub(crate) is_first_flight: bool,
     /// After this time its connection is closed anyway.
     pub(crate) until_ns: u64,
-    pub(crate) reply: Reply,
+    pub(crate) reply: ReplyFn,
 }
 
 /// The result of a step.
-pub(crate) struct Stepped {
+pub(crate) struct StepResult {
     pub(crate) key: Key,
     pub(crate) remote: String,
     pub(crate) stream: Stream,
@@ -43,29 +43,29 @@ pub(crate) struct Stepped {
     /// What to send.
     pub(crate) records: Vec<u8>,
     /// What came behind the handshake.
-    pub(crate) plain: Vec<u8>,
+    pub(crate) plaintext: Vec<u8>,
 }
 
 #[derive(Default)]
 struct Queues {
-    begun: VecDeque<Step>,
-    fresh: VecDeque<Step>,
+    begun: VecDeque<HandshakeStep>,
+    fresh: VecDeque<HandshakeStep>,
 }
 
 /// The steps that wait for the thread.
 #[derive(Default)]
-pub struct Handshakes {
+pub struct HandshakeQueue {
     queues: Mutex<Queues>,
-    bell: Condvar,
+    has_steps: Condvar,
 }
 
-impl fmt::Debug for Handshakes {
+impl fmt::Debug for HandshakeQueue {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Handshakes").finish_non_exhaustive()
     }
 }
 
-impl Handshakes {
+impl HandshakeQueue {
     fn queues(&self) -> MutexGuard<'_, Queues> {
         self.queues
             .lock()
@@ -73,9 +73,9 @@ impl Handshakes {
     }
 
     /// A step that is dropped gets no result, and its connection ends by its deadline.
-    pub(crate) fn push(&self, step: Step) {
+    pub(crate) fn push(&self, step: HandshakeStep) {
         let mut queues = self.queues();
-        let queue = match step.is_fresh {
+        let queue = match step.is_first_flight {
             true => &mut queues.fresh,
             false => &mut queues.begun,
         };
@@ -83,12 +83,14 @@ impl Handshakes {
             queue.pop_front();
         }
         queue.push_back(step);
-        self.bell.notify_one();
+        self.has_steps.notify_one();
     }
 
-    fn take(&self) -> Option<Step> {
+    fn take(&self) -> Option<HandshakeStep> {
         let is_idle = |it: &mut Queues| it.begun.is_empty() && it.fresh.is_empty();
-        let waited = self.bell.wait_timeout_while(self.queues(), LOOK, is_idle);
+        let waited = self
+            .has_steps
+            .wait_timeout_while(self.queues(), IDLE_TIMEOUT, is_idle);
         let (mut queues, _) = waited.ok()?;
         queues.begun.pop_front().or_else(|| queues.fresh.pop_back())
     }
@@ -106,20 +108,20 @@ impl Handshakes {
     }
 }
 
-impl Step {
+impl HandshakeStep {
     fn run(self) {
-        let (mut stream, mut records, mut plain) = (self.stream, Vec::new(), Vec::new());
-        let received = stream.receive(&self.records, &mut plain);
+        let (mut stream, mut records, mut plaintext) = (self.stream, Vec::new(), Vec::new());
+        let received = stream.receive(&self.records, &mut plaintext);
         let remote = || (!stream.is_handshaking()).then(|| stream.remote());
         let outcome = received.and_then(|()| remote().transpose());
         stream.send(&[], &mut records);
-        (self.reply)(Box::new(Stepped {
+        (self.reply)(Box::new(StepResult {
             key: self.key,
             remote: self.remote,
             stream,
             outcome,
             records,
-            plain,
+            plaintext,
         }));
     }
 }
@@ -132,19 +134,19 @@ mod tests {
 
     #[test]
     fn begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped() {
-        let (_, issued) = Authority::create("any", valid_for(LOOK)).unwrap();
+        let (_, issued) = Authority::create("any", valid_for(IDLE_TIMEOUT)).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, issued.certificate_pem + &issued.key_pem).unwrap();
         let files = Files::new(None, file.path().into(), file.path().into());
         let credentials = Arc::new(Credentials::read(&files, Usage::Client).unwrap());
-        let (handshakes, last) = (Handshakes::default(), HANDSHAKE_STEPS_MAX as u64 + 1);
+        let (handshakes, last) = (HandshakeQueue::default(), HANDSHAKE_STEPS_MAX as u64 + 1);
         for number in 0..=last {
-            handshakes.push(Step {
+            handshakes.push(HandshakeStep {
                 key: Key::from_number(0),
                 remote: String::new(),
                 stream: Stream::accept(Arc::clone(&credentials)).unwrap(),
                 records: Vec::new(),
-                is_fresh: number > 0,
+                is_first_flight: number > 0,
                 until_ns: number,
                 reply: Arc::new(drop),
             });

@@ -7,17 +7,17 @@
 //! ```
 
 pub mod handshakes;
-pub(crate) mod speakers;
+pub(crate) mod plaintext_hosts;
 
 use crate::config::{SecurityConfig, SecurityMode};
 
-use handshakes::Handshakes;
+use handshakes::HandshakeQueue;
 use margay_engine::codes::Code;
 use margay_engine::shard::Principal;
 use margay_tls::{Certificate, FileError, Store, Usage};
 use margay_types::PrincipalId;
 use margay_wire::admin::security::SecurityReport;
-use speakers::Speakers;
+use plaintext_hosts::PlaintextHosts;
 use std::sync::Arc;
 
 /// The security of a node that has TLS.
@@ -26,13 +26,13 @@ use std::sync::Arc;
 pub struct Security {
     pub mode: SecurityMode,
     pub store: Arc<Store>,
-    pub handshakes: Arc<Handshakes>,
-    pub(crate) speakers: Arc<Speakers>,
+    pub handshakes: Arc<HandshakeQueue>,
+    pub(crate) plaintext_hosts: Arc<PlaintextHosts>,
     administrators: Vec<String>,
 }
 
 /// Says that a certificate is not for the address by which a cluster knows its node.
-pub fn missing_host_in_words(own: &Certificate, address: &str) -> Option<String> {
+pub fn missing_host_warning(own: &Certificate, address: &str) -> Option<String> {
     (!own.is_for(address)).then(|| {
         let hosts = own.hosts().join(", ");
         format!("the node is reached at {address}, and its certificate is only for {hosts}")
@@ -49,7 +49,7 @@ impl Security {
             mode: config.mode,
             store: Arc::new(Store::open(config.files(), Usage::Node)?),
             handshakes: Arc::default(),
-            speakers: Arc::default(),
+            plaintext_hosts: Arc::default(),
             administrators: config.administrators.clone(),
         })
     }
@@ -73,12 +73,12 @@ impl Security {
         report.mode = self.mode.name().to_owned();
         report.expiry_seconds = Some(self.store.current().first_to_expire().expiry_seconds());
         report.administrators.clone_from(&self.administrators);
-        report.plain = self.speakers.list();
+        report.plain = self.plaintext_hosts.list();
         report
     }
 
     /// Says that the certificate is for another cluster than this one.
-    pub(crate) fn foreign_in_words(&self, cluster: &str) -> Option<String> {
+    pub(crate) fn foreign_cluster_warning(&self, cluster: &str) -> Option<String> {
         let credentials = self.store.current();
         let other = credentials
             .certificate()
@@ -94,7 +94,7 @@ impl Security {
     pub(crate) fn problems(&self, address: Option<&str>) -> Vec<(Code, String)> {
         let credentials = self.store.current();
         let expiry = credentials.expiry_warning();
-        let host = address.and_then(|it| missing_host_in_words(credentials.certificate(), it));
+        let host = address.and_then(|it| missing_host_warning(credentials.certificate(), it));
         let refusal = self.store.refusal().map(|it| it.to_string());
         let problems = [
             (Code::CertificateExpires, expiry),

@@ -11,16 +11,16 @@
 //! * `Greeting`: the core waits for a hello of 96 bytes, and accepts nothing else but a handshake of TLS before it.
 //! * `HandingOver`: the hello named another core. When the receive has ended, the socket goes there with the bytes that
 //!   followed the hello.
-//! * `Leaving`: the last bytes are being sent. Received bytes are dropped until the other side closes the connection or
+//! * `Closing`: the last bytes are being sent. Received bytes are dropped until the other side closes the connection or
 //!   the deadline passes. If the other side has ended only its sending direction, it has more time to read. Only
 //!   the table of a node of this cluster is still read.
-//! * `Dead`: the socket is shut down. Its place becomes free when the kernel has completed all operations on it.
+//! * `Closed`: the socket is shut down. Its place becomes free when the kernel has completed all operations on it.
 
-use super::handed::Handover;
-use super::tls::Tls;
+use super::handed_socket::Handover;
+use super::tls::TlsConnection;
 use crate::runtime::kernel::listener;
 use crate::runtime::kernel::operation::Descriptor;
-use crate::runtime::security::speakers::Speaking;
+use crate::runtime::security::plaintext_hosts::PlaintextGuard;
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
 use margay_wire::Splitter;
@@ -33,7 +33,7 @@ pub(crate) enum Phase {
     /// We connect to a peer.
     Dialing(PeerId),
     /// The other side's hello is awaited.
-    Greeting(Greeting),
+    AwaitingHello(PartialHello),
     /// Another core of this node is to have it.
     HandingOver(Box<Handover>),
     /// A client or an operator.
@@ -41,21 +41,21 @@ pub(crate) enum Phase {
     /// A peer that is up.
     Peer(PeerId),
     /// The last bytes leave.
-    Leaving,
+    Closing,
     /// Shut down.
-    Dead,
+    Closed,
 }
 
 /// The bytes of a hello, as far as they have arrived.
 #[derive(Debug)]
-pub(crate) struct Greeting {
+pub(crate) struct PartialHello {
     /// The peer, if this node made the connection.
     pub(crate) dialed: Option<PeerId>,
     bytes: [u8; HELLO_BYTES],
     count: usize,
 }
 
-impl Greeting {
+impl PartialHello {
     /// Nothing has arrived.
     pub(crate) fn new(dialed: Option<PeerId>) -> Self {
         Self {
@@ -66,17 +66,17 @@ impl Greeting {
     }
 
     /// Whether the other side has made the connection, and said nothing yet.
-    pub(crate) fn is_blank(&self) -> bool {
+    pub(crate) fn is_silent_inbound(&self) -> bool {
         self.count == 0 && self.dialed.is_none()
     }
 
     /// Takes what belongs to the hello from the front of `bytes`; gives the hello when it is whole.
     pub(crate) fn take(&mut self, bytes: &mut &[u8]) -> Option<[u8; HELLO_BYTES]> {
         let missing = HELLO_BYTES - self.count;
-        let (taken, behind) = bytes.split_at(missing.min(bytes.len()));
+        let (taken, remainder) = bytes.split_at(missing.min(bytes.len()));
         self.bytes[self.count..self.count + taken.len()].copy_from_slice(taken);
         self.count += taken.len();
-        *bytes = behind;
+        *bytes = remainder;
         (self.count == HELLO_BYTES).then_some(self.bytes)
     }
 }
@@ -87,9 +87,9 @@ pub(crate) struct PartialFrame {
     /// When its first bytes arrived, in nanoseconds.
     pub(crate) since_ns: u64,
     /// When its latest bytes arrived, in nanoseconds.
-    pub(crate) heard_ns: u64,
+    pub(crate) last_bytes_ns: u64,
     /// There is a time at which it will be looked at.
-    pub(crate) is_watched: bool,
+    pub(crate) has_deadline: bool,
 }
 
 /// A socket and what is known of it.
@@ -107,14 +107,14 @@ pub(crate) struct Connection {
     /// A send or a connect is under way.
     pub(crate) is_sending: bool,
     /// The other side has said all, and may take what is queued for it until then.
-    pub(crate) farewell_by_ns: Option<u64>,
+    pub(crate) half_close_deadline_ns: Option<u64>,
     /// It was refused, but the other side is a node of this cluster, and may send its table of nodes.
-    pub(crate) is_introduced: bool,
+    pub(crate) accepts_introduction: bool,
     /// Its hello says that the other side takes frames with checksums.
     pub(crate) knows_checksums: bool,
-    pub(crate) tls: Option<Box<Tls>>,
+    pub(crate) tls: Option<Box<TlsConnection>>,
     /// It has no TLS, although the node does.
-    pub(crate) speaking: Option<Box<Speaking>>,
+    pub(crate) plaintext_guard: Option<Box<PlaintextGuard>>,
 }
 
 impl Connection {
@@ -127,16 +127,16 @@ impl Connection {
             splitter: Splitter::default(),
             // Each connection is looked at when the time for its hello has passed.
             partial: PartialFrame {
-                is_watched: true,
+                has_deadline: true,
                 ..PartialFrame::default()
             },
             receive: None,
             is_sending: false,
-            farewell_by_ns: None,
-            is_introduced: false,
+            half_close_deadline_ns: None,
+            accepts_introduction: false,
             knows_checksums: false,
             tls: None,
-            speaking: None,
+            plaintext_guard: None,
         }
     }
 
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_hello_in_pieces_is_put_together_and_what_follows_is_left() {
-        let mut greeting = Greeting::new(None);
+        let mut greeting = PartialHello::new(None);
         let bytes: Vec<u8> = (0..100).collect();
         let (mut first, mut second) = bytes.split_at(95);
         assert_eq!(greeting.take(&mut first), None);

@@ -1,8 +1,8 @@
 //! Whether the certificate of a connection, or the lack of one, allows what its hello claims.
 
-use super::network::{Network, Surroundings};
+use super::network::{CoreContext, Network};
 use crate::config::SecurityMode;
-use crate::runtime::driven::Core;
+use crate::runtime::core_trait::Core;
 use crate::runtime::security::Security;
 use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerId, Principal};
@@ -13,7 +13,7 @@ use margay_wire::{Hello, HelloKind};
 
 impl Network {
     fn security(&self) -> Option<&Security> {
-        self.securing.as_ref().map(|it| &*it.security)
+        self.tls_context.as_ref().map(|it| &*it.security)
     }
 
     fn certificate(&self, key: Key) -> Option<&Certificate> {
@@ -45,46 +45,46 @@ impl Network {
     }
 
     /// Logs why a connection is refused, with the name in its certificate.
-    pub(crate) fn tell_unwelcome(&mut self, key: Key, code: AnyCode, now_ns: u64) {
+    pub(crate) fn log_credentials_refusal(&mut self, key: Key, code: AnyCode, now_ns: u64) {
         let name = self.certificate(key).and_then(Certificate::name);
         let whose = name
             .map(|it| format!(" (it is {it}'s)"))
             .unwrap_or_default();
-        self.tell_tls(
-            &self.remote(key),
+        self.log_tls_refusal(
+            &self.remote_label(key),
             &format_args!("{}{whose}", code.text()),
             now_ns,
         );
     }
 
     /// Refuses a connection with an answer that says nothing about this node.
-    pub(crate) fn turn_away<C: Core>(
+    pub(crate) fn refuse_anonymously<C: Core>(
         &mut self,
         key: Key,
         (kind, code): (HelloKind, AnyCode),
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
-        self.tell_unwelcome(key, code, around.now_ns);
+        self.log_credentials_refusal(key, code, context.now_ns);
         let answer = Hello::of_client(kind, ClusterId::ZERO);
-        self.send_away(key, &answer.encode_with(Some(code)));
+        self.send_and_close(key, &answer.encode_with(Some(code)));
     }
 
     /// Counts a connection that was let in, if it has no TLS although the node does.
-    pub(crate) fn count_if_plain(&mut self, key: Key, kind: HelloKind) {
+    pub(crate) fn count_if_plaintext(&mut self, key: Key, kind: HelloKind) {
         let Some(security) = self.security().filter(|_| self.certificate(key).is_none()) else {
             return;
         };
-        let remote = self.remote(key);
+        let remote = self.remote_label(key);
         let host = remote.rsplit_once(':').map_or(&*remote, |(host, _)| host);
-        let speaking = match kind {
-            HelloKind::Client => security.speakers.on_open("client", host),
-            HelloKind::Admin => security.speakers.on_open("operator", host),
+        let guard = match kind {
+            HelloKind::Client => security.plaintext_hosts.on_open("client", host),
+            HelloKind::Admin => security.plaintext_hosts.on_open("operator", host),
             HelloKind::Peer => security
-                .speakers
+                .plaintext_hosts
                 .on_open("peer", remote.trim_start_matches("peer ")),
         };
         if let Some(connection) = self.connections.find_mut(key) {
-            connection.speaking = Some(Box::new(speaking));
+            connection.plaintext_guard = Some(Box::new(guard));
         }
     }
 }

@@ -7,11 +7,11 @@
 //! Bytes that arrive before the receive has ended are moved along, in order. A correct client sends none
 //! before it has received the answer to its hello.
 
-use super::connection::{Greeting, Phase};
-use super::handed::{HandedSocket, Handover};
-use super::network::{Network, Surroundings};
-use super::notice::Notice;
-use crate::runtime::driven::Core;
+use super::connection::{PartialHello, Phase};
+use super::handed_socket::{HandedSocket, Handover};
+use super::network::{CoreContext, Network};
+use super::notice::NoticeKind;
+use crate::runtime::core_trait::Core;
 use crate::runtime::kernel::listener;
 use crate::runtime::kernel::ring::Ring;
 use crate::runtime::limits::HANDOVER_BYTES_MAX;
@@ -28,7 +28,7 @@ impl Network {
             to,
             hello: *hello,
             counts,
-            behind: Vec::new(),
+            early_bytes: Vec::new(),
             is_cancelled: false,
         };
         self.set_phase(key, Phase::HandingOver(Box::new(handover)));
@@ -48,7 +48,7 @@ impl Network {
     /// Nothing of the kernel's is under way on the socket any more: it may go.
     pub(crate) fn hand_over(&mut self, key: Key) {
         let connection = self.connections.remove(key);
-        self.outgoing.borrow_mut().forget(key);
+        self.outgoing.borrow_mut().remove(key);
         let Some(connection) = connection else { return };
         let Phase::HandingOver(handover) = connection.phase else {
             unreachable!("only a connection that is being handed over is handed over");
@@ -56,7 +56,7 @@ impl Network {
         let Ok(socket) = Rc::try_unwrap(connection.socket) else {
             unreachable!("no operation holds the socket of an idle connection");
         };
-        if handover.behind.len() > HANDOVER_BYTES_MAX {
+        if handover.early_bytes.len() > HANDOVER_BYTES_MAX {
             // A client of Margay does not send that much before it gets an answer to its hello.
             listener::shut_down(&socket);
             return;
@@ -65,42 +65,43 @@ impl Network {
             socket,
             hello: handover.hello,
             counts: handover.counts,
-            behind: handover.behind,
+            early_bytes: handover.early_bytes,
             tls: connection.tls,
         };
-        self.handed.push_back((handover.to, handed));
+        self.handovers.push_back((handover.to, handed));
     }
 
     /// The core that should have it takes none: it hangs, still recovers, or stops.
-    pub(crate) fn on_not_handed(&mut self, handed: &HandedSocket, now_ns: u64) {
+    pub(crate) fn on_handover_refused(&mut self, handed: &HandedSocket, now_ns: u64) {
         let remote = listener::remote_address(&handed.socket);
         let remote = remote.map_or_else(|| "gone".to_owned(), |address| address.to_string());
         let text = format!("{remote} for shard {}", handed.hello.to_shard);
         listener::shut_down(&handed.socket);
-        self.notices.tell(Notice::ShardTakesNone, now_ns, &text);
+        self.notices
+            .log(NoticeKind::ShardNotAccepting, now_ns, &text);
     }
 
     /// Another core accepted a socket that is for this one.
-    pub(crate) fn on_handed<C: Core>(
+    pub(crate) fn on_handed_socket<C: Core>(
         &mut self,
         ring: &mut Ring,
         handed: HandedSocket,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
-        if !self.make_place(around) {
+        if !self.make_slot(context) {
             listener::shut_down(&handed.socket);
             return;
         }
-        let greeting = Phase::Greeting(Greeting::new(None));
-        let key = self.open(handed.socket, greeting, around.now_ns);
-        if let (Some(securing), Some(tls)) = (&mut self.securing, &handed.tls) {
-            securing.on_handed(key, tls);
+        let greeting = Phase::AwaitingHello(PartialHello::new(None));
+        let key = self.open(handed.socket, greeting, context.now_ns);
+        if let (Some(tls_context), Some(tls)) = (&mut self.tls_context, &handed.tls) {
+            tls_context.on_handed(key, tls);
         }
         self.connections.find_mut(key).expect("opened above").tls = handed.tls;
         self.arm_receive(ring, key);
-        self.greet(key, &handed.hello, handed.counts, around);
-        if !handed.behind.is_empty() {
-            self.take_frames(key, &handed.behind, around);
+        self.answer_hello(key, &handed.hello, handed.counts, context);
+        if !handed.early_bytes.is_empty() {
+            self.on_frame_bytes(key, &handed.early_bytes, context);
         }
     }
 }
@@ -113,8 +114,8 @@ mod tests {
     use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
     use std::os::fd::OwnedFd;
 
-    /// A connection whose hello named another core, and which then said `behind`, in pieces. What goes to that core, if
-    /// anything, and the other side's socket.
+    /// A connection whose hello named another core, and which then said `early_bytes`, in pieces. What goes to that
+    /// core, if anything, and the other side's socket.
     fn hand_over(behind: &[u8]) -> (Option<HandedSocket>, OwnedFd) {
         let mut network = Network::idle(1);
         let (ours, theirs) = socketpair(
@@ -124,7 +125,7 @@ mod tests {
             None,
         )
         .unwrap();
-        let key = network.open(ours, Phase::Greeting(Greeting::new(None)), 0);
+        let key = network.open(ours, Phase::AwaitingHello(PartialHello::new(None)), 0);
         let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
         network.begin_handover(key, ShardId::new(1), &hello, Counts::default());
         let connection = network.connections.find_mut(key).unwrap();
@@ -132,11 +133,14 @@ mod tests {
             panic!("its handover has begun");
         };
         for piece in behind.chunks(1_000) {
-            handover.take(piece);
+            handover.buffer_early_bytes(piece);
         }
-        assert!(handover.behind.len() <= HANDOVER_BYTES_MAX + 1);
+        assert!(handover.early_bytes.len() <= HANDOVER_BYTES_MAX + 1);
         network.hand_over(key);
-        (network.handed.pop_front().map(|(_, handed)| handed), theirs)
+        (
+            network.handovers.pop_front().map(|(_, handed)| handed),
+            theirs,
+        )
     }
 
     fn received(socket: &OwnedFd) -> rustix::io::Result<usize> {
@@ -147,7 +151,7 @@ mod tests {
     fn so_many_bytes_behind_a_hello_go_along_and_more_end_the_connection() {
         let mut behind: Vec<u8> = (0..=250).cycle().take(HANDOVER_BYTES_MAX).collect();
         let (handed, theirs) = hand_over(&behind);
-        assert_eq!(handed.unwrap().behind, behind, "all, in order");
+        assert_eq!(handed.unwrap().early_bytes, behind, "all, in order");
         behind.push(7);
         drop(theirs);
         let (handed, theirs) = hand_over(&behind);

@@ -8,20 +8,20 @@
 //!   in the same order.
 //! * `on_client_open` and `on_client_closed`, `on_peer_up` and `on_peer_down` come in pairs.
 //! * The place of a connection is freed when the kernel has completed everything on its socket.
-//! * A connection without an armed receive is over, or waits in `unheard` for a buffer.
+//! * A connection without an armed receive is over, or waits in `awaiting_buffer` for a buffer.
 
-use super::connection::{Connection, Greeting, Phase};
-use super::handed::HandedSocket;
-use super::notice::{Notice, Notices};
-use super::outbox::{Outgoing, Wish};
+use super::connection::{Connection, PartialHello, Phase};
+use super::handed_socket::HandedSocket;
+use super::notice::{NoticeKind, NoticeLog};
+use super::outbox::{QueueAction, SendQueues};
 use super::peer_link::PeerLinks;
 use super::probes::Probes;
-use super::tls::Securing;
-use crate::runtime::cold::io::Io;
-use crate::runtime::driven::Core;
+use super::tls::TlsContext;
+use crate::runtime::cold::io::ColdIo;
+use crate::runtime::core_trait::Core;
 use crate::runtime::kernel::listener;
-use crate::runtime::kernel::operation::{Operation, Part, Purpose};
-use crate::runtime::kernel::ring::{Completion, Product, Ring};
+use crate::runtime::kernel::operation::{Operation, Purpose, SendPart};
+use crate::runtime::kernel::ring::{Completion, OperationOutput, Ring};
 use crate::runtime::slots::{Key, Slots};
 use margay_engine::shard::{ConnectionId, PeerAddress};
 use margay_types::ShardId;
@@ -47,33 +47,33 @@ pub(crate) struct NetworkLimits {
 }
 
 /// A name that was looked up, or not.
-type Resolved = (PeerAddress, io::Result<SocketAddr>);
+type LookupResult = (PeerAddress, io::Result<SocketAddr>);
 
 /// The sockets of a core.
 pub(crate) struct Network {
     /// The core that they belong to.
     pub(crate) shard: ShardId,
     /// Sockets that other cores are to have.
-    pub(crate) handed: VecDeque<(ShardId, HandedSocket)>,
+    pub(crate) handovers: VecDeque<(ShardId, HandedSocket)>,
     pub(crate) connections: Slots<Connection>,
-    pub(crate) outgoing: Rc<RefCell<Outgoing>>,
+    pub(crate) outgoing: Rc<RefCell<SendQueues>>,
     pub(crate) links: PeerLinks,
-    pub(crate) resolved: Rc<RefCell<VecDeque<Resolved>>>,
+    pub(crate) resolved: Rc<RefCell<VecDeque<LookupResult>>>,
     /// Connections whose hello or whose end is awaited, by deadline.
     pub(crate) deadlines: VecDeque<(u64, Key)>,
     pub(crate) clients: usize,
     /// Bytes of clients' frames that have begun and not ended.
     pub(crate) partial_bytes: usize,
     /// Connections that have something to say, and for which there was no receive buffer.
-    pub(crate) unheard: VecDeque<Key>,
+    pub(crate) awaiting_buffer: VecDeque<Key>,
     /// Those whose other side says no more.
-    said_all: Vec<Key>,
+    half_closed: Vec<Key>,
     /// Receives that were armed so far.
     pub(crate) receives: u64,
     pub(crate) limits: NetworkLimits,
-    pub(crate) notices: Notices,
+    pub(crate) notices: NoticeLog,
     /// `None` if the node has no TLS.
-    pub(crate) securing: Option<Securing>,
+    pub(crate) tls_context: Option<TlsContext>,
     /// Connections that failed because of TLS, or for the lack of it.
     pub(crate) tls_refusals: u64,
     /// Connections that ended because of a damaged or invalid frame.
@@ -82,7 +82,7 @@ pub(crate) struct Network {
 }
 
 /// The shard and the time, which most calls need.
-pub(crate) struct Surroundings<'a, C> {
+pub(crate) struct CoreContext<'a, C> {
     pub(crate) core: &'a mut C,
     pub(crate) now_ns: u64,
 }
@@ -91,13 +91,13 @@ impl Network {
     /// No sockets yet.
     pub(crate) fn new(
         shard: ShardId,
-        outgoing: Rc<RefCell<Outgoing>>,
+        outgoing: Rc<RefCell<SendQueues>>,
         limits: NetworkLimits,
         seed: u64,
     ) -> Self {
         Self {
             shard,
-            handed: VecDeque::new(),
+            handovers: VecDeque::new(),
             connections: Slots::new(),
             outgoing,
             links: PeerLinks::new(seed),
@@ -105,12 +105,12 @@ impl Network {
             deadlines: VecDeque::new(),
             clients: 0,
             partial_bytes: 0,
-            unheard: VecDeque::new(),
-            said_all: Vec::new(),
+            awaiting_buffer: VecDeque::new(),
+            half_closed: Vec::new(),
             receives: 0,
             limits,
-            notices: Notices::new(),
-            securing: None,
+            notices: NoticeLog::new(),
+            tls_context: None,
             tls_refusals: 0,
             broken_frames: 0,
             probes: Probes::default(),
@@ -132,25 +132,29 @@ impl Network {
         &mut self,
         ring: &mut Ring,
         socket: OwnedFd,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
-        if !self.make_place(around) {
+        if !self.make_slot(context) {
             return;
         }
-        if let Err(error) = listener::prepare(&socket) {
+        if let Err(error) = listener::set_connection_options(&socket) {
             // It was closed before we could greet it.
             tracing::debug!(%error, "accepted socket is gone");
             return;
         }
-        let greeting = Phase::Greeting(Greeting::new(None));
-        let key = self.open(socket, greeting, around.now_ns);
+        let greeting = Phase::AwaitingHello(PartialHello::new(None));
+        let key = self.open(socket, greeting, context.now_ns);
         self.arm_receive(ring, key);
     }
 
     /// The kernel does not accept connections for us.
     pub(crate) fn on_accept_failed(&mut self, error: &io::Error, now_ns: u64) {
-        self.notices
-            .tell_unless_said(Notice::AcceptFailed, now_ns, error.to_string(), error);
+        self.notices.log_unless_repeated(
+            NoticeKind::AcceptFailed,
+            now_ns,
+            error.to_string(),
+            error,
+        );
     }
 
     /// Something was received, or the other side is done.
@@ -159,11 +163,11 @@ impl Network {
         ring: &mut Ring,
         key: Key,
         completion: Completion,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         let armed = completion.operation.is_none();
-        if let Product::Received(buffer) = completion.product {
-            self.take_bytes(key, ring.received(&buffer), around);
+        if let OperationOutput::Received(buffer) = completion.output {
+            self.on_bytes(key, ring.received(&buffer), context);
             ring.give_back(buffer);
         }
         if armed {
@@ -175,8 +179,8 @@ impl Network {
             .find_mut(key)
             .expect("a socket under way is kept");
         connection.receive = None;
-        if matches!(connection.phase, Phase::Dead) {
-            self.retire(key);
+        if matches!(connection.phase, Phase::Closed) {
+            self.free_if_closed(key);
             return;
         }
         if matches!(connection.phase, Phase::HandingOver(_)) {
@@ -184,7 +188,7 @@ impl Network {
             drop(completion.operation);
             // A handshake may still be sending, if the other side has hurried.
             if matches!(completion.result, Ok(0)) || connection.is_sending {
-                self.end(key, around);
+                self.close(key, context);
             } else {
                 self.hand_over(key);
             }
@@ -194,17 +198,17 @@ impl Network {
             // What it asked last is answered when the turn ends.
             Ok(0) => {
                 self.try_fall_back(key, false);
-                self.said_all.push(key);
+                self.half_closed.push(key);
             }
             Ok(_) => self.arm_receive(ring, key),
             // All shared buffers were full; they are empty again when this turn ends.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
-                self.unheard.push_back(key);
+                self.awaiting_buffer.push_back(key);
             }
             Err(error) => {
                 self.try_fall_back(key, false);
-                self.tell_vanished(key, &error, around.now_ns);
-                self.end(key, around);
+                self.log_vanished(key, &error, context.now_ns);
+                self.close(key, context);
             }
         }
     }
@@ -215,7 +219,7 @@ impl Network {
         ring: &mut Ring,
         key: Key,
         completion: Completion,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         let Some(Operation::Send {
             socket,
@@ -234,7 +238,7 @@ impl Network {
         match completion.result {
             Ok(count) if count > 0 => {
                 let sent_bytes = sent_bytes + usize::try_from(count).expect("32 bits");
-                if sent_bytes < total && !matches!(connection.phase, Phase::Dead) {
+                if sent_bytes < total && !matches!(connection.phase, Phase::Closed) {
                     connection.is_sending = true;
                     let send = Operation::Send {
                         socket,
@@ -245,51 +249,51 @@ impl Network {
                     return;
                 }
                 self.outgoing.borrow_mut().on_sent(key, parts);
-                self.retire(key);
+                self.free_if_closed(key);
             }
-            Ok(_) => self.end(key, around),
+            Ok(_) => self.close(key, context),
             Err(error) => {
-                self.tell_vanished(key, &error, around.now_ns);
-                self.end(key, around);
+                self.log_vanished(key, &error, context.now_ns);
+                self.close(key, context);
             }
         }
     }
 
     /// Lets everything leave that the turn has appended, and does what the shard wishes.
-    pub(crate) fn flush<C: Core>(&mut self, ring: &mut Ring, around: &mut Surroundings<'_, C>) {
-        self.hear_the_unheard(ring);
-        let wanted = self.outgoing.borrow_mut().take_wanted();
+    pub(crate) fn flush<C: Core>(&mut self, ring: &mut Ring, context: &mut CoreContext<'_, C>) {
+        self.rearm_starved_receives(ring);
+        let wanted = self.outgoing.borrow_mut().take_wanted_peers();
         if let Some(wanted) = wanted {
             self.probes.set_peers(wanted);
-            self.follow_places(around);
+            self.refresh_links(context);
         }
-        for key in std::mem::take(&mut self.said_all) {
-            self.on_all_said(key, around);
+        for key in std::mem::take(&mut self.half_closed) {
+            self.on_half_close(key, context);
         }
-        self.free_backlogs(around);
+        self.enforce_backlog_limit(context);
         loop {
-            let wish = self.outgoing.borrow_mut().take_wish();
-            let Some((key, wish)) = wish else { break };
-            match wish {
-                Wish::Nothing => {}
-                Wish::Send(parts) => self.send(ring, key, parts),
-                Wish::Close => self.leave(key, around),
+            let action = self.outgoing.borrow_mut().take_action();
+            let Some((key, action)) = action else { break };
+            match action {
+                QueueAction::Nothing => {}
+                QueueAction::Send(parts) => self.send(ring, key, parts),
+                QueueAction::Close => self.shut_down_sending(key, context),
             }
         }
     }
 
     /// Ends connections until what waits for all clients is within its limit.
-    fn free_backlogs<C: Core>(&mut self, around: &mut Surroundings<'_, C>) {
+    fn enforce_backlog_limit<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         loop {
-            let victim = self.outgoing.borrow_mut().take_victim(around.now_ns);
+            let victim = self.outgoing.borrow_mut().client_to_evict(context.now_ns);
             let Some(key) = victim else { break };
-            let client = self.remote(key);
+            let client = self.remote_label(key);
             self.notices
-                .tell(Notice::TooMuchUnread, around.now_ns, &client);
+                .log(NoticeKind::TooMuchUnread, context.now_ns, &client);
             if let Some(connection) = self.connections.find(key) {
                 listener::end_by_reset(&connection.socket);
             }
-            self.end(key, around);
+            self.close(key, context);
         }
     }
 
@@ -297,25 +301,25 @@ impl Network {
     pub(crate) fn on_tick<C: Core>(
         &mut self,
         ring: &mut Ring,
-        io: &Rc<Io>,
-        around: &mut Surroundings<'_, C>,
+        io: &Rc<ColdIo>,
+        context: &mut CoreContext<'_, C>,
     ) {
         while let Some((_, key)) = self
             .deadlines
-            .pop_front_if(|(deadline_ns, _)| *deadline_ns <= around.now_ns)
+            .pop_front_if(|(deadline_ns, _)| *deadline_ns <= context.now_ns)
         {
-            self.on_deadline(ring, key, around);
+            self.on_deadline(ring, key, context);
         }
-        self.end_distrusted(around);
-        if self.probes.is_due(around.now_ns) {
-            self.follow_places(around);
+        self.close_distrusted(context);
+        if self.probes.is_due(context.now_ns) {
+            self.refresh_links(context);
         }
-        self.dial_due(ring, io, &around.core.identity(), around.now_ns);
+        self.dial_due(ring, io, &context.core.identity(), context.now_ns);
     }
 
     /// Do bytes wait that should leave?
-    pub(crate) fn is_busy(&self) -> bool {
-        self.outgoing.borrow().is_busy()
+    pub(crate) fn has_unsent_bytes(&self) -> bool {
+        self.outgoing.borrow().has_unsent_bytes()
     }
 
     /// The id by which shards know a connection.
@@ -336,12 +340,12 @@ impl Network {
             .insert(Connection::new(Rc::new(socket), phase));
         let queue = self.outgoing.borrow_mut().open();
         assert!(key == queue, "connection {key} has queue {queue}");
-        self.watch(key, now_ns);
+        self.add_deadline(key, now_ns);
         key
     }
 
     /// Looks at the connection when the time for a hello has passed.
-    pub(crate) fn watch(&mut self, key: Key, now_ns: u64) {
+    pub(crate) fn add_deadline(&mut self, key: Key, now_ns: u64) {
         self.deadlines
             .push_back((now_ns + self.limits.handshake_timeout_ns, key));
     }
@@ -357,12 +361,12 @@ impl Network {
         self.receives += 1;
     }
 
-    fn send(&mut self, ring: &mut Ring, key: Key, parts: Vec<Part>) {
+    fn send(&mut self, ring: &mut Ring, key: Key, parts: Vec<SendPart>) {
         let connection = self
             .connections
             .find_mut(key)
             .expect("a queue has its connection");
-        if matches!(connection.phase, Phase::Dead) {
+        if matches!(connection.phase, Phase::Closed) {
             return;
         }
         connection.is_sending = true;
@@ -382,7 +386,7 @@ impl Network {
         &mut self,
         ring: &mut Ring,
         key: Key,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         let Some(connection) = self.connections.find(key) else {
             return;
@@ -390,28 +394,31 @@ impl Network {
         match connection.phase {
             Phase::Dialing(peer) => {
                 let error = io::ErrorKind::TimedOut.into();
-                self.tell_unreachable(peer, &error, around.now_ns);
+                self.log_unreachable(peer, &error, context.now_ns);
                 ring.cancel_for(Purpose::Connect(key));
-                self.end(key, around);
+                self.close(key, context);
             }
-            Phase::Greeting(Greeting {
+            Phase::AwaitingHello(PartialHello {
                 dialed: Some(peer), ..
             }) => {
                 let error = io::Error::other("its host takes the connection, but no hello comes");
-                self.tell_unreachable(peer, &error, around.now_ns);
-                self.end(key, around);
+                self.log_unreachable(peer, &error, context.now_ns);
+                self.close(key, context);
             }
-            Phase::Greeting(_) | Phase::HandingOver(_) => {
-                self.notices
-                    .tell(Notice::SlowHello, around.now_ns, &self.remote(key));
-                self.end(key, around);
+            Phase::AwaitingHello(_) | Phase::HandingOver(_) => {
+                self.notices.log(
+                    NoticeKind::SlowHello,
+                    context.now_ns,
+                    &self.remote_label(key),
+                );
+                self.close(key, context);
             }
-            Phase::Leaving if connection.farewell_by_ns > Some(around.now_ns) => {
-                self.watch(key, around.now_ns)
+            Phase::Closing if connection.half_close_deadline_ns > Some(context.now_ns) => {
+                self.add_deadline(key, context.now_ns)
             }
-            Phase::Leaving => self.end(key, around),
-            Phase::Client => self.look_at_frame(key, around),
-            Phase::Peer(_) | Phase::Dead => {}
+            Phase::Closing => self.close(key, context),
+            Phase::Client => self.check_frame_progress(key, context),
+            Phase::Peer(_) | Phase::Closed => {}
         }
     }
 }
@@ -424,7 +431,7 @@ impl Network {
             clients_max,
             ..NetworkLimits::default()
         };
-        let outgoing = Outgoing::new(super::outbox::BacklogLimits::NONE);
+        let outgoing = SendQueues::new(super::outbox::BacklogLimits::NONE);
         Self::new(ShardId::FIRST, outgoing, limits, 1)
     }
 }

@@ -10,14 +10,14 @@ use std::fmt::Display;
 const PAUSE_NS_MIN: u64 = 30 * NS_PER_SECOND;
 const PAUSE_NS_MAX: u64 = 900 * NS_PER_SECOND;
 /// Most such lines that are remembered. The oldest is forgotten, and then counts as new.
-const REMEMBERED_MAX: usize = 64;
+const RECENT_LINES_MAX: usize = 64;
 
 /// A kind of log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(usize)]
-pub(crate) enum Notice {
+pub(crate) enum NoticeKind {
     /// The other side does not speak Margay's protocol.
-    NotOurs,
+    ForeignProtocol,
     /// A hello was refused, by this node or by the other side.
     HelloRefused,
     /// One side has refused the TLS of the other, or the lack of it.
@@ -45,16 +45,16 @@ pub(crate) enum Notice {
     /// The host name of a peer does not resolve.
     NameUnresolved,
     /// A connection is for a shard that accepts none at the moment.
-    ShardTakesNone,
+    ShardNotAccepting,
 }
 
-impl Notice {
-    const COUNT: usize = Self::ShardTakesNone as usize + 1;
+impl NoticeKind {
+    const COUNT: usize = Self::ShardNotAccepting as usize + 1;
 
     /// The code and the text.
     const fn text(self) -> (Code, &'static str) {
         match self {
-            Self::NotOurs => (
+            Self::ForeignProtocol => (
                 Code::StrangerConnected,
                 "connection closed: the other side does not speak Margay's protocol",
             ),
@@ -92,7 +92,7 @@ impl Notice {
                 Code::NameUnresolved,
                 "the host name of a peer does not resolve",
             ),
-            Self::ShardTakesNone => (
+            Self::ShardNotAccepting => (
                 Code::ShardTakesNoConnections,
                 "connection closed: its shard accepts none at the moment",
             ),
@@ -102,95 +102,95 @@ impl Notice {
 
 /// When a kind may be logged again, and how many lines were left out.
 #[derive(Clone, Copy, Default)]
-struct Told {
+struct RateLimit {
     next_ns: u64,
-    left_out: u64,
+    suppressed: u64,
 }
 
 /// A line that may repeat.
-struct Remembered {
-    gist: String,
-    told_ns: u64,
+struct RecentLine {
+    key: String,
+    logged_ns: u64,
     pause_ns: u64,
 }
 
 /// When each kind was last logged, and the lines that may repeat.
-pub(crate) struct Notices([Told; Notice::COUNT], VecDeque<Remembered>);
+pub(crate) struct NoticeLog([RateLimit; NoticeKind::COUNT], VecDeque<RecentLine>);
 
-impl Notices {
+impl NoticeLog {
     /// Nothing was logged yet.
     pub(crate) fn new() -> Self {
-        Self([Told::default(); Notice::COUNT], VecDeque::new())
+        Self([RateLimit::default(); NoticeKind::COUNT], VecDeque::new())
     }
 
     /// Logs a line regardless of earlier ones: for events that strangers cannot cause and that do not repeat quickly.
-    pub(crate) fn announce(&mut self, notice: Notice, now_ns: u64, detail: &dyn Display) {
-        self.0[notice as usize].next_ns = now_ns;
-        let is_told = self.tell(notice, now_ns, detail);
-        assert!(is_told, "what is due is told");
+    pub(crate) fn log_always(&mut self, kind: NoticeKind, now_ns: u64, detail: &dyn Display) {
+        self.0[kind as usize].next_ns = now_ns;
+        let is_logged = self.log(kind, now_ns, detail);
+        assert!(is_logged, "what is due is told");
     }
 
     /// Logs why a connection from or to `remote` failed, unless that was said lately of the same host. Returns whether
     /// it did.
-    pub(crate) fn tell_calmly(
+    pub(crate) fn log_per_host(
         &mut self,
-        notice: Notice,
+        kind: NoticeKind,
         now_ns: u64,
         remote: &str,
         reason: &dyn Display,
     ) -> bool {
         // Each attempt comes from another port.
         let host = remote.rsplit_once(':').map_or(remote, |(host, _)| host);
-        self.tell_unless_said(
-            notice,
+        self.log_unless_repeated(
+            kind,
             now_ns,
             format!("{host}: {reason}"),
             &format!("{remote}: {reason}"),
         )
     }
 
-    /// The same for a line that counts as a repetition if it has the same `gist`.
-    pub(crate) fn tell_unless_said(
+    /// The same for a line that counts as a repetition if it has the same `key`.
+    pub(crate) fn log_unless_repeated(
         &mut self,
-        notice: Notice,
+        kind: NoticeKind,
         now_ns: u64,
-        gist: String,
+        key: String,
         detail: &dyn Display,
     ) -> bool {
-        let known = self.1.iter().find(|it| it.gist == gist);
-        let pause_ns = match known.map(|it| (now_ns - it.told_ns, it.pause_ns)) {
+        let known = self.1.iter().find(|it| it.key == key);
+        let pause_ns = match known.map(|it| (now_ns - it.logged_ns, it.pause_ns)) {
             Some((age_ns, pause_ns)) if age_ns < pause_ns => {
-                self.0[notice as usize].left_out += 1;
+                self.0[kind as usize].suppressed += 1;
                 return false;
             }
             Some((age_ns, pause_ns)) if age_ns < 2 * pause_ns => PAUSE_NS_MAX.min(2 * pause_ns),
             Some(_) | None => PAUSE_NS_MIN,
         };
-        if !self.tell(notice, now_ns, detail) {
+        if !self.log(kind, now_ns, detail) {
             return false;
         }
-        self.1.retain(|it| it.gist != gist);
-        self.1.truncate(REMEMBERED_MAX - 1);
-        self.1.push_front(Remembered {
-            gist,
-            told_ns: now_ns,
+        self.1.retain(|it| it.key != key);
+        self.1.truncate(RECENT_LINES_MAX - 1);
+        self.1.push_front(RecentLine {
+            key,
+            logged_ns: now_ns,
             pause_ns,
         });
         true
     }
 
     /// Logs a line, unless the same kind was logged less than a second ago. Returns whether it did.
-    pub(crate) fn tell(&mut self, notice: Notice, now_ns: u64, detail: &dyn Display) -> bool {
-        let told = &mut self.0[notice as usize];
-        if now_ns < told.next_ns {
-            told.left_out += 1;
+    pub(crate) fn log(&mut self, kind: NoticeKind, now_ns: u64, detail: &dyn Display) -> bool {
+        let limit = &mut self.0[kind as usize];
+        if now_ns < limit.next_ns {
+            limit.suppressed += 1;
             return false;
         }
-        let (code, text) = notice.text();
-        tracing::warn!(%code, left_out = told.left_out, "{text}: {detail}");
-        *told = Told {
+        let (code, text) = kind.text();
+        tracing::warn!(%code, left_out = limit.suppressed, "{text}: {detail}");
+        *limit = RateLimit {
             next_ns: now_ns + NS_PER_SECOND,
-            left_out: 0,
+            suppressed: 0,
         };
         true
     }
@@ -202,33 +202,47 @@ mod tests {
 
     #[test]
     fn a_refusal_that_repeats_comes_ever_more_rarely_and_hides_no_other() {
-        let mut notices = Notices::new();
-        let mut tell = |second: u64, reason: &str| {
+        let mut notices = NoticeLog::new();
+        let mut log = |second: u64, reason: &str| {
             let from = format!("10.0.0.1:{second}");
-            notices.tell_calmly(Notice::HelloRefused, second * NS_PER_SECOND, &from, &reason)
+            notices.log_per_host(
+                NoticeKind::HelloRefused,
+                second * NS_PER_SECOND,
+                &from,
+                &reason,
+            )
         };
-        let told: Vec<u64> = (0..2_000).filter(|it| tell(*it, "blank")).collect();
-        assert_eq!(told, [0, 30, 90, 210, 450, 930, 1_830]);
-        assert!(tell(2_000, "another cluster"));
+        let limit: Vec<u64> = (0..2_000).filter(|it| log(*it, "blank")).collect();
+        assert_eq!(limit, [0, 30, 90, 210, 450, 930, 1_830]);
+        assert!(log(2_000, "another cluster"));
         assert!(
-            tell(9_000, "blank") && tell(9_030, "blank"),
+            log(9_000, "blank") && log(9_030, "blank"),
             "after a calm time it is new"
         );
-        (0..100).for_each(|it| assert!(tell(10_000 + it, &it.to_string())));
-        assert_eq!(notices.1.len(), REMEMBERED_MAX);
+        (0..100).for_each(|it| assert!(log(10_000 + it, &it.to_string())));
+        assert_eq!(notices.1.len(), RECENT_LINES_MAX);
     }
 
     #[test]
     fn a_notice_is_told_once_a_second_and_counts_what_it_left_out() {
-        let mut notices = Notices::new();
-        assert!(notices.tell(Notice::NotOurs, 0, &"first"));
-        assert!(!notices.tell(Notice::NotOurs, 1, &"left out"));
-        notices.announce(Notice::NotOurs, 1, &"told all the same");
-        assert_eq!(notices.0[Notice::NotOurs as usize].left_out, 0);
-        assert!(!notices.tell(Notice::NotOurs, 2, &"left out"));
-        assert!(notices.tell(Notice::SlowHello, 1, &"another kind"));
-        assert_eq!(notices.0[Notice::NotOurs as usize].left_out, 1);
-        assert!(notices.tell(Notice::NotOurs, NS_PER_SECOND + 1, &"told"));
-        assert_eq!(notices.0[Notice::NotOurs as usize].left_out, 0);
+        let mut notices = NoticeLog::new();
+        assert!(notices.log(NoticeKind::ForeignProtocol, 0, &"first"));
+        assert!(!notices.log(NoticeKind::ForeignProtocol, 1, &"left out"));
+        notices.log_always(NoticeKind::ForeignProtocol, 1, &"told all the same");
+        assert_eq!(
+            notices.0[NoticeKind::ForeignProtocol as usize].suppressed,
+            0
+        );
+        assert!(!notices.log(NoticeKind::ForeignProtocol, 2, &"left out"));
+        assert!(notices.log(NoticeKind::SlowHello, 1, &"another kind"));
+        assert_eq!(
+            notices.0[NoticeKind::ForeignProtocol as usize].suppressed,
+            1
+        );
+        assert!(notices.log(NoticeKind::ForeignProtocol, NS_PER_SECOND + 1, &"told"));
+        assert_eq!(
+            notices.0[NoticeKind::ForeignProtocol as usize].suppressed,
+            0
+        );
     }
 }

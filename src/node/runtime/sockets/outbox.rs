@@ -13,7 +13,7 @@
 //!   that, the shard is told that there is no room, and holds large answers back. The backlog of a peer is reported to
 //!   the shard, which limits it.
 
-use crate::runtime::kernel::operation::Part;
+use crate::runtime::kernel::operation::SendPart;
 use crate::runtime::kernel::ring::SEND_PARTS_MAX;
 use crate::runtime::limits::{
     COPIED_RECORDS_BYTES_MAX, KEPT_SEND_BUFFER_BYTES_MAX, KEPT_SEND_BUFFERS_BYTES_MAX,
@@ -29,7 +29,7 @@ use std::rc::Rc;
 
 /// The receiver of the bytes in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Holder {
+enum Recipient {
     /// A client, an operator, or a connection whose hello has not arrived. They are counted together.
     #[default]
     Client,
@@ -42,8 +42,8 @@ enum Holder {
 /// Bytes for one connection.
 #[derive(Default)]
 pub(crate) struct Queue {
-    holder: Holder,
-    parts: Vec<Part>,
+    recipient: Recipient,
+    parts: Vec<SendPart>,
     queued_bytes: u64,
     sending_bytes: u64,
     /// Since when bytes wait, and none have left.
@@ -58,23 +58,23 @@ pub(crate) struct Queue {
 
 /// What to do with a queue after a turn.
 #[derive(Debug)]
-pub(crate) enum Wish {
+pub(crate) enum QueueAction {
     /// Nothing to do now.
     Nothing,
     /// Send these parts.
-    Send(Vec<Part>),
+    Send(Vec<SendPart>),
     /// Everything has left, and the connection shall end.
     Close,
 }
 
 impl Queue {
     fn append(&mut self, bytes: &[u8], spares_bytes: &mut usize) {
-        if !matches!(self.parts.last(), Some(Part::Bytes(_))) {
+        if !matches!(self.parts.last(), Some(SendPart::Bytes(_))) {
             *spares_bytes -= self.spare.capacity();
             self.parts
-                .push(Part::Bytes(std::mem::take(&mut self.spare)));
+                .push(SendPart::Bytes(std::mem::take(&mut self.spare)));
         }
-        if let Some(Part::Bytes(last)) = self.parts.last_mut() {
+        if let Some(SendPart::Bytes(last)) = self.parts.last_mut() {
             last.extend_from_slice(bytes);
         }
         self.queued_bytes += bytes.len() as u64;
@@ -85,7 +85,7 @@ impl Queue {
             self.append(&records, spares_bytes);
         } else {
             self.queued_bytes += records.len() as u64;
-            self.parts.push(Part::Records(records));
+            self.parts.push(SendPart::Records(records));
         }
     }
 
@@ -94,34 +94,34 @@ impl Queue {
     }
 
     /// Bytes are about to wait; the first of them begin the time.
-    fn begin(&mut self, now_ns: u64) {
+    fn start_backlog_timer(&mut self, now_ns: u64) {
         if self.backlog_bytes() == 0 {
             self.since_ns = now_ns;
         }
     }
 
-    fn take_wish(&mut self) -> Wish {
+    fn take_action(&mut self) -> QueueAction {
         self.is_dirty = false;
         if self.sending_bytes > 0 {
-            Wish::Nothing
+            QueueAction::Nothing
         } else if self.queued_bytes > 0 {
-            Wish::Send(self.take_parts())
+            QueueAction::Send(self.take_parts())
         } else if self.wants_close {
-            Wish::Close
+            QueueAction::Close
         } else {
-            Wish::Nothing
+            QueueAction::Nothing
         }
     }
 
-    fn take_parts(&mut self) -> Vec<Part> {
+    fn take_parts(&mut self) -> Vec<SendPart> {
         let count = self.parts.len().min(SEND_PARTS_MAX);
-        let behind = self.parts.split_off(count);
-        let mut parts = std::mem::replace(&mut self.parts, behind);
+        let remainder = self.parts.split_off(count);
+        let mut parts = std::mem::replace(&mut self.parts, remainder);
         if let Some(checksums) = &mut self.checksums {
             for part in &mut parts {
                 match part {
-                    Part::Bytes(bytes) => checksums.add(bytes),
-                    Part::Records(records) => checksums.pass(records.len()),
+                    SendPart::Bytes(bytes) => checksums.add(bytes),
+                    SendPart::Records(records) => checksums.pass(records.len()),
                 }
             }
         }
@@ -134,7 +134,7 @@ impl Queue {
 
 /// If many bytes wait for all clients, the limit of each client is divided by this, so that slow readers do not hold up
 /// the others.
-const CROWDED_SHARE: u64 = 8;
+const CROWDED_DIVISOR: u64 = 8;
 
 /// Bounds of what waits for clients.
 #[derive(Clone, Copy, Debug)]
@@ -155,11 +155,11 @@ impl BacklogLimits {
 }
 
 /// All queues of a core, and what the shard wishes of its connections.
-pub(crate) struct Outgoing {
+pub(crate) struct SendQueues {
     queues: Slots<Queue>,
-    dirty: Dirty,
+    dirty: DirtyQueues,
     peers: BTreeMap<PeerId, Key>,
-    wanted: Option<Vec<PeerAddress>>,
+    wanted_peers: Option<Vec<PeerAddress>>,
     /// Messages that wait for the mailboxes of other cores, in order.
     siblings: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
     /// Bytes that wait for all clients.
@@ -171,14 +171,14 @@ pub(crate) struct Outgoing {
     now_ns: u64,
 }
 
-impl Outgoing {
+impl SendQueues {
     /// No connections yet.
     pub(crate) fn new(limits: BacklogLimits) -> Rc<RefCell<Self>> {
         Rc::new(RefCell::new(Self {
             queues: Slots::new(),
-            dirty: Dirty::default(),
+            dirty: DirtyQueues::default(),
             peers: BTreeMap::new(),
-            wanted: None,
+            wanted_peers: None,
             siblings: BTreeMap::new(),
             clients_bytes: 0,
             spares_bytes: 0,
@@ -193,28 +193,28 @@ impl Outgoing {
     }
 
     /// The kernel is done with the connection.
-    pub(crate) fn forget(&mut self, key: Key) {
-        self.give_up(key);
+    pub(crate) fn remove(&mut self, key: Key) {
+        self.discard_queued(key);
         if let Some(queue) = self.queues.remove(key) {
             self.spares_bytes -= queue.spare.capacity();
         }
     }
 
     /// The connection is over: nothing more leaves on it.
-    pub(crate) fn give_up(&mut self, key: Key) {
-        self.set_holder(key, Holder::Nobody);
+    pub(crate) fn discard_queued(&mut self, key: Key) {
+        self.set_recipient(key, Recipient::Nobody);
         if let Some(queue) = self.queues.find_mut(key) {
             queue.parts.clear();
             queue.queued_bytes = 0;
         }
     }
 
-    fn set_holder(&mut self, key: Key, holder: Holder) {
+    fn set_recipient(&mut self, key: Key, recipient: Recipient) {
         if let Some(queue) = self.queues.find_mut(key) {
-            if queue.holder == Holder::Client {
+            if queue.recipient == Recipient::Client {
                 self.clients_bytes -= queue.backlog_bytes();
             }
-            queue.holder = holder;
+            queue.recipient = recipient;
         }
     }
 
@@ -228,7 +228,7 @@ impl Outgoing {
 
     /// Frames for `peer` go to connection `key` from now on.
     pub(crate) fn bind_peer(&mut self, peer: PeerId, key: Key) {
-        self.set_holder(key, Holder::Peer);
+        self.set_recipient(key, Recipient::Peer);
         self.peers.insert(peer, key);
     }
 
@@ -242,50 +242,50 @@ impl Outgoing {
         let Some(queue) = self.queues.find_mut(key) else {
             return;
         };
-        match queue.holder {
-            Holder::Client => self.clients_bytes += bytes.len() as u64,
-            Holder::Peer => {}
-            Holder::Nobody => return,
+        match queue.recipient {
+            Recipient::Client => self.clients_bytes += bytes.len() as u64,
+            Recipient::Peer => {}
+            Recipient::Nobody => return,
         }
-        queue.begin(self.now_ns);
+        queue.start_backlog_timer(self.now_ns);
         queue.append(bytes, &mut self.spares_bytes);
-        mark(&mut self.dirty, queue, key);
+        mark_dirty(&mut self.dirty, queue, key);
     }
 
     /// Ends a connection when what was appended has left.
     pub(crate) fn close_after(&mut self, key: Key) {
         if let Some(queue) = self.queues.find_mut(key) {
             queue.wants_close = true;
-            mark(&mut self.dirty, queue, key);
+            mark_dirty(&mut self.dirty, queue, key);
         }
     }
 
     /// Bytes wait, or are on their way, for this connection.
-    pub(crate) fn is_owed(&self, key: Key) -> bool {
+    pub(crate) fn has_backlog(&self, key: Key) -> bool {
         let queue = self.queues.find(key);
         queue.is_some_and(|queue| queue.backlog_bytes() > 0)
     }
 
     /// Is there room for more bytes for a client? Always if nothing waits for it. If much waits for all clients, each
     /// of them may have less.
-    fn has_room(&self, key: Key, bytes: usize) -> bool {
+    fn has_capacity(&self, key: Key, bytes: usize) -> bool {
         let queue = self.queues.find(key);
         let waiting = queue.map_or(0, Queue::backlog_bytes);
         let bytes_max = match self.clients_bytes > self.limits.clients_bytes_max / 2 {
-            true => self.limits.client_bytes_max / CROWDED_SHARE,
+            true => self.limits.client_bytes_max / CROWDED_DIVISOR,
             false => self.limits.client_bytes_max,
         };
         waiting == 0 || waiting + bytes as u64 <= bytes_max
     }
 
     /// The client that must go because too much waits for all of them: the one that has held most for longest.
-    pub(crate) fn take_victim(&mut self, now_ns: u64) -> Option<Key> {
+    pub(crate) fn client_to_evict(&mut self, now_ns: u64) -> Option<Key> {
         self.now_ns = now_ns;
         if self.clients_bytes <= self.limits.clients_bytes_max {
             return None;
         }
         let clients = self.queues.iter();
-        let clients = clients.filter(|(_, queue)| queue.holder == Holder::Client);
+        let clients = clients.filter(|(_, queue)| queue.recipient == Recipient::Client);
         let weight = |queue: &Queue| {
             let time_ns = now_ns.saturating_sub(queue.since_ns) + 1;
             u128::from(queue.backlog_bytes()) * u128::from(time_ns)
@@ -295,47 +295,47 @@ impl Outgoing {
     }
 
     /// Bytes wait, or are on their way, for any connection.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub(crate) fn has_unsent_bytes(&self) -> bool {
         self.queues
             .iter()
             .any(|(_, queue)| queue.backlog_bytes() > 0)
     }
 
     /// A connection that something changed for, and what it wants.
-    pub(crate) fn take_wish(&mut self) -> Option<(Key, Wish)> {
+    pub(crate) fn take_action(&mut self) -> Option<(Key, QueueAction)> {
         loop {
             let key = self.dirty.take()?;
             if let Some(queue) = self.queues.find_mut(key) {
-                return Some((key, queue.take_wish()));
+                return Some((key, queue.take_action()));
             }
         }
     }
 
     /// A send is over, and all of it has left.
-    pub(crate) fn on_sent(&mut self, key: Key, parts: Vec<Part>) {
+    pub(crate) fn on_sent(&mut self, key: Key, parts: Vec<SendPart>) {
         if let Some(queue) = self.queues.find_mut(key) {
-            if queue.holder == Holder::Client {
+            if queue.recipient == Recipient::Client {
                 self.clients_bytes -= queue.sending_bytes;
             }
             queue.sending_bytes = 0;
             queue.since_ns = self.now_ns;
-            mark(&mut self.dirty, queue, key);
+            mark_dirty(&mut self.dirty, queue, key);
         }
         for part in parts {
-            if let Part::Bytes(bytes) = part {
-                self.keep(key, bytes);
+            if let SendPart::Bytes(bytes) = part {
+                self.keep_spare_buffer(key, bytes);
             }
         }
     }
 
     /// Keeps a buffer for the next send of its connection. If all connections together keep too much, most of the
     /// buffers belong to idle ones. Then all are freed, and busy connections soon have one again.
-    fn keep(&mut self, key: Key, mut buffer: Vec<u8>) {
+    fn keep_spare_buffer(&mut self, key: Key, mut buffer: Vec<u8>) {
         if buffer.capacity() > KEPT_SEND_BUFFER_BYTES_MAX {
             return;
         }
         if self.spares_bytes + buffer.capacity() > KEPT_SEND_BUFFERS_BYTES_MAX {
-            for queue in self.queues.tenants_mut() {
+            for queue in self.queues.values_mut() {
                 queue.spare = Vec::new();
             }
             self.spares_bytes = 0;
@@ -365,44 +365,44 @@ impl Outgoing {
     }
 
     /// The list of peers, if the shard has given a new one.
-    pub(crate) fn take_wanted(&mut self) -> Option<Vec<PeerAddress>> {
-        self.wanted.take()
+    pub(crate) fn take_wanted_peers(&mut self) -> Option<Vec<PeerAddress>> {
+        self.wanted_peers.take()
     }
 }
 
 /// Queues that something changed for. Peers come first: commands wait for what is for them.
 #[derive(Default)]
-struct Dirty {
+struct DirtyQueues {
     peers: VecDeque<Key>,
     others: VecDeque<Key>,
 }
 
-impl Dirty {
+impl DirtyQueues {
     fn take(&mut self) -> Option<Key> {
         self.peers.pop_front().or_else(|| self.others.pop_front())
     }
 }
 
-fn mark(dirty: &mut Dirty, queue: &mut Queue, key: Key) {
+fn mark_dirty(dirty: &mut DirtyQueues, queue: &mut Queue, key: Key) {
     if queue.is_dirty {
         return;
     }
     queue.is_dirty = true;
-    match queue.holder {
-        Holder::Peer => dirty.peers.push_back(key),
-        Holder::Client | Holder::Nobody => dirty.others.push_back(key),
+    match queue.recipient {
+        Recipient::Peer => dirty.peers.push_back(key),
+        Recipient::Client | Recipient::Nobody => dirty.others.push_back(key),
     }
 }
 
 /// The shard's handle to its sockets.
 #[derive(Clone)]
 pub struct RingOutbox {
-    outgoing: Rc<RefCell<Outgoing>>,
+    outgoing: Rc<RefCell<SendQueues>>,
 }
 
 impl RingOutbox {
     /// A handle to `outgoing`.
-    pub(crate) fn new(outgoing: Rc<RefCell<Outgoing>>) -> Self {
+    pub(crate) fn new(outgoing: Rc<RefCell<SendQueues>>) -> Self {
         Self { outgoing }
     }
 }
@@ -419,7 +419,7 @@ impl Outbox for RingOutbox {
 
     fn has_capacity(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
         let key = Key::from_number(connection.number);
-        self.outgoing.borrow().has_room(key, frame_bytes)
+        self.outgoing.borrow().has_capacity(key, frame_bytes)
     }
 
     fn send_peer(&mut self, peer: PeerId, bytes: &[u8]) {
@@ -431,7 +431,7 @@ impl Outbox for RingOutbox {
 
     fn send_peer_records(&mut self, peer: PeerId, records: Slice) {
         let mut outgoing = self.outgoing.borrow_mut();
-        let Outgoing {
+        let SendQueues {
             queues,
             dirty,
             peers,
@@ -442,9 +442,9 @@ impl Outbox for RingOutbox {
         if let Some(key) = peers.get(&peer).copied()
             && let Some(queue) = queues.find_mut(key)
         {
-            queue.begin(*now_ns);
+            queue.start_backlog_timer(*now_ns);
             queue.append_records(records, spares_bytes);
-            mark(dirty, queue, key);
+            mark_dirty(dirty, queue, key);
         }
     }
 
@@ -464,7 +464,7 @@ impl Outbox for RingOutbox {
     }
 
     fn set_peers(&mut self, peers: &[PeerAddress]) {
-        self.outgoing.borrow_mut().wanted = Some(peers.to_vec());
+        self.outgoing.borrow_mut().wanted_peers = Some(peers.to_vec());
     }
 
     fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
@@ -477,8 +477,8 @@ impl Outbox for RingOutbox {
 mod tests {
     use super::*;
 
-    fn wish(outgoing: &Rc<RefCell<Outgoing>>) -> Option<Wish> {
-        outgoing.borrow_mut().take_wish().map(|(_, wish)| wish)
+    fn wish(outgoing: &Rc<RefCell<SendQueues>>) -> Option<QueueAction> {
+        outgoing.borrow_mut().take_action().map(|(_, wish)| wish)
     }
 
     fn peer_two() -> PeerId {
@@ -495,8 +495,8 @@ mod tests {
         }
     }
 
-    fn connected(limit: u64) -> (Rc<RefCell<Outgoing>>, RingOutbox, Key) {
-        let outgoing = Outgoing::new(BacklogLimits {
+    fn connected(limit: u64) -> (Rc<RefCell<SendQueues>>, RingOutbox, Key) {
+        let outgoing = SendQueues::new(BacklogLimits {
             client_bytes_max: limit,
             clients_bytes_max: 4 * limit,
         });
@@ -510,17 +510,17 @@ mod tests {
         let connection = connection(key);
         outbox.send_client(connection, b"one ");
         outbox.send_client(connection, b"two");
-        let Some(Wish::Send(parts)) = wish(&outgoing) else {
+        let Some(QueueAction::Send(parts)) = wish(&outgoing) else {
             panic!("nothing to send");
         };
         assert_eq!(parts[0].bytes(), b"one two");
         outbox.send_client(connection, b"three");
         assert!(
-            matches!(wish(&outgoing), Some(Wish::Nothing)),
+            matches!(wish(&outgoing), Some(QueueAction::Nothing)),
             "a send is under way"
         );
         outgoing.borrow_mut().on_sent(key, parts);
-        assert!(matches!(wish(&outgoing), Some(Wish::Send(_))));
+        assert!(matches!(wish(&outgoing), Some(QueueAction::Send(_))));
         assert!(wish(&outgoing).is_none());
     }
 
@@ -531,7 +531,7 @@ mod tests {
         outbox.send_client(connection(key), b"12345");
         assert!(outbox.has_capacity(connection(key), 3));
         assert!(!outbox.has_capacity(connection(key), 4));
-        let Some(Wish::Send(parts)) = wish(&outgoing) else {
+        let Some(QueueAction::Send(parts)) = wish(&outgoing) else {
             panic!("nothing to send");
         };
         assert!(
@@ -551,7 +551,7 @@ mod tests {
         let peer = outgoing.borrow_mut().open();
         outgoing.borrow_mut().bind_peer(peer_two(), peer);
         outbox.send_peer(peer_two(), &[0; 1_000]);
-        let victim = |now_ns| outgoing.borrow_mut().take_victim(now_ns);
+        let victim = |now_ns| outgoing.borrow_mut().client_to_evict(now_ns);
         for (key, bytes) in keys.iter().zip([90, 60, 100, 150]) {
             outbox.send_client(connection(*key), &vec![0; bytes]);
             assert_eq!(victim(10), None);
@@ -566,7 +566,7 @@ mod tests {
             Some(keys[0]),
             "it has waited since the beginning"
         );
-        outgoing.borrow_mut().give_up(keys[0]);
+        outgoing.borrow_mut().discard_queued(keys[0]);
         assert_eq!(victim(11), None);
         outbox.send_client(connection(keys[0]), &[0; 1_000]);
         assert_eq!(victim(12), None, "nothing waits for whoever is gone");
@@ -583,7 +583,7 @@ mod tests {
             let key = outgoing.borrow_mut().open();
             outbox.send_client(connection(key), &answer);
             let parts = loop {
-                if let Some(Wish::Send(parts)) = wish(&outgoing) {
+                if let Some(QueueAction::Send(parts)) = wish(&outgoing) {
                     break parts;
                 }
             };
@@ -603,7 +603,7 @@ mod tests {
         outgoing.borrow_mut().bind_peer(peer_two(), follower);
         outbox.send_peer(peer_two(), b"an append");
         outbox.send_client(connection(client), b"an answer");
-        let (first, _) = outgoing.borrow_mut().take_wish().unwrap();
+        let (first, _) = outgoing.borrow_mut().take_action().unwrap();
         assert_eq!(first, follower);
     }
 
@@ -613,12 +613,12 @@ mod tests {
         outbox.send_client(connection(key), b"bye");
         outbox.close(connection(key));
         outbox.send_client(connection(key), b"never heard");
-        let Some(Wish::Send(parts)) = wish(&outgoing) else {
+        let Some(QueueAction::Send(parts)) = wish(&outgoing) else {
             panic!("nothing to send");
         };
         assert_eq!(parts[0].bytes(), b"bye");
         outgoing.borrow_mut().on_sent(key, parts);
-        assert!(matches!(wish(&outgoing), Some(Wish::Close)));
+        assert!(matches!(wish(&outgoing), Some(QueueAction::Close)));
     }
 
     #[test]

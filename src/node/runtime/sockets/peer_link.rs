@@ -22,7 +22,7 @@
 use super::probes::is_probe;
 use crate::runtime::clock::nanoseconds;
 use crate::runtime::limits::{
-    FIRST_DIAL, PROBE_PAUSE, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN, REFUSAL_PATIENCE,
+    FIRST_DIAL_DELAY, LOGGED_REASONS_MAX, PROBE_INTERVAL, REDIAL_MAX, REDIAL_MIN, REFUSAL_GRACE,
 };
 use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerAddress, PeerId};
@@ -57,11 +57,11 @@ struct Link {
     /// The address that its name resolved to since the last attempt.
     found: Option<SocketAddr>,
     /// Its name is being looked up.
-    is_looked_up: bool,
+    is_lookup_pending: bool,
     /// It was neither up nor dialed yet.
     is_new: bool,
     /// The reasons that were logged since it was last up.
-    told: Vec<String>,
+    logged_reasons: Vec<String>,
     /// When the peer began to refuse every attempt.
     refuses_since_ns: Option<u64>,
     /// The peer has refused the current attempt.
@@ -70,24 +70,24 @@ struct Link {
 
 /// A peer to dial now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Due {
+pub(crate) struct DueDial {
     /// The peer.
     pub(crate) wanted: PeerAddress,
     /// Its address; `None` if the name must be resolved first.
-    pub(crate) at: Option<SocketAddr>,
+    pub(crate) address: Option<SocketAddr>,
     /// Its name is to be looked up.
-    pub(crate) wants_name: bool,
+    pub(crate) needs_lookup: bool,
 }
 
 /// How the result of a look-up is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LookedUp {
+pub(crate) enum LookupUse {
     /// The peer can be dialed now.
     Awaited,
     /// The next dial goes there.
     ForLater,
     /// The peer is up, or not wanted any more.
-    ForNothing,
+    Unneeded,
 }
 
 /// All of them.
@@ -98,7 +98,7 @@ pub(crate) struct PeerLinks {
 
 /// A connection that must end because the list of peers has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Dropped(pub(crate) Key);
+pub(crate) struct StaleConnection(pub(crate) Key);
 
 impl PeerLinks {
     /// No peers yet; `seed` makes this process's jitter differ from others'.
@@ -111,7 +111,7 @@ impl PeerLinks {
 
     /// Replaces the list of peers. Returns the connections to peers that are no longer in it, or have another address
     /// or data directory.
-    pub(crate) fn set(&mut self, wanted: Vec<PeerAddress>, now_ns: u64) -> Vec<Dropped> {
+    pub(crate) fn set(&mut self, wanted: Vec<PeerAddress>, now_ns: u64) -> Vec<StaleConnection> {
         let mut before = std::mem::take(&mut self.links);
         for wanted in wanted {
             let link = match before.remove(&wanted.peer) {
@@ -128,7 +128,7 @@ impl PeerLinks {
         let keys = before
             .into_values()
             .filter_map(|link| link.state.connection());
-        keys.map(Dropped).collect()
+        keys.map(StaleConnection).collect()
     }
 
     /// The addresses of all peers, without the probes.
@@ -148,29 +148,29 @@ impl PeerLinks {
     }
 
     /// Peers and probes to dial now.
-    pub(crate) fn take_due(&mut self, me: NodeId, now_ns: u64) -> Vec<Due> {
+    pub(crate) fn take_due(&mut self, me: NodeId, now_ns: u64) -> Vec<DueDial> {
         self.take_due_of(Some(me), now_ns)
     }
 
     /// Probes to dial now.
-    pub(crate) fn take_due_probes(&mut self, now_ns: u64) -> Vec<Due> {
+    pub(crate) fn take_due_probes(&mut self, now_ns: u64) -> Vec<DueDial> {
         self.take_due_of(None, now_ns)
     }
 
-    fn take_due_of(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<Due> {
+    fn take_due_of(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<DueDial> {
         let due = self.links.values_mut().filter(|link| {
             let State::Waiting { until_ns } = link.state else {
                 return false;
             };
             if is_probe(link.wanted.peer) {
-                return link.is_new || until_ns + nanoseconds(PROBE_PAUSE) <= now_ns;
+                return link.is_new || until_ns + nanoseconds(PROBE_INTERVAL) <= now_ns;
             }
             let Some(me) = me else {
                 return false;
             };
             match me < link.wanted.peer.node {
                 true => until_ns <= now_ns,
-                false if link.is_new => until_ns + FIRST_DIAL_NS <= now_ns,
+                false if link.is_new => until_ns + FIRST_DIAL_DELAY_NS <= now_ns,
                 false => {
                     link.wanted.peer.shard == ShardId::FIRST && until_ns + REDIAL_MAX_NS <= now_ns
                 }
@@ -179,10 +179,10 @@ impl PeerLinks {
         due.map(|link| {
             link.state = State::Resolving;
             link.is_new = false;
-            Due {
+            DueDial {
                 wanted: link.wanted.clone(),
-                at: link.found.take().or(link.last),
-                wants_name: !std::mem::replace(&mut link.is_looked_up, true),
+                address: link.found.take().or(link.last),
+                needs_lookup: !std::mem::replace(&mut link.is_lookup_pending, true),
             }
         })
         .collect()
@@ -190,10 +190,10 @@ impl PeerLinks {
 
     /// Peers that have dialed this node and whose address it does not know, each once. The name service may be gone by
     /// the time that they are lost.
-    pub(crate) fn take_unknown(&mut self) -> Vec<PeerAddress> {
+    pub(crate) fn take_unresolved(&mut self) -> Vec<PeerAddress> {
         let unknown = self.links.values_mut().filter_map(|link| {
             let is_due = std::mem::take(&mut link.lacks_address)
-                && !std::mem::replace(&mut link.is_looked_up, true);
+                && !std::mem::replace(&mut link.is_lookup_pending, true);
             is_due.then(|| link.wanted.clone())
         });
         unknown.collect()
@@ -205,23 +205,24 @@ impl PeerLinks {
     }
 
     /// Is this another reason than those that were told since the peer was last up?
-    pub(crate) fn is_news(&self, peer: PeerId, reason: &str) -> bool {
+    pub(crate) fn is_new_reason(&self, peer: PeerId, reason: &str) -> bool {
         let link = self.links.get(&peer).filter(|_| !is_probe(peer));
         link.is_some_and(|link| {
-            link.told.len() < REASONS_TOLD_MAX && link.told.iter().all(|told| told != reason)
+            link.logged_reasons.len() < LOGGED_REASONS_MAX
+                && link.logged_reasons.iter().all(|logged| logged != reason)
         })
     }
 
     /// The address of a peer of which something was told since it was last up.
-    pub(crate) fn missed(&self, peer: PeerId) -> Option<&str> {
+    pub(crate) fn logged_outage_address(&self, peer: PeerId) -> Option<&str> {
         let link = self.links.get(&peer)?;
-        (!link.told.is_empty()).then_some(link.wanted.address.as_str())
+        (!link.logged_reasons.is_empty()).then_some(link.wanted.address.as_str())
     }
 
     /// The reason was told.
-    pub(crate) fn on_told(&mut self, peer: PeerId, reason: String) {
+    pub(crate) fn on_reason_logged(&mut self, peer: PeerId, reason: String) {
         if let Some(link) = self.links.get_mut(&peer) {
-            link.told.push(reason);
+            link.logged_reasons.push(reason);
         }
     }
 
@@ -230,21 +231,21 @@ impl PeerLinks {
         &mut self,
         wanted: &PeerAddress,
         found: Option<SocketAddr>,
-    ) -> LookedUp {
+    ) -> LookupUse {
         let link = self.links.get_mut(&wanted.peer);
         let Some(link) = link.filter(|link| link.wanted == *wanted) else {
-            return LookedUp::ForNothing;
+            return LookupUse::Unneeded;
         };
-        link.is_looked_up = false;
+        link.is_lookup_pending = false;
         match link.state {
-            State::Resolving => LookedUp::Awaited,
+            State::Resolving => LookupUse::Awaited,
             State::Waiting { .. } | State::Dialing(_) => {
                 link.found = found;
-                LookedUp::ForLater
+                LookupUse::ForLater
             }
             State::Up(_) => {
                 link.last = link.last.or(found);
-                LookedUp::ForNothing
+                LookupUse::Unneeded
             }
         }
     }
@@ -267,7 +268,7 @@ impl PeerLinks {
     pub(crate) fn on_refused(&mut self, peer: PeerId, now_ns: u64) -> bool {
         self.links.get_mut(&peer).is_some_and(|link| {
             link.is_refused = true;
-            *link.refuses_since_ns.get_or_insert(now_ns) + nanoseconds(REFUSAL_PATIENCE) <= now_ns
+            *link.refuses_since_ns.get_or_insert(now_ns) + nanoseconds(REFUSAL_GRACE) <= now_ns
         })
     }
 
@@ -289,11 +290,11 @@ impl PeerLinks {
     }
 
     /// Connection `key` to the peer is up. Returns the earlier connection to it, if there is one.
-    pub(crate) fn on_up(&mut self, peer: PeerId, key: Key) -> Option<Dropped> {
+    pub(crate) fn on_up(&mut self, peer: PeerId, key: Key) -> Option<StaleConnection> {
         let link = self.links.get_mut(&peer)?;
         link.back_off_ns = REDIAL_MIN_NS;
         link.is_new = false;
-        link.told.clear();
+        link.logged_reasons.clear();
         link.refuses_since_ns = None;
         link.found = None;
         if link.state == State::Dialing(key) {
@@ -301,7 +302,7 @@ impl PeerLinks {
         }
         link.lacks_address = link.last.is_none();
         let before = std::mem::replace(&mut link.state, State::Up(key)).connection();
-        before.filter(|before| *before != key).map(Dropped)
+        before.filter(|before| *before != key).map(StaleConnection)
     }
 
     /// Connection `key` is over. Another one of the same peer is not touched.
@@ -325,9 +326,9 @@ impl Link {
             last: None,
             lacks_address: false,
             found: None,
-            is_looked_up: false,
+            is_lookup_pending: false,
             is_new: true,
-            told: Vec::new(),
+            logged_reasons: Vec::new(),
             refuses_since_ns: None,
             is_refused: false,
         }
@@ -348,7 +349,7 @@ const REDIAL_MIN_NS: u64 = REDIAL_MIN.as_nanos() as u64;
 #[expect(clippy::cast_possible_truncation, reason = "a second")]
 const REDIAL_MAX_NS: u64 = REDIAL_MAX.as_nanos() as u64;
 #[expect(clippy::cast_possible_truncation, reason = "milliseconds")]
-const FIRST_DIAL_NS: u64 = FIRST_DIAL.as_nanos() as u64;
+const FIRST_DIAL_DELAY_NS: u64 = FIRST_DIAL_DELAY.as_nanos() as u64;
 const _: () = assert!(REDIAL_MIN_NS < REDIAL_MAX_NS, "the back-off grows");
 
 /// Marsaglia's xorshift: enough to spread dials.
@@ -395,21 +396,25 @@ mod tests {
             links.take_due(me, 0).is_empty(),
             "the other one comes first"
         );
-        let due = links.take_due(me, FIRST_DIAL_NS);
+        let due = links.take_due(me, FIRST_DIAL_DELAY_NS);
         assert_eq!(due.len(), 1);
         assert_eq!(due[0].wanted, address(1));
-        links.on_failed(address(1).peer, FIRST_DIAL_NS);
-        assert!(links.take_due(me, FIRST_DIAL_NS + REDIAL_MAX_NS).is_empty());
+        links.on_failed(address(1).peer, FIRST_DIAL_DELAY_NS);
+        assert!(
+            links
+                .take_due(me, FIRST_DIAL_DELAY_NS + REDIAL_MAX_NS)
+                .is_empty()
+        );
         assert_eq!(links.take_due(me, 2 * REDIAL_MAX_NS).len(), 1);
     }
 
     #[test]
     fn only_the_smaller_id_dials() {
         let mut links = links(&[1, 3]);
-        let due = Due {
+        let due = DueDial {
             wanted: address(3),
-            at: None,
-            wants_name: true,
+            address: None,
+            needs_lookup: true,
         };
         assert_eq!(links.take_due(NodeId::new(2), 0), [due]);
         assert!(
@@ -445,23 +450,26 @@ mod tests {
         let key = Slots::new().insert(());
         let me = NodeId::new(1);
         let due = links.take_due(me, 0).remove(0);
-        assert_eq!((due.at, due.wants_name), (None, true));
+        assert_eq!((due.address, due.needs_lookup), (None, true));
         let found = links.on_looked_up(&address(2), Some(place(1)));
-        assert_eq!(found, LookedUp::Awaited);
+        assert_eq!(found, LookupUse::Awaited);
         links.on_dialing(peer, key, place(1));
         assert_eq!(links.last_address(peer), None, "nobody answered there yet");
         links.on_up(peer, key);
         links.on_down(peer, key, 0);
         for round in 1..10 {
             let due = links.take_due(me, round * REDIAL_MAX_NS).remove(0);
-            assert_eq!((due.at, due.wants_name), (Some(place(1)), round == 1));
+            assert_eq!(
+                (due.address, due.needs_lookup),
+                (Some(place(1)), round == 1)
+            );
             links.on_dialing(peer, key, place(1));
             links.on_down(peer, key, round * REDIAL_MAX_NS);
         }
         let found = links.on_looked_up(&address(2), Some(place(2)));
-        assert_eq!(found, LookedUp::ForLater);
+        assert_eq!(found, LookupUse::ForLater);
         let due = links.take_due(me, 10 * REDIAL_MAX_NS).remove(0);
-        assert_eq!((due.at, due.wants_name), (Some(place(2)), true));
+        assert_eq!((due.address, due.needs_lookup), (Some(place(2)), true));
     }
 
     /// At a bootstrap either node may be the first to dial.
@@ -470,30 +478,30 @@ mod tests {
         let mut links = links(&[2]);
         let (peer, key) = (address(2).peer, Slots::new().insert(()));
         links.on_up(peer, key);
-        assert_eq!(links.take_unknown(), [address(2)]);
+        assert_eq!(links.take_unresolved(), [address(2)]);
         links.on_looked_up(&address(2), Some(place(1)));
-        assert_eq!(links.take_unknown(), []);
+        assert_eq!(links.take_unresolved(), []);
         links.on_down(peer, key, 0);
         let due = links.take_due(NodeId::new(1), REDIAL_MAX_NS).remove(0);
-        assert_eq!((due.at, due.wants_name), (Some(place(1)), true));
+        assert_eq!((due.address, due.needs_lookup), (Some(place(1)), true));
     }
 
     #[test]
     fn a_reason_is_news_once_while_a_peer_is_away() {
         let mut links = links(&[2]);
         let peer = address(2).peer;
-        assert!(links.is_news(peer, "refused"));
-        assert_eq!(links.missed(peer), None);
-        links.on_told(peer, "refused".to_owned());
-        assert!(!links.is_news(peer, "refused"));
-        assert!(links.is_news(peer, "late"));
-        for number in 1..REASONS_TOLD_MAX {
-            links.on_told(peer, number.to_string());
+        assert!(links.is_new_reason(peer, "refused"));
+        assert_eq!(links.logged_outage_address(peer), None);
+        links.on_reason_logged(peer, "refused".to_owned());
+        assert!(!links.is_new_reason(peer, "refused"));
+        assert!(links.is_new_reason(peer, "late"));
+        for number in 1..LOGGED_REASONS_MAX {
+            links.on_reason_logged(peer, number.to_string());
         }
-        assert!(!links.is_news(peer, "late"), "enough was told");
-        assert_eq!(links.missed(peer), Some("n:1"));
+        assert!(!links.is_new_reason(peer, "late"), "enough was told");
+        assert_eq!(links.logged_outage_address(peer), Some("n:1"));
         links.on_up(peer, Slots::new().insert(()));
-        assert!(links.is_news(peer, "refused"), "it was up meanwhile");
+        assert!(links.is_new_reason(peer, "refused"), "it was up meanwhile");
     }
 
     #[test]
@@ -503,7 +511,7 @@ mod tests {
         let mut slots = Slots::new();
         let (older, newer) = (slots.insert(()), slots.insert(()));
         assert_eq!(links.on_up(peer, older), None);
-        assert_eq!(links.on_up(peer, newer), Some(Dropped(older)));
+        assert_eq!(links.on_up(peer, newer), Some(StaleConnection(older)));
         links.on_down(peer, older, 0);
         assert_eq!(links.on_up(peer, newer), None, "still up by the newer one");
     }
@@ -513,7 +521,7 @@ mod tests {
         let mut links = links(&[1, 2]);
         let key = Slots::new().insert(());
         links.on_up(address(1).peer, key);
-        assert_eq!(links.set(vec![address(2)], 0), [Dropped(key)]);
+        assert_eq!(links.set(vec![address(2)], 0), [StaleConnection(key)]);
         assert!(links.address_of(address(1).peer).is_none());
     }
 }

@@ -12,7 +12,7 @@
 //! peer before its first probe has ended, so a copy takes no part while the original can be seen.
 
 use crate::runtime::clock::nanoseconds;
-use crate::runtime::limits::{FIRST_PROBE_WAIT, PLACES_PERIOD};
+use crate::runtime::limits::{FIRST_PROBE_WAIT, LOCATIONS_POLL_INTERVAL};
 use margay_engine::shard::{NodeLocations, PeerAddress, PeerId};
 use margay_types::ShardId;
 use margay_wire::{Checksums, Hello};
@@ -26,12 +26,12 @@ pub(super) fn is_probe(peer: PeerId) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     peers: Vec<PeerAddress>,
-    places: NodeLocations,
+    locations: NodeLocations,
     /// The addresses that need no more probes: this process has answered there, or another node than the expected one.
     settled: Vec<PeerAddress>,
     /// Peers wait for the first probe until then. `None` before that probe.
     peers_wait_until_ns: Option<u64>,
-    next_look_ns: u64,
+    next_refresh_ns: u64,
 }
 
 impl Probes {
@@ -42,37 +42,42 @@ impl Probes {
 
     /// Is it time to ask the shard for its places again?
     pub(super) fn is_due(&self, now_ns: u64) -> bool {
-        self.next_look_ns <= now_ns
+        self.next_refresh_ns <= now_ns
     }
 
     /// The core stops, and dials no more.
     pub(super) fn stop(&mut self) {
-        self.next_look_ns = u64::MAX;
+        self.next_refresh_ns = u64::MAX;
     }
 
     /// May peers be dialed?
-    pub(super) fn lets_dial(&self, now_ns: u64) -> bool {
+    pub(super) fn can_dial_peers(&self, now_ns: u64) -> bool {
         self.peers_wait_until_ns.is_none_or(|it| it <= now_ns)
     }
 
     /// An attempt to reach an address has ended, in whatever way.
     pub(super) fn on_ended(&mut self, peer: PeerId) {
-        if self.places.own.as_ref().is_some_and(|own| own.peer == peer) {
+        if self
+            .locations
+            .own
+            .as_ref()
+            .is_some_and(|own| own.peer == peer)
+        {
             self.peers_wait_until_ns = Some(0);
         }
     }
 
     /// Is this the probe of a given-up node that gets the table of nodes? A moved node may be a copy that was recovered
     /// for a rehearsal, and the real nodes would take it for their peer. So it only asks who answers.
-    pub(super) fn brings_table(&self, probed: &PeerAddress) -> bool {
-        self.places.given_up.contains(probed) && !self.places.is_moved
+    pub(super) fn should_send_table(&self, probed: &PeerAddress) -> bool {
+        self.locations.given_up.contains(probed) && !self.locations.is_moved
     }
 
     /// Must the given-up node that has sent this hello be left alone? An older binary believes any table, also that of
     /// a copy.
-    pub(super) fn spares(&self, probed: &PeerAddress, hello: &Hello) -> bool {
-        self.places.given_up.contains(probed)
-            && self.places.has_moves
+    pub(super) fn must_leave_alone(&self, probed: &PeerAddress, hello: &Hello) -> bool {
+        self.locations.given_up.contains(probed)
+            && self.locations.has_moves
             && !Checksums::are_known_by(hello)
     }
 
@@ -84,18 +89,20 @@ impl Probes {
     /// All links that the core should have, now that its shard has these places.
     pub(super) fn links(
         &mut self,
-        places: NodeLocations,
+        locations: NodeLocations,
         shard: ShardId,
         now_ns: u64,
     ) -> Vec<PeerAddress> {
-        self.places = places;
-        self.next_look_ns = self.next_look_ns.max(now_ns + nanoseconds(PLACES_PERIOD));
+        self.locations = locations;
+        self.next_refresh_ns = self
+            .next_refresh_ns
+            .max(now_ns + nanoseconds(LOCATIONS_POLL_INTERVAL));
         let NodeLocations {
             own,
             given_up,
             contested,
             ..
-        } = &self.places;
+        } = &self.locations;
         self.settled
             .retain(|it| own.as_ref() == Some(it) || given_up.contains(it));
         let Some(own) = own else {
@@ -103,7 +110,7 @@ impl Probes {
         };
         let until_ns = now_ns + nanoseconds(FIRST_PROBE_WAIT);
         let is_first = now_ns < *self.peers_wait_until_ns.get_or_insert(until_ns);
-        // Only a node that has found itself ends others. The shard has further doubts: see its `places`.
+        // Only a node that has found itself ends others. The shard has further doubts: see its `locations`.
         let probed = match self.settled.contains(own) {
             true => given_up.as_slice(),
             false if is_first || shard == ShardId::FIRST => std::slice::from_ref(own),

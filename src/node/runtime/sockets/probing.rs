@@ -1,24 +1,24 @@
 //! Keeps the links of a core those that its shard wants, and takes the answers to its probes.
 
-use super::network::{Network, Surroundings};
-use crate::runtime::driven::Core;
+use super::network::{CoreContext, Network};
+use crate::runtime::core_trait::Core;
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerAddress;
 use margay_wire::Hello;
 
 impl Network {
     /// Makes the links those that the shard wants now.
-    pub(super) fn follow_places<C: Core>(&mut self, around: &mut Surroundings<'_, C>) {
-        let places = around.core.places();
-        let moved_away = places
+    pub(super) fn refresh_links<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
+        let locations = context.core.node_locations();
+        let moved_away = locations
             .moved_away
             .iter()
             .filter_map(|it| self.links.connection(*it));
         let moved_away: Vec<Key> = moved_away.collect();
-        let wanted = self.probes.links(places, self.shard, around.now_ns);
-        let dropped = self.links.set(wanted, around.now_ns);
+        let wanted = self.probes.links(locations, self.shard, context.now_ns);
+        let dropped = self.links.set(wanted, context.now_ns);
         for key in dropped.into_iter().map(|it| it.0).chain(moved_away) {
-            self.end(key, around);
+            self.close(key, context);
         }
     }
 
@@ -28,29 +28,31 @@ impl Network {
         key: Key,
         probed: PeerAddress,
         hello: &Hello,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
-        let me = around.core.identity();
+        let me = context.core.identity();
         let is_own = probed.incarnation == me.incarnation;
         let is_expected = hello.sender == probed.incarnation && hello.cluster == me.cluster;
         match (is_own, is_expected) {
-            (true, true) if hello.life != me.life => {
+            (true, true) if hello.life != me.boot_id => {
                 let (node, address) = (me.node, &probed.address);
-                around.core.on_twin(&format!(
+                context.core.on_duplicate_node(&format!(
                     "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
                 ));
             }
-            (false, true) if self.probes.spares(&probed, hello) => self.probes.settle(probed),
+            (false, true) if self.probes.must_leave_alone(&probed, hello) => {
+                self.probes.settle(probed)
+            }
             (false, true) => {
-                around.core.on_probed(probed.incarnation, hello.life);
-                if self.probes.brings_table(&probed) {
-                    return self.introduce(key, around);
+                context.core.on_probed(probed.incarnation, hello.life);
+                if self.probes.should_send_table(&probed) {
+                    return self.introduce_and_close(key, context);
                 }
             }
             (true, true) | (false, false) => self.probes.settle(probed),
             (true, false) => {}
         }
-        self.end(key, around);
-        self.follow_places(around);
+        self.close(key, context);
+        self.refresh_links(context);
     }
 }

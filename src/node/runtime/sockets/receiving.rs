@@ -4,11 +4,11 @@
 //! complete is kept by the connection's splitter, which for a client grows with what arrived and not with what was
 //! announced.
 
-use super::connection::{Greeting, Phase};
-use super::network::{Network, Surroundings};
-use super::notice::Notice;
-use super::silence;
-use crate::runtime::driven::Core;
+use super::connection::{PartialHello, Phase};
+use super::network::{CoreContext, Network};
+use super::notice::NoticeKind;
+use super::tcp_state;
+use crate::runtime::core_trait::Core;
 use crate::runtime::kernel::listener;
 use crate::runtime::slots::Key;
 use margay_tls::begins_handshake;
@@ -20,59 +20,63 @@ use std::fmt::Display;
 use std::io;
 
 impl Network {
-    pub(crate) fn take_bytes<C: Core>(
+    pub(crate) fn on_bytes<C: Core>(
         &mut self,
         key: Key,
         bytes: &[u8],
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         let connection = self
             .connections
             .find(key)
             .expect("a socket under way is kept");
         match &connection.phase {
-            _ if connection.tls.is_some() => self.take_records(key, bytes, around),
-            Phase::Greeting(it) if it.is_blank() && begins_handshake(bytes) => {
-                if self.securing.is_none() {
-                    return self.turn_away(key, (HelloKind::Client, AnyCode::TlsOff), around);
+            _ if connection.tls.is_some() => self.on_tls_records(key, bytes, context),
+            Phase::AwaitingHello(it) if it.is_silent_inbound() && begins_handshake(bytes) => {
+                if self.tls_context.is_none() {
+                    return self.refuse_anonymously(
+                        key,
+                        (HelloKind::Client, AnyCode::TlsOff),
+                        context,
+                    );
                 }
-                self.begin_tls(key, None, around);
-                self.take_records(key, bytes, around);
+                self.begin_tls(key, None, context);
+                self.on_tls_records(key, bytes, context);
             }
-            Phase::Greeting(_) => self.take_plain(key, bytes, around),
+            Phase::AwaitingHello(_) => self.on_plaintext(key, bytes, context),
             Phase::Client
             | Phase::Peer(_)
             | Phase::HandingOver(_)
             | Phase::Dialing(_)
-            | Phase::Leaving
-            | Phase::Dead => self.take_frames(key, bytes, around),
+            | Phase::Closing
+            | Phase::Closed => self.on_frame_bytes(key, bytes, context),
         }
     }
 
     /// Takes bytes that had no TLS, or have none any more. Their connection may have ended.
-    pub(crate) fn take_plain<C: Core>(
+    pub(crate) fn on_plaintext<C: Core>(
         &mut self,
         key: Key,
         mut bytes: &[u8],
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         if let Some(connection) = self.connections.find_mut(key)
-            && let Phase::Greeting(greeting) = &mut connection.phase
+            && let Phase::AwaitingHello(greeting) = &mut connection.phase
             && let Some(hello) = greeting.take(&mut bytes)
         {
             let dialed = greeting.dialed;
-            self.take_hello(key, dialed, &hello, around);
+            self.on_hello(key, dialed, &hello, context);
         }
         if !bytes.is_empty() && self.connections.find(key).is_some() {
-            self.take_frames(key, bytes, around);
+            self.on_frame_bytes(key, bytes, context);
         }
     }
 
-    pub(crate) fn take_frames<C: Core>(
+    pub(crate) fn on_frame_bytes<C: Core>(
         &mut self,
         key: Key,
         bytes: &[u8],
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         let id = self.connection_id(key);
         let connection = self
@@ -83,37 +87,39 @@ impl Network {
             Phase::Client => {
                 let kept = connection.splitter.partial_bytes();
                 let frames = connection.splitter.split_any(bytes);
-                let broken = frames_to(frames, |frame| around.core.on_client_frame(id, frame));
-                self.on_piece(key, kept + bytes.len(), kept, around);
+                let broken =
+                    deliver_frames(frames, |frame| context.core.on_client_frame(id, frame));
+                self.on_client_bytes(key, kept + bytes.len(), kept, context);
                 broken
             }
             Phase::Peer(peer) => {
                 connection.splitter.trust();
                 let frames = connection.splitter.split_any(bytes);
-                let broken = frames_to(frames, |frame| around.core.on_peer_frame(peer, frame));
-                if around.core.take_damaged_append() {
-                    return self.refuse_frames(key, &"checksum mismatch in a record", around);
+                let broken =
+                    deliver_frames(frames, |frame| context.core.on_peer_frame(peer, frame));
+                if context.core.take_damaged_append() {
+                    return self.refuse_frames(key, &"checksum mismatch in a record", context);
                 }
                 broken
             }
             Phase::HandingOver(ref mut handover) => {
-                handover.take(bytes);
+                handover.buffer_early_bytes(bytes);
                 None
             }
-            Phase::Leaving if connection.is_introduced => {
+            Phase::Closing if connection.accepts_introduction => {
                 let is_caller = connection.remote.is_some();
-                frames_to(
+                deliver_frames(
                     connection.splitter.split_any(bytes),
                     |frame| match is_caller {
-                        true => around.core.on_introduction_of_caller(frame),
-                        false => around.core.on_introduction(frame),
+                        true => context.core.on_introduction_of_caller(frame),
+                        false => context.core.on_introduction(frame),
                     },
                 )
             }
-            Phase::Greeting(_) | Phase::Dialing(_) | Phase::Leaving | Phase::Dead => None,
+            Phase::AwaitingHello(_) | Phase::Dialing(_) | Phase::Closing | Phase::Closed => None,
         };
         if let Some(error) = broken {
-            self.refuse_frames(key, &error, around);
+            self.refuse_frames(key, &error, context);
         }
     }
 
@@ -122,12 +128,12 @@ impl Network {
         &mut self,
         key: Key,
         error: &dyn Display,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         self.broken_frames += 1;
-        let text = format!("{}: {error}", self.remote(key));
+        let text = format!("{}: {error}", self.remote_label(key));
         self.notices
-            .tell(Notice::BrokenFrames, around.now_ns, &text);
+            .log(NoticeKind::BrokenFrames, context.now_ns, &text);
         let is_client = matches!(
             self.connections
                 .find(key)
@@ -135,7 +141,7 @@ impl Network {
             Some(Phase::Client)
         );
         if !is_client {
-            self.end(key, around);
+            self.close(key, context);
             return;
         }
         let mut refusal = Vec::new();
@@ -145,7 +151,7 @@ impl Network {
             ResponseHead::default(),
             &Refusal::BadRequest,
         );
-        self.announce_end(key, around);
+        self.notify_closed(key, context);
         let mut outgoing = self.outgoing.borrow_mut();
         outgoing.append(key, &refusal);
         outgoing.close_after(key);
@@ -159,13 +165,13 @@ impl Network {
     }
 
     /// The other side, for log lines: a peer by its address in the cluster, a client by its socket address.
-    pub(crate) fn remote(&self, key: Key) -> String {
+    pub(crate) fn remote_label(&self, key: Key) -> String {
         let Some(connection) = self.connections.find(key) else {
             return "gone".to_owned();
         };
         if let Phase::Peer(peer)
         | Phase::Dialing(peer)
-        | Phase::Greeting(Greeting {
+        | Phase::AwaitingHello(PartialHello {
             dialed: Some(peer), ..
         }) = connection.phase
             && let Some(wanted) = self.links.address_of(peer)
@@ -178,44 +184,45 @@ impl Network {
 
     /// Tells that the other side of a connection vanished, or takes nothing, if the kernel gave it up for that. The
     /// kernel says so only once, to the send or to the receive.
-    pub(crate) fn tell_vanished(&mut self, key: Key, error: &io::Error, now_ns: u64) {
+    pub(crate) fn log_vanished(&mut self, key: Key, error: &io::Error, now_ns: u64) {
         if !listener::is_vanished(error) {
             return;
         }
-        let text = format!("{}: {error}", self.remote(key));
+        let text = format!("{}: {error}", self.remote_label(key));
         let Some(connection) = self.connections.find(key) else {
             return;
         };
-        let is_there = silence::is_there(&connection.socket);
+        let is_host_alive = tcp_state::is_host_alive(&connection.socket);
         match connection.phase {
-            Phase::Peer(_) if is_there => {
+            Phase::Peer(_) if is_host_alive => {
                 self.notices
-                    .announce(Notice::PeerDoesNotRead, now_ns, &text);
+                    .log_always(NoticeKind::PeerDoesNotRead, now_ns, &text);
             }
-            Phase::Peer(_) => self.notices.announce(Notice::Vanished, now_ns, &text),
-            Phase::Client if is_there => {
-                self.notices.tell(Notice::ClientDoesNotRead, now_ns, &text);
+            Phase::Peer(_) => self.notices.log_always(NoticeKind::Vanished, now_ns, &text),
+            Phase::Client if is_host_alive => {
+                self.notices
+                    .log(NoticeKind::ClientDoesNotRead, now_ns, &text);
             }
             Phase::Client => {
-                self.notices.tell(Notice::Vanished, now_ns, &text);
+                self.notices.log(NoticeKind::Vanished, now_ns, &text);
             }
             Phase::Dialing(_)
-            | Phase::Greeting(_)
+            | Phase::AwaitingHello(_)
             | Phase::HandingOver(_)
-            | Phase::Leaving
-            | Phase::Dead => {}
+            | Phase::Closing
+            | Phase::Closed => {}
         }
     }
 }
 
 /// Hands frames on until they end or break.
-fn frames_to<'a>(
+fn deliver_frames<'a>(
     frames: Frames<'a, AnyKind>,
-    mut taker: impl FnMut(AnyFrame<'a>),
+    mut deliver: impl FnMut(AnyFrame<'a>),
 ) -> Option<FrameError> {
     for frame in frames {
         match frame {
-            Ok(frame) => taker(frame),
+            Ok(frame) => deliver(frame),
             Err(error) => return Some(error),
         }
     }

@@ -1,8 +1,8 @@
 //! What a core keeps of TLS between two events: of each connection, and beside them.
 
-use crate::runtime::kernel::operation::Part;
+use crate::runtime::kernel::operation::SendPart;
 use crate::runtime::security::Security;
-use crate::runtime::security::handshakes::Reply;
+use crate::runtime::security::handshakes::ReplyFn;
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
 use margay_tls::{Certificate, Stream};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Its state goes with the socket to another core.
 #[derive(Debug, Default)]
-pub(crate) struct Tls {
+pub(crate) struct TlsConnection {
     /// `None` before the socket is connected, while a step of the handshake is at its thread, and after a failure.
     pub(crate) stream: Option<Stream>,
     /// The certificate of the other side, from the end of the handshake on.
@@ -32,9 +32,9 @@ pub(crate) struct Tls {
 const RECORD_OVERHEAD_BYTES: usize = 22;
 const RECORD_BYTES: usize = 16 << 10;
 
-impl Tls {
+impl TlsConnection {
     /// Turns what the outbox wants to send into records.
-    pub(crate) fn seal(&mut self, parts: &[Part]) -> Vec<Part> {
+    pub(crate) fn seal(&mut self, parts: &[SendPart]) -> Vec<SendPart> {
         let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
         let overhead = (bytes / RECORD_BYTES + parts.len()) * RECORD_OVERHEAD_BYTES;
         let mut records = Vec::with_capacity(bytes + overhead);
@@ -47,46 +47,46 @@ impl Tls {
                 stream.send(plain, &mut records);
             }
         }
-        vec![Part::Bytes(records)]
+        vec![SendPart::Bytes(records)]
     }
 }
 
 /// What a core with TLS keeps beside its connections.
-pub(crate) struct Securing {
+pub(crate) struct TlsContext {
     pub(crate) security: Arc<Security>,
-    pub(super) reply: Reply,
+    pub(super) reply: ReplyFn,
     /// The peers that get plain text at the next attempt.
-    pub(super) plain_next: BTreeSet<PeerId>,
+    pub(super) plaintext_peers: BTreeSet<PeerId>,
     /// Those that have last closed a connection with TLS without a word.
-    pub(super) taken_for_old: BTreeSet<PeerId>,
+    pub(super) assumed_old_peers: BTreeSet<PeerId>,
     /// The epoch of the credentials at the last tick, and the connections of earlier ones.
     pub(super) epoch: u64,
-    pub(super) distrusted: Vec<Key>,
+    pub(super) pending_trust_checks: Vec<Key>,
     /// A buffer for what records say.
     pub(super) plain: Vec<u8>,
 }
 
-impl Securing {
-    pub(crate) fn new(security: Arc<Security>, reply: Reply) -> Self {
+impl TlsContext {
+    pub(crate) fn new(security: Arc<Security>, reply: ReplyFn) -> Self {
         Self {
             security,
             reply,
-            plain_next: BTreeSet::new(),
-            taken_for_old: BTreeSet::new(),
+            plaintext_peers: BTreeSet::new(),
+            assumed_old_peers: BTreeSet::new(),
             epoch: 0,
-            distrusted: Vec::new(),
+            pending_trust_checks: Vec::new(),
             plain: Vec::new(),
         }
     }
 
     /// The TLS of an attempt to reach a peer, if it is to have any.
-    pub(crate) fn for_dial(&mut self, peer: PeerId) -> Option<Box<Tls>> {
-        (!self.plain_next.remove(&peer)).then(Box::default)
+    pub(crate) fn for_dial(&mut self, peer: PeerId) -> Option<Box<TlsConnection>> {
+        (!self.plaintext_peers.remove(&peer)).then(Box::default)
     }
 
     /// A connection from another core may have begun before an authority was lost.
-    pub(crate) fn on_handed(&mut self, key: Key, tls: &Tls) {
-        self.distrusted
+    pub(crate) fn on_handed(&mut self, key: Key, tls: &TlsConnection) {
+        self.pending_trust_checks
             .extend((tls.epoch < self.epoch).then_some(key));
     }
 }

@@ -5,7 +5,7 @@
 //! reports a write-through cache. So each member is described separately, as the top device lets requests reach it.
 
 use crate::runtime::host::devices::member_disks;
-use crate::runtime::host::root::Root;
+use crate::runtime::host::root::HostRoot;
 
 /// How a durable write gets past the cache of one disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,9 +33,9 @@ pub(crate) struct BlockDevice {
 
 impl BlockDevice {
     /// Describes the device with this number, such as `259:1`.
-    pub(crate) fn read(root: &Root, number: &str) -> Self {
+    pub(crate) fn read(root: &HostRoot, number: &str) -> Self {
         let link = format!("/sys/dev/block/{number}");
-        let Ok(top) = root.owner(&link, "queue") else {
+        let Ok(top) = root.ancestor_with(&link, "queue") else {
             let (name, caches) = (String::new(), vec![WriteCache::Unknown]);
             return Self { name, caches };
         };
@@ -58,7 +58,7 @@ impl BlockDevice {
 }
 
 /// Returns what the device with this sysfs folder says about itself.
-fn reported_cache(root: &Root, device: &str) -> WriteCache {
+fn reported_cache(root: &HostRoot, device: &str) -> WriteCache {
     match root.text(&format!("{device}/queue/write_cache")).as_deref() {
         Ok("write back") if root.number(&format!("{device}/queue/fua")) == Ok(1) => {
             WriteCache::Bypassed

@@ -7,7 +7,7 @@
 use crate::runtime::host::control_group;
 use crate::runtime::host::devices::Mount;
 use crate::runtime::host::placement::parse_core_list;
-use crate::runtime::host::root::{Root, strange};
+use crate::runtime::host::root::{HostRoot, format_error};
 use std::path::Path;
 
 const MEMINFO: &str = "/proc/meminfo";
@@ -17,7 +17,7 @@ const NUMA_NODES: &str = "/sys/devices/system/node";
 ///
 /// # Errors
 /// None of the three can be read.
-pub(crate) fn bytes(root: &Root) -> Result<u64, String> {
+pub(crate) fn bytes(root: &HostRoot) -> Result<u64, String> {
     let of_host = host_kib(root).map(|kib| kib.saturating_mul(1 << 10));
     let limits = [
         of_host.as_ref().ok().copied(),
@@ -28,7 +28,7 @@ pub(crate) fn bytes(root: &Root) -> Result<u64, String> {
 }
 
 /// Returns the memory of the host without its reserved huge pages, of all sizes.
-fn host_kib(root: &Root) -> Result<u64, String> {
+fn host_kib(root: &HostRoot) -> Result<u64, String> {
     let total_kib = first_number(root, MEMINFO, "MemTotal:")?;
     let huge_kib = first_number(root, MEMINFO, "Hugetlb:").unwrap_or(0);
     // In an LXC container, `MemTotal` is the container's limit, while `Hugetlb` still describes the whole host.
@@ -44,7 +44,7 @@ fn host_kib(root: &Root) -> Result<u64, String> {
 
 /// Returns the ordinary memory of the NUMA nodes that this process may use. Returns `None` if it may use all of them,
 /// or if the kernel does not say.
-fn allowed_numa_kib(root: &Root) -> Option<u64> {
+fn allowed_numa_kib(root: &HostRoot) -> Option<u64> {
     let online = root.list(&format!("{NUMA_NODES}/online")).ok()?;
     if online.len() < 2 {
         return None;
@@ -64,25 +64,25 @@ fn allowed_numa_kib(root: &Root) -> Option<u64> {
 }
 
 /// Returns the NUMA nodes that the cpuset of this process allows.
-fn cpuset_nodes(root: &Root) -> Option<Vec<usize>> {
+fn cpuset_nodes(root: &HostRoot) -> Option<Vec<usize>> {
     let row = root.row("/proc/self/status", "Mems_allowed_list:").ok()?;
     parse_core_list(row.first()?)
 }
 
 /// Returns the NUMA nodes of the memory policy `bind`. All other policies fall back to further nodes.
-fn bound_nodes(root: &Root) -> Option<Vec<usize>> {
+fn bound_nodes(root: &HostRoot) -> Option<Vec<usize>> {
     // Each line has an address and a policy, such as `bind:0-1` or `bind=static:0`. The kernel walks the page tables of
     // each mapping that it prints, so only the first line is read. That mapping has the policy of the process.
-    let line = root.beginning("/proc/self/numa_maps").ok()?;
+    let line = root.head("/proc/self/numa_maps").ok()?;
     let policy = line.split_whitespace().nth(1)?.strip_prefix("bind")?;
     parse_core_list(policy.split_once(':')?.1)
 }
 
 /// Returns the memory of one NUMA node without its reserved huge pages.
-fn numa_node_kib(root: &Root, node: usize) -> Option<u64> {
+fn numa_node_kib(root: &HostRoot, node: usize) -> Option<u64> {
     let folder = format!("{NUMA_NODES}/node{node}");
-    let title = format!("Node {node} MemTotal:");
-    let total_kib = first_number(root, &format!("{folder}/meminfo"), &title).ok()?;
+    let label = format!("Node {node} MemTotal:");
+    let total_kib = first_number(root, &format!("{folder}/meminfo"), &label).ok()?;
     let pools = root.names(&format!("{folder}/hugepages"));
     let huge_kib = pools.iter().flatten().filter_map(|pool| {
         let page_kib = pool.strip_prefix("hugepages-")?.strip_suffix("kB")?;
@@ -92,8 +92,8 @@ fn numa_node_kib(root: &Root, node: usize) -> Option<u64> {
     Some(total_kib.saturating_sub(huge_kib.sum()))
 }
 
-fn first_number(root: &Root, path: &str, title: &str) -> Result<u64, String> {
-    let row = root.row(path, title)?;
-    let number = row.first().and_then(|word| word.parse().ok());
-    number.ok_or_else(|| strange(path))
+fn first_number(root: &HostRoot, path: &str, label: &str) -> Result<u64, String> {
+    let row = root.row(path, label)?;
+    let number = row.first().and_then(|field| field.parse().ok());
+    number.ok_or_else(|| format_error(path))
 }

@@ -9,13 +9,13 @@ use crate::runtime::kernel::ring::Ring;
 
 impl Network {
     /// Listens again to as many as there are buffers.
-    pub(crate) fn hear_the_unheard(&mut self, ring: &mut Ring) {
-        let count = self.unheard.len().min(ring.buffer_count());
+    pub(crate) fn rearm_starved_receives(&mut self, ring: &mut Ring) {
+        let count = self.awaiting_buffer.len().min(ring.buffer_count());
         for _ in 0..count {
-            let key = self.unheard.pop_front().expect("counted above");
+            let key = self.awaiting_buffer.pop_front().expect("counted above");
             // The connection may have ended meanwhile.
             let phase = self.connections.find(key).map(|found| &found.phase);
-            if phase.is_some_and(|phase| !matches!(phase, Phase::Dead)) {
+            if phase.is_some_and(|phase| !matches!(phase, Phase::Closed)) {
                 self.arm_receive(ring, key);
                 // Its hello may have come back from a handshake meanwhile.
                 self.stop_receiving_for_handover(ring, key);
@@ -24,7 +24,7 @@ impl Network {
     }
 
     /// Is a connection waiting for a receive buffer?
-    pub(crate) fn has_unheard(&self) -> bool {
-        !self.unheard.is_empty()
+    pub(crate) fn has_starved_receives(&self) -> bool {
+        !self.awaiting_buffer.is_empty()
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-/// Counters of one core. Each is written by its core only, except `handed`.
+/// Counters of one core. Each is written by its core only, except `handed_sockets`.
 #[derive(Debug, Default)]
-pub struct Facts {
+pub struct LoopCounters {
     turns: AtomicU64,
     receives: AtomicU64,
     has_recovered: AtomicBool,
@@ -12,13 +12,13 @@ pub struct Facts {
     stop_delay_ns: AtomicU64,
     connections: AtomicUsize,
     /// Sockets in its mailbox.
-    handed: AtomicUsize,
+    handed_sockets: AtomicUsize,
     clients: AtomicUsize,
     tls_refusals: AtomicU64,
     broken_frames: AtomicU64,
 }
 
-impl Facts {
+impl LoopCounters {
     /// Turns of the loop so far. It stands still only when the core hangs: a tick comes every 10 ms.
     #[must_use]
     pub fn turns(&self) -> u64 {
@@ -71,13 +71,13 @@ impl Facts {
     }
 
     /// A socket is about to be put into the mailbox. Returns how many are there before it.
-    pub(crate) fn count_handed(&self) -> usize {
-        self.handed.fetch_add(1, Ordering::Relaxed)
+    pub(crate) fn add_handed_socket(&self) -> usize {
+        self.handed_sockets.fetch_add(1, Ordering::Relaxed)
     }
 
     /// A socket has left the mailbox, or did not get in.
-    pub(crate) fn forget_handed(&self) {
-        self.handed.fetch_sub(1, Ordering::Relaxed);
+    pub(crate) fn remove_handed_socket(&self) {
+        self.handed_sockets.fetch_sub(1, Ordering::Relaxed);
     }
 
     pub(crate) fn count_turn(&self) {

@@ -10,15 +10,15 @@
 //! * In the mode `required`, a connection without TLS learns nothing but that.
 //! * In the mode `mixed`, a peer is dialed in plain text only after it has just turned TLS down.
 
-use super::connection::{Greeting, Phase};
-use super::network::{Network, Surroundings};
-use super::notice::Notice;
-use super::tls::Tls;
+use super::connection::{PartialHello, Phase};
+use super::network::{CoreContext, Network};
+use super::notice::NoticeKind;
+use super::tls::TlsConnection;
 use crate::config::SecurityMode;
-use crate::runtime::driven::Core;
+use crate::runtime::core_trait::Core;
 use crate::runtime::kernel::ring::Ring;
-use crate::runtime::limits::{DISTRUSTED_PER_TICK, HANDSHAKE_BYTES_MAX};
-use crate::runtime::security::handshakes::{Step, Stepped};
+use crate::runtime::limits::{HANDSHAKE_BYTES_MAX, TRUST_CHECKS_PER_TICK};
+use crate::runtime::security::handshakes::{HandshakeStep, StepResult};
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
 use margay_tls::{PREFIX, Stream};
@@ -32,12 +32,13 @@ use std::sync::Arc;
 const RETRY_REQUEST_BYTES_MAX: usize = 256;
 
 impl Network {
-    fn tls(&mut self, key: Key) -> Option<&mut Tls> {
+    fn tls(&mut self, key: Key) -> Option<&mut TlsConnection> {
         self.connections.find_mut(key)?.tls.as_deref_mut()
     }
 
     fn dialed(&self, key: Key) -> Option<PeerId> {
-        let Phase::Greeting(Greeting { dialed, .. }) = self.connections.find(key)?.phase else {
+        let Phase::AwaitingHello(PartialHello { dialed, .. }) = self.connections.find(key)?.phase
+        else {
             return None;
         };
         dialed
@@ -48,10 +49,10 @@ impl Network {
         &mut self,
         key: Key,
         address: Option<&str>,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
-        let securing = self.securing.as_ref().expect("the node has TLS");
-        let credentials = securing.security.store.current();
+        let tls_context = self.tls_context.as_ref().expect("the node has TLS");
+        let credentials = tls_context.security.store.current();
         let epoch = credentials.epoch();
         let stream = match address {
             Some(address) => Stream::connect(credentials, address),
@@ -66,7 +67,7 @@ impl Network {
                 self.append_sealed(key, &records);
             }
             (Ok(_), None) => {}
-            (Err(failure), _) => self.refuse_tls(key, &failure, around),
+            (Err(failure), _) => self.refuse_tls(key, &failure, context),
         }
     }
 
@@ -78,14 +79,14 @@ impl Network {
     }
 
     /// Takes the received bytes of a connection with TLS.
-    pub(crate) fn take_records<C: Core>(
+    pub(crate) fn on_tls_records<C: Core>(
         &mut self,
         key: Key,
         bytes: &[u8],
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
-        let (Some(securing), Some(connection)) =
-            (&mut self.securing, self.connections.find_mut(key))
+        let (Some(tls_context), Some(connection)) =
+            (&mut self.tls_context, self.connections.find_mut(key))
         else {
             return;
         };
@@ -93,77 +94,77 @@ impl Network {
             return;
         };
         if let (Some(stream), Some(_)) = (&mut tls.stream, &tls.remote) {
-            let mut plain = std::mem::take(&mut securing.plain);
+            let mut plain = std::mem::take(&mut tls_context.plain);
             plain.clear();
             match stream.receive(bytes, &mut plain) {
-                Ok(()) => self.take_plain(key, &plain, around),
+                Ok(()) => self.on_plaintext(key, &plain, context),
                 Err(failure) => {
                     tls.stream = None;
-                    self.refuse_tls(key, &failure, around);
+                    self.refuse_tls(key, &failure, context);
                 }
             }
-            if let Some(securing) = &mut self.securing {
-                securing.plain = plain;
+            if let Some(tls_context) = &mut self.tls_context {
+                tls_context.plain = plain;
             }
-        } else if matches!(connection.phase, Phase::Greeting(_)) {
-            self.take_handshake(key, bytes, around);
+        } else if matches!(connection.phase, Phase::AwaitingHello(_)) {
+            self.on_handshake_bytes(key, bytes, context);
         }
     }
 
-    fn take_handshake<C: Core>(
+    fn on_handshake_bytes<C: Core>(
         &mut self,
         key: Key,
         bytes: &[u8],
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
         let Some(tls) = self.tls(key) else { return };
         if tls.handshake_bytes == 0 && bytes.first() == MAGIC.first() {
             return match self.try_fall_back(key, true) {
-                true => self.end(key, around),
-                false => self.refuse_tls(key, &format_args!("{PREFIX}the peer has none"), around),
+                true => self.close(key, context),
+                false => self.refuse_tls(key, &format_args!("{PREFIX}the peer has none"), context),
             };
         }
         tls.handshake_bytes += bytes.len();
         if tls.handshake_bytes > HANDSHAKE_BYTES_MAX {
             let cause = format_args!("{PREFIX}the handshake has over {HANDSHAKE_BYTES_MAX} bytes");
-            return self.refuse_tls(key, &cause, around);
+            return self.refuse_tls(key, &cause, context);
         }
         tls.waiting.extend_from_slice(bytes);
-        self.step(key, around.now_ns);
+        self.submit_handshake_step(key, context.now_ns);
     }
 
     /// Lets the next attempt be in plain text, if the mode allows it and the peer has answered nothing of TLS. A node
     /// of an older version just closes the connection.
-    pub(crate) fn try_fall_back(&mut self, key: Key, has_said_so: bool) -> bool {
-        let is_unheard = self.tls(key).is_some_and(|it| it.handshake_bytes == 0);
-        let peer = self.dialed(key).filter(|_| is_unheard);
-        let securing = self.securing.as_mut();
-        let securing = securing.filter(|it| it.security.mode == SecurityMode::Mixed);
-        let Some((securing, peer)) = securing.zip(peer) else {
+    pub(crate) fn try_fall_back(&mut self, key: Key, has_declined_tls: bool) -> bool {
+        let is_silent = self.tls(key).is_some_and(|it| it.handshake_bytes == 0);
+        let peer = self.dialed(key).filter(|_| is_silent);
+        let tls_context = self.tls_context.as_mut();
+        let tls_context = tls_context.filter(|it| it.security.mode == SecurityMode::Mixed);
+        let Some((tls_context, peer)) = tls_context.zip(peer) else {
             return false;
         };
-        securing.plain_next.insert(peer);
-        match has_said_so {
-            true => securing.taken_for_old.remove(&peer),
-            false => securing.taken_for_old.insert(peer),
+        tls_context.plaintext_peers.insert(peer);
+        match has_declined_tls {
+            true => tls_context.assumed_old_peers.remove(&peer),
+            false => tls_context.assumed_old_peers.insert(peer),
         };
         true
     }
 
     /// Was this peer dialed in plain text for no reason? One that knows of TLS would have said that it has none. A port
     /// forwarder closes connections without a word, too, while its node is down.
-    pub(crate) fn settle_guess(&mut self, key: Key, peer: PeerId, protocol: u16) -> bool {
+    pub(crate) fn resolve_fallback_guess(&mut self, key: Key, peer: PeerId, protocol: u16) -> bool {
         let is_plain = self.tls(key).is_none();
         let was_guess = self
-            .securing
+            .tls_context
             .as_mut()
-            .is_some_and(|it| it.taken_for_old.remove(&peer));
+            .is_some_and(|it| it.assumed_old_peers.remove(&peer));
         was_guess && is_plain && protocol >= Rules::ACCESS.number()
     }
 
     /// Sends the bytes that wait to the thread of the handshakes, unless a step is there.
-    fn step(&mut self, key: Key, now_ns: u64) {
-        let (remote, is_dialed) = (self.remote(key), self.dialed(key).is_some());
+    fn submit_handshake_step(&mut self, key: Key, now_ns: u64) {
+        let (remote, is_dialed) = (self.remote_label(key), self.dialed(key).is_some());
         let until_ns = now_ns + self.limits.handshake_timeout_ns;
         let Some(tls) = self.tls(key).filter(|it| !it.waiting.is_empty()) else {
             return;
@@ -173,34 +174,34 @@ impl Network {
         };
         let records = std::mem::take(&mut tls.waiting);
         // Otherwise a stranger would get ahead by sending the first flight in two pieces.
-        let is_fresh = !is_dialed && !tls.is_answered;
-        let securing = self.securing.as_ref().expect("the node has TLS");
-        securing.security.handshakes.push(Step {
+        let is_first_flight = !is_dialed && !tls.is_answered;
+        let tls_context = self.tls_context.as_ref().expect("the node has TLS");
+        tls_context.security.handshakes.push(HandshakeStep {
             key,
             remote,
             stream,
             records,
-            is_fresh,
+            is_first_flight,
             until_ns,
-            reply: Arc::clone(&securing.reply),
+            reply: Arc::clone(&tls_context.reply),
         });
     }
 
     /// A step of a handshake is done.
-    pub(crate) fn on_stepped<C: Core>(
+    pub(crate) fn on_handshake_step<C: Core>(
         &mut self,
         ring: &mut Ring,
-        stepped: Stepped,
-        around: &mut Surroundings<'_, C>,
+        result: StepResult,
+        context: &mut CoreContext<'_, C>,
     ) {
-        let (key, connection) = (stepped.key, self.connections.find(stepped.key));
-        let is_awaited = connection.is_some_and(|it| matches!(it.phase, Phase::Greeting(_)));
-        let remote = match stepped.outcome {
+        let (key, connection) = (result.key, self.connections.find(result.key));
+        let is_awaited = connection.is_some_and(|it| matches!(it.phase, Phase::AwaitingHello(_)));
+        let remote = match result.outcome {
             Err(failure) => {
-                self.tell_tls(&stepped.remote, &failure, around.now_ns);
+                self.log_tls_refusal(&result.remote, &failure, context.now_ns);
                 if is_awaited {
-                    self.append_sealed(key, &stepped.records);
-                    self.announce_end(key, around);
+                    self.append_sealed(key, &result.records);
+                    self.notify_closed(key, context);
                     self.outgoing.borrow_mut().close_after(key);
                 }
                 return;
@@ -210,22 +211,22 @@ impl Network {
         let Some(tls) = self.tls(key).filter(|_| is_awaited) else {
             return;
         };
-        (tls.stream, tls.remote) = (Some(stepped.stream), remote);
-        tls.is_answered |= stepped.records.len() > RETRY_REQUEST_BYTES_MAX;
+        (tls.stream, tls.remote) = (Some(result.stream), remote);
+        tls.is_answered |= result.records.len() > RETRY_REQUEST_BYTES_MAX;
         let waiting = tls
             .remote
             .is_some()
             .then(|| std::mem::take(&mut tls.waiting));
-        self.append_sealed(key, &stepped.records);
+        self.append_sealed(key, &result.records);
         let Some(waiting) = waiting else {
-            return self.step(key, around.now_ns);
+            return self.submit_handshake_step(key, context.now_ns);
         };
         if let Some(peer) = self.dialed(key) {
-            self.say_hello(key, peer, around);
+            self.send_hello(key, peer, context);
         }
-        self.take_plain(key, &stepped.plain, around);
+        self.on_plaintext(key, &result.plaintext, context);
         if !waiting.is_empty() && self.connections.find(key).is_some() {
-            self.take_records(key, &waiting, around);
+            self.on_tls_records(key, &waiting, context);
         }
         self.stop_receiving_for_handover(ring, key);
     }
@@ -235,36 +236,36 @@ impl Network {
         &mut self,
         key: Key,
         cause: &dyn Display,
-        around: &mut Surroundings<'_, C>,
+        context: &mut CoreContext<'_, C>,
     ) {
-        self.tell_tls(&self.remote(key), cause, around.now_ns);
-        self.end(key, around);
+        self.log_tls_refusal(&self.remote_label(key), cause, context.now_ns);
+        self.close(key, context);
     }
 
     /// Counts a refusal, and logs it unless that was done lately.
-    pub(crate) fn tell_tls(&mut self, remote: &str, cause: &dyn Display, now_ns: u64) {
+    pub(crate) fn log_tls_refusal(&mut self, remote: &str, cause: &dyn Display, now_ns: u64) {
         self.tls_refusals += 1;
         self.notices
-            .tell_calmly(Notice::TlsRefused, now_ns, remote, cause);
+            .log_per_host(NoticeKind::TlsRefused, now_ns, remote, cause);
     }
 
     /// After an authority is gone, checks the connections from before again, and ends those that rested on it.
-    pub(crate) fn end_distrusted<C: Core>(&mut self, around: &mut Surroundings<'_, C>) {
-        let Some(securing) = &mut self.securing else {
+    pub(crate) fn close_distrusted<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
+        let Some(tls_context) = &mut self.tls_context else {
             return;
         };
-        let credentials = securing.security.store.current();
+        let credentials = tls_context.security.store.current();
         let epoch = credentials.epoch();
-        if std::mem::replace(&mut securing.epoch, epoch) != epoch {
+        if std::mem::replace(&mut tls_context.epoch, epoch) != epoch {
             let all = self.connections.iter();
             let old = all.filter(|(_, it)| it.tls.as_ref().is_some_and(|tls| tls.epoch < epoch));
-            securing.distrusted = old.map(|(key, _)| key).collect();
+            tls_context.pending_trust_checks = old.map(|(key, _)| key).collect();
         }
-        let kept = securing
-            .distrusted
+        let kept = tls_context
+            .pending_trust_checks
             .len()
-            .saturating_sub(DISTRUSTED_PER_TICK);
-        for key in securing.distrusted.split_off(kept) {
+            .saturating_sub(TRUST_CHECKS_PER_TICK);
+        for key in tls_context.pending_trust_checks.split_off(kept) {
             match self.tls(key) {
                 Some(tls)
                     if tls
@@ -274,7 +275,7 @@ impl Network {
                 {
                     tls.epoch = epoch
                 }
-                Some(_) | None => self.end(key, around),
+                Some(_) | None => self.close(key, context),
             }
         }
     }

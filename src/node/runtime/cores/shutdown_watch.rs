@@ -6,9 +6,9 @@
 
 use super::shards::Shards;
 use crate::runtime::clock::{BootClock, nanoseconds};
-use crate::runtime::facts::Facts;
 use crate::runtime::host::signal;
 use crate::runtime::limits::END_TIMEOUT;
+use crate::runtime::loop_counters::LoopCounters;
 use margay_engine::shard::Clock;
 use margay_types::ShardId;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
@@ -21,22 +21,22 @@ use std::thread;
 use std::time::Duration;
 
 /// The pause between two looks at the threads of a node that stops.
-const PAUSE: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Learns when a node should stop, and which of its shards have ended.
-pub(super) struct Ending {
+pub(super) struct ShutdownWatch {
     signals: Option<OwnedFd>,
     shared: Arc<Shared>,
 }
 
 struct Shared {
     /// Readable once any shard has ended.
-    bell: OwnedFd,
+    wake_fd: OwnedFd,
     has_ended: Box<[AtomicBool]>,
 }
 
 /// Owned by the thread of a shard. Dropping it, also in a panic, marks the shard as ended and stops all others.
-pub(super) struct Alive<C> {
+pub(super) struct ShardGuard<C> {
     shard: ShardId,
     shards: Shards<C>,
     shared: Arc<Shared>,
@@ -48,18 +48,18 @@ pub(super) struct Deadline {
     at_ns: u64,
 }
 
-impl Ending {
+impl ShutdownWatch {
     pub(super) fn new(signals: Option<OwnedFd>, shard_count: usize) -> io::Result<Self> {
         let shared = Arc::new(Shared {
-            bell: eventfd(0, EventfdFlags::CLOEXEC)?,
+            wake_fd: eventfd(0, EventfdFlags::CLOEXEC)?,
             has_ended: (0..shard_count).map(|_| AtomicBool::new(false)).collect(),
         });
         Ok(Self { signals, shared })
     }
 
-    pub(super) fn alive<C>(&self, shard: ShardId, shards: Shards<C>) -> Alive<C> {
+    pub(super) fn shard_guard<C>(&self, shard: ShardId, shards: Shards<C>) -> ShardGuard<C> {
         let shared = Arc::clone(&self.shared);
-        Alive {
+        ShardGuard {
             shard,
             shards,
             shared,
@@ -68,7 +68,7 @@ impl Ending {
 
     /// Sleeps until a signal comes or a shard ends.
     pub(super) fn wait_for_stop(&self) -> io::Result<Deadline> {
-        let watched = [&self.shared.bell].into_iter().chain(&self.signals);
+        let watched = [&self.shared.wake_fd].into_iter().chain(&self.signals);
         let mut watched: Vec<_> = watched.map(|it| PollFd::new(it, PollFlags::IN)).collect();
         // SIGSTOP followed by SIGCONT interrupts the wait.
         while let Err(error) = poll(&mut watched, None) {
@@ -89,24 +89,28 @@ impl Ending {
     }
 }
 
-impl<C> Drop for Alive<C> {
+impl<C> Drop for ShardGuard<C> {
     fn drop(&mut self) {
         self.shared.has_ended[usize::from(self.shard.number())].store(true, Ordering::Release);
         self.shards.stop();
         // A counter that rises by one for each shard cannot be full.
-        let _ = write(&self.shared.bell, &1_u64.to_ne_bytes());
+        let _ = write(&self.shared.wake_fd, &1_u64.to_ne_bytes());
     }
 }
 
 impl Deadline {
     /// Waits until `is_done`, and says whether that came in time. These shards may ask for more.
-    pub(super) fn wait_until(self, shards: &[Arc<Facts>], is_done: impl Fn() -> bool) -> bool {
+    pub(super) fn wait_until(
+        self,
+        shards: &[Arc<LoopCounters>],
+        is_done: impl Fn() -> bool,
+    ) -> bool {
         while !is_done() {
             let delay_ns = shards.iter().map(|it| it.stop_delay_ns()).max();
             if BootClock.now_ns() >= self.at_ns + delay_ns.unwrap_or(0) {
                 return false;
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
         true
     }

@@ -1,23 +1,23 @@
 //! What the kernel says about cores: their files, their idle states, and the interrupts that they take.
 
 use crate::runtime::host::devices::network_cards;
-use crate::runtime::host::root::Root;
+use crate::runtime::host::root::HostRoot;
 
 /// A file in the folder of a core.
-pub(super) fn file(core: usize, name: &str) -> String {
+pub(super) fn core_file(core: usize, name: &str) -> String {
     format!("/sys/devices/system/cpu/cpu{core}/{name}")
 }
 
 /// The file with the frequency governor of a core.
 pub(super) fn governor_file(core: usize) -> String {
-    file(core, "cpufreq/scaling_governor")
+    core_file(core, "cpufreq/scaling_governor")
 }
 
 /// The idle states that these cores may enter: the file that disables each, and the microseconds that waking takes.
-pub(super) fn idle_states(root: &Root, cores: &[usize]) -> Result<Vec<(String, u64)>, String> {
+pub(super) fn idle_states(root: &HostRoot, cores: &[usize]) -> Result<Vec<(String, u64)>, String> {
     let mut states = Vec::new();
     for core in cores {
-        let folder = file(*core, "cpuidle");
+        let folder = core_file(*core, "cpuidle");
         for name in root.names(&folder)? {
             let switch = format!("{folder}/{name}/disable");
             if name.starts_with("state") && root.number(&switch)? == 0 {
@@ -30,14 +30,14 @@ pub(super) fn idle_states(root: &Root, cores: &[usize]) -> Result<Vec<(String, u
 
 /// The folders of the network's interrupts that go to one of these cores. Those of disks do not count: NVMe has a queue
 /// for each core, whose interrupt cannot be moved.
-pub(super) fn network_interrupts(root: &Root, cores: &[usize]) -> Result<Vec<String>, String> {
+pub(super) fn network_interrupts(root: &HostRoot, cores: &[usize]) -> Result<Vec<String>, String> {
     let mut found = Vec::new();
     for card in network_cards(root)? {
-        let slot = root.owner(&card, "msi_irqs")?;
+        let slot = root.ancestor_with(&card, "msi_irqs")?;
         for number in root.names(&format!("{slot}/msi_irqs"))? {
             // An interrupt that the driver reserved and never used has no folder.
             let folder = format!("/proc/irq/{number}");
-            if root.has("/proc/irq/default_smp_affinity") && !root.has(&folder) {
+            if root.exists("/proc/irq/default_smp_affinity") && !root.exists(&folder) {
                 continue;
             }
             let targets = root.list(&format!("{folder}/effective_affinity_list"))?;
@@ -50,11 +50,15 @@ pub(super) fn network_interrupts(root: &Root, cores: &[usize]) -> Result<Vec<Str
 }
 
 /// Are all these cores on the NUMA node of a device?
-pub(super) fn is_local(root: &Root, cores: &[usize], device: &str) -> Result<bool, String> {
+pub(super) fn is_numa_local(
+    root: &HostRoot,
+    cores: &[usize],
+    device: &str,
+) -> Result<bool, String> {
     if root.list("/sys/devices/system/node/online")?.len() == 1 {
         return Ok(true);
     }
-    let slot = root.owner(device, "numa_node")?;
+    let slot = root.ancestor_with(device, "numa_node")?;
     let node = root.number(&format!("{slot}/numa_node"));
     let node = node.map_err(|_| format!("{slot} names no NUMA node"))?;
     let near = root.list(&format!("/sys/devices/system/node/node{node}/cpulist"))?;

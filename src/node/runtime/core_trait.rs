@@ -22,7 +22,7 @@ pub struct Identity {
     /// The data directory.
     pub incarnation: Incarnation,
     /// The id of this process.
-    pub life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// The shard of this core.
     pub shard: ShardId,
     /// Cores of this node.
@@ -35,7 +35,7 @@ pub struct Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerHello {
     /// The id of its process.
-    pub life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// The newest rules that it knows.
     pub newest: Rules,
 }
@@ -73,22 +73,22 @@ pub trait Core {
     fn admit_peer(
         &mut self,
         _peer: PeerId,
-        _life: ProcessLife,
+        _boot_id: ProcessLife,
         _counts: Counts,
     ) -> Result<(), AnyCode> {
         Ok(())
     }
 
     /// The addresses and counts that keep two processes of one node apart.
-    fn places(&self) -> NodeLocations {
+    fn node_locations(&self) -> NodeLocations {
         NodeLocations::default()
     }
 
     /// This process answers at the address of a contested node.
-    fn on_probed(&mut self, _incarnation: Incarnation, _life: ProcessLife) {}
+    fn on_probed(&mut self, _incarnation: Incarnation, _boot_id: ProcessLife) {}
 
     /// Another process is this node, for the reason given. This one must end.
-    fn on_twin(&mut self, _reason: &str) {}
+    fn on_duplicate_node(&mut self, _reason: &str) {}
 
     /// A connection to a peer is up. Between two such calls for the same peer there is always an `on_peer_down`.
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello);

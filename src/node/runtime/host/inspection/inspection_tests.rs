@@ -1,6 +1,6 @@
 //! The facts of a made-up machine with two NUMA nodes and a logical volume on NVMe.
 
-use super::{Fix, Host, Root};
+use super::{Fix, HostRoot, InspectedHost};
 use crate::config::{Fact, Layers};
 use crate::runtime::host::devices::Mount;
 use crate::runtime::host::disk_probe::Hazard;
@@ -44,7 +44,7 @@ sys/devices/system/cpu/cpu1/cpuidle/state1/latency = 170
 sys/devices/system/cpu/cpu1/cpuidle/state2/disable = 1
 sys/devices/system/cpu/cpu1/cpuidle/state2/latency = 900";
 
-fn host(top: &Path, machine: &str) -> Host {
+fn host(top: &Path, machine: &str) -> InspectedHost {
     for line in machine.lines() {
         let path = top.join(line.split(' ').next().unwrap());
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -57,17 +57,17 @@ fn host(top: &Path, machine: &str) -> Host {
             fs::create_dir(path).unwrap();
         }
     }
-    Host {
-        root: Root(top.to_owned()),
+    InspectedHost {
+        root: HostRoot(top.to_owned()),
         cores: vec![1],
         shard_count: 1,
         port: 7400,
         directory: Some("/my data/n1".into()),
         ring: None,
-        probed: None,
-        room: None,
+        disk_probe: None,
+        log_space: None,
         reserved_descriptors: 0,
-        demanded: Vec::new(),
+        required: Vec::new(),
     }
 }
 

@@ -1,19 +1,19 @@
 //! A host as one node would use it, and the value of each fact about it.
 
-use super::cores::{self, governor_file, idle_states, is_local, network_interrupts};
+use super::cores::{self, governor_file, idle_states, is_numa_local, network_interrupts};
 use crate::config::Fact;
 use crate::runtime::host::devices::{Mount, file_systems, network_cards, scheduler};
 use crate::runtime::host::disk_probe::{DiskFacts, Durability};
 use crate::runtime::host::memory::usable;
-use crate::runtime::host::probe::{ProcessLimits, descriptor_shares_beside};
-use crate::runtime::host::root::{Reading, Root, strange};
+use crate::runtime::host::resource_limits::{ProcessLimits, descriptor_shares_reserving};
+use crate::runtime::host::root::{HostRoot, Reading, format_error};
 use std::path::PathBuf;
 
 /// The parts of a host that a node would use, and the results of the probes, which no file can replace.
 #[derive(Debug)]
 #[doc(hidden)]
-pub struct Host {
-    pub root: Root,
+pub struct InspectedHost {
+    pub root: HostRoot,
     /// The cores that shards may run on.
     pub cores: Vec<usize>,
     pub shard_count: usize,
@@ -24,18 +24,18 @@ pub struct Host {
     /// Whether a ring could be made, or why not; `None` if it was not tried.
     pub ring: Option<Result<(), String>>,
     /// What the probe of the disk found; `None` if it was not tried.
-    pub probed: Option<DiskFacts>,
+    pub disk_probe: Option<DiskFacts>,
     /// Whether the disk has room for the empty logs, or why not; `None` without a directory.
-    pub room: Option<Result<(), String>>,
+    pub log_space: Option<Result<(), String>>,
     /// Descriptors that the shards cannot have.
     pub reserved_descriptors: usize,
     /// What the settings demand for a start, however little the profile minds it.
-    pub demanded: Vec<Fact>,
+    pub required: Vec<Fact>,
 }
 
 const NOT_TRIED: &str = "it was not tried";
 
-impl Host {
+impl InspectedHost {
     /// The different values that a fact has on this host; at least one.
     pub fn read(&self, fact: Fact) -> Reading {
         let mut values = self.values(fact)?;
@@ -52,54 +52,57 @@ impl Host {
         let one = |value| Ok(vec![value]);
         match fact {
             Fact::Kernel => one(root.text("/proc/sys/kernel/osrelease")?),
-            Fact::IoUring => one(answer(self.ring.as_ref().ok_or(NOT_TRIED)?.is_ok())),
+            Fact::IoUring => one(yes_or_no(self.ring.as_ref().ok_or(NOT_TRIED)?.is_ok())),
             Fact::LockedMemory => one(self.locked_memory()?),
             Fact::OpenFiles => one(self.open_files()?.to_string()),
             Fact::ClientsPerShard => one(self.clients_per_shard()?.to_string()),
-            Fact::PortFree => one(answer(self.is_port_free()?)),
+            Fact::PortFree => one(yes_or_no(self.is_port_free()?)),
             Fact::Memory => one(format!("{}MiB", usable::bytes(root)? >> 20)),
-            Fact::Swap => one(answer(self.cell("/proc/meminfo", "SwapTotal:", 0)? > 0)),
+            Fact::Swap => one(yes_or_no(
+                self.read_column("/proc/meminfo", "SwapTotal:", 0)? > 0,
+            )),
             Fact::Virtual => {
                 let flags = root.row("/proc/cpuinfo", "flags")?;
-                one(answer(flags.iter().any(|flag| flag == "hypervisor")))
+                one(yes_or_no(flags.iter().any(|flag| flag == "hypervisor")))
             }
             Fact::Clocksource => {
                 one(root.text("/sys/devices/system/clocksource/clocksource0/current_clocksource")?)
             }
-            Fact::Governor => each(cores, |core| root.text(&governor_file(*core))),
+            Fact::Governor => read_each(cores, |core| root.text(&governor_file(*core))),
             Fact::Wake => {
                 let slowest = idle_states(root, cores)?.iter().map(|(_, us)| *us).max();
                 one(slowest.unwrap_or(0).to_string())
             }
             Fact::Isolated => {
                 let isolated = root.list("/sys/devices/system/cpu/isolated")?;
-                each(cores, |core| Ok(answer(isolated.contains(core))))
+                read_each(cores, |core| Ok(yes_or_no(isolated.contains(core))))
             }
-            Fact::SiblingThreads => each(cores, |core| {
-                let threads = root.list(&cores::file(*core, "topology/thread_siblings_list"))?;
-                Ok(answer(
+            Fact::SiblingThreads => read_each(cores, |core| {
+                let threads =
+                    root.list(&cores::core_file(*core, "topology/thread_siblings_list"))?;
+                Ok(yes_or_no(
                     threads.iter().any(|it| it != core && cores.contains(it)),
                 ))
             }),
             Fact::NetworkInterrupts => one(network_interrupts(root, cores)?.len().to_string()),
             Fact::NetworkLocal => self.locality(&network_cards(root)?),
-            Fact::FileSystem => each(&self.mounts()?, |mount| Ok(mount.file_system.clone())),
-            Fact::Lazytime => each(&self.mounts()?, |mount| Ok(lazytime(mount))),
-            Fact::Nvme => each(&self.disks()?, |disk| Ok(answer(disk.contains("/nvme")))),
-            Fact::WriteCache => each(&self.disks()?, |disk| {
+            Fact::FileSystem => read_each(&self.mounts()?, |mount| Ok(mount.file_system.clone())),
+            Fact::Lazytime => read_each(&self.mounts()?, |mount| Ok(lazytime(mount))),
+            Fact::Nvme => read_each(&self.disks()?, |disk| Ok(yes_or_no(disk.contains("/nvme")))),
+            Fact::WriteCache => read_each(&self.disks()?, |disk| {
                 root.text(&format!("{disk}/queue/write_cache"))
             }),
-            Fact::Fua => each(&self.disks()?, |disk| {
-                Ok(answer(root.number(&format!("{disk}/queue/fua"))? == 1))
+            Fact::Fua => read_each(&self.disks()?, |disk| {
+                Ok(yes_or_no(root.number(&format!("{disk}/queue/fua"))? == 1))
             }),
-            Fact::Scheduler => each(&self.disks()?, |disk| scheduler(root, disk)),
+            Fact::Scheduler => read_each(&self.disks()?, |disk| scheduler(root, disk)),
             Fact::DiskLocal => self.locality(&self.disks()?),
-            Fact::DirectIo => one(answer(self.timed()?.buffered_because.is_none())),
-            Fact::LogsFit => one(answer(self.room.as_ref().ok_or(NOT_TRIED)?.is_ok())),
-            Fact::Persistent => one(answer(self.timed()?.is_persistent())),
-            Fact::Durable => one(durable(self.timed()?.durability).to_owned()),
+            Fact::DirectIo => one(yes_or_no(self.timed_probe()?.buffered_because.is_none())),
+            Fact::LogsFit => one(yes_or_no(self.log_space.as_ref().ok_or(NOT_TRIED)?.is_ok())),
+            Fact::Persistent => one(yes_or_no(self.timed_probe()?.is_persistent())),
+            Fact::Durable => one(durability_label(self.timed_probe()?.durability).to_owned()),
             Fact::SyncWrite => one(self
-                .timed()?
+                .timed_probe()?
                 .synchronous_write_ns
                 .div_ceil(1_000)
                 .to_string()),
@@ -107,8 +110,8 @@ impl Host {
     }
 
     /// What the probe of the disk found, if it could write.
-    pub fn timed(&self) -> Result<&DiskFacts, &'static str> {
-        match &self.probed {
+    pub fn timed_probe(&self) -> Result<&DiskFacts, &'static str> {
+        match &self.disk_probe {
             None => Err(NOT_TRIED),
             Some(facts) if facts.is_timed() => Ok(facts),
             Some(_) => Err("the disk is full, so the probe could not write"),
@@ -135,15 +138,15 @@ impl Host {
     }
 
     fn locality(&self, devices: &[String]) -> Reading {
-        each(devices, |device| {
-            is_local(&self.root, &self.cores, device).map(answer)
+        read_each(devices, |device| {
+            is_numa_local(&self.root, &self.cores, device).map(yes_or_no)
         })
     }
 
     /// The hard limit: a node raises the soft one to it.
     fn locked_memory(&self) -> Result<String, String> {
         Ok(
-            match self.cell("/proc/self/limits", "Max locked memory", 1)? {
+            match self.read_column("/proc/self/limits", "Max locked memory", 1)? {
                 u64::MAX => "unlimited".to_owned(),
                 bytes => format!("{}KiB", bytes >> 10),
             },
@@ -152,7 +155,7 @@ impl Host {
 
     /// The hard limit: a node raises the soft one to it.
     fn open_files(&self) -> Result<u64, String> {
-        self.cell("/proc/self/limits", "Max open files", 1)
+        self.read_column("/proc/self/limits", "Max open files", 1)
     }
 
     /// Zero if a node would refuse to start.
@@ -161,16 +164,17 @@ impl Host {
             locked_memory_bytes: None,
             descriptors: self.open_files()?,
         };
-        let shares = descriptor_shares_beside(limits, self.shard_count, self.reserved_descriptors);
+        let shares =
+            descriptor_shares_reserving(limits, self.shard_count, self.reserved_descriptors);
         Ok(shares.map_or(0, |shares| shares.clients_max))
     }
 
-    fn cell(&self, path: &str, title: &str, column: usize) -> Result<u64, String> {
-        match self.root.row(path, title)?.get(column).map(String::as_str) {
+    fn read_column(&self, path: &str, label: &str, column: usize) -> Result<u64, String> {
+        match self.root.row(path, label)?.get(column).map(String::as_str) {
             Some("unlimited") => Ok(u64::MAX),
-            word => word
+            field => field
                 .and_then(|it| it.parse().ok())
-                .ok_or_else(|| strange(path)),
+                .ok_or_else(|| format_error(path)),
         }
     }
 
@@ -178,7 +182,7 @@ impl Host {
     fn is_port_free(&self) -> Result<bool, String> {
         const LISTENING: &str = "0A";
         let mut tables = vec![self.root.text("/proc/net/tcp")?];
-        if self.root.has("/proc/net/tcp6") {
+        if self.root.exists("/proc/net/tcp6") {
             tables.push(self.root.text("/proc/net/tcp6")?);
         }
         let port = format!(":{:04X}", self.port);
@@ -193,22 +197,22 @@ impl Host {
 fn lazytime(mount: &Mount) -> String {
     match mount.has_option("lazytime") {
         false if mount.file_system != "xfs" => "unneeded".to_owned(),
-        is_set => answer(is_set),
+        is_set => yes_or_no(is_set),
     }
 }
 
-fn each<T>(things: &[T], read: impl Fn(&T) -> Result<String, String>) -> Reading {
-    things.iter().map(read).collect()
+fn read_each<T>(items: &[T], read: impl Fn(&T) -> Result<String, String>) -> Reading {
+    items.iter().map(read).collect()
 }
 
-fn answer(is_so: bool) -> String {
-    if is_so { "yes" } else { "no" }.to_owned()
+fn yes_or_no(is_true: bool) -> String {
+    if is_true { "yes" } else { "no" }.to_owned()
 }
 
-const fn durable(durability: Durability) -> &'static str {
+const fn durability_label(durability: Durability) -> &'static str {
     match durability {
         Durability::Proven => "proven",
-        Durability::Told => "told",
+        Durability::Reported => "told",
         Durability::Unproven => "unproven",
     }
 }

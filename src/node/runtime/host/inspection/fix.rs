@@ -4,7 +4,7 @@
 //! what an administrator closed is left to a person.
 
 use super::cores::{governor_file, idle_states, network_interrupts};
-use super::host::Host;
+use super::host::InspectedHost;
 use crate::config::{Condition, Expectation, Fact};
 
 /// How to meet an expectation.
@@ -18,13 +18,13 @@ pub struct Fix {
 
 impl Fix {
     /// The fix for an expectation that this host does not meet.
-    pub fn new(host: &Host, expectation: &Expectation) -> Self {
+    pub fn new(host: &InspectedHost, expectation: &Expectation) -> Self {
         let remedy = remedy(expectation.fact);
         let buffered = host
-            .probed
+            .disk_probe
             .as_ref()
             .and_then(|it| it.buffered_because.as_ref());
-        let remedy = match (expectation.fact, &host.ring, &host.room, buffered) {
+        let remedy = match (expectation.fact, &host.ring, &host.log_space, buffered) {
             (Fact::IoUring, Some(Err(cause)), ..)
             | (Fact::LogsFit, _, Some(Err(cause)), _)
             | (Fact::DirectIo, .., Some(cause)) => {
@@ -39,7 +39,7 @@ impl Fix {
     }
 }
 
-fn writes(host: &Host, expectation: &Expectation) -> Option<Vec<(String, String)>> {
+fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String, String)>> {
     let (root, cores) = (&host.root, &host.cores);
     let inside = |folders: Vec<String>, name: &str| -> Vec<String> {
         folders.iter().map(|it| format!("{it}/{name}")).collect()

@@ -9,46 +9,46 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
 /// Probes of a closed window come in pauses that double, so the last answer may be older than half of the time.
-const HEARD_WITHIN: Duration = KEEPALIVE_IDLE.saturating_mul(2);
+const RECENT_ACK_AGE_MAX: Duration = KEEPALIVE_IDLE.saturating_mul(2);
 
 const _: () = assert!(
-    HEARD_WITHIN.as_millis() < UNACKNOWLEDGED_MAX.as_millis(),
+    RECENT_ACK_AGE_MAX.as_millis() < UNACKNOWLEDGED_MAX.as_millis(),
     "a machine that is gone has been silent for longer"
 );
 
 /// TCP_CLOSE in the kernel's `tcp_states.h`: nothing comes or goes any more.
-const CLOSED: u8 = 7;
+const TCP_CLOSE: u8 = 7;
 
 /// Has the other machine acknowledged anything recently?
-pub(crate) fn is_there(socket: &OwnedFd) -> bool {
-    facts(socket).is_some_and(|facts| {
-        let silent = Duration::from_millis(u64::from(facts.tcpi_last_ack_recv));
-        silent < HEARD_WITHIN
+pub(crate) fn is_host_alive(socket: &OwnedFd) -> bool {
+    tcp_info(socket).is_some_and(|tcp_info| {
+        let silent = Duration::from_millis(u64::from(tcp_info.tcpi_last_ack_recv));
+        silent < RECENT_ACK_AGE_MAX
     })
 }
 
 /// Has the connection ended in both directions? If only the other side has stopped sending, it may still read.
 pub(crate) fn has_ended(socket: &OwnedFd) -> bool {
-    facts(socket).is_none_or(|facts| facts.tcpi_state == CLOSED)
+    tcp_info(socket).is_none_or(|tcp_info| tcp_info.tcpi_state == TCP_CLOSE)
 }
 
-fn facts(socket: &OwnedFd) -> Option<libc::tcp_info> {
-    let mut facts = MaybeUninit::<libc::tcp_info>::zeroed();
+fn tcp_info(socket: &OwnedFd) -> Option<libc::tcp_info> {
+    let mut tcp_info = MaybeUninit::<libc::tcp_info>::zeroed();
     let size = size_of::<libc::tcp_info>();
     let mut size = libc::socklen_t::try_from(size).expect("a small structure");
     // SAFETY: the kernel writes at most `size` bytes, and the structure has as many. It is plain numbers, for which
     // zero is a legal value where an older kernel writes less.
-    let (result, facts) = unsafe {
+    let (result, tcp_info) = unsafe {
         let result = libc::getsockopt(
             socket.as_raw_fd(),
             libc::IPPROTO_TCP,
             libc::TCP_INFO,
-            facts.as_mut_ptr().cast(),
+            tcp_info.as_mut_ptr().cast(),
             &raw mut size,
         );
-        (result, facts.assume_init())
+        (result, tcp_info.assume_init())
     };
-    (result == 0).then_some(facts)
+    (result == 0).then_some(tcp_info)
 }
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
         theirs.shutdown(Shutdown::Write).unwrap();
         assert_eq!(ours.read(&mut [0]).unwrap(), 0);
         let socket = OwnedFd::from(ours.try_clone().unwrap());
-        assert!(is_there(&socket) && !has_ended(&socket));
+        assert!(is_host_alive(&socket) && !has_ended(&socket));
         ours.shutdown(Shutdown::Write).unwrap();
         while !has_ended(&socket) {
             std::thread::yield_now();

@@ -7,8 +7,8 @@ mod cores;
 mod fix;
 mod host;
 #[cfg(test)]
-mod survey_tests;
+mod inspection_tests;
 
-pub use super::root::{Reading, Root};
+pub use super::root::{HostRoot, Reading};
 pub use fix::Fix;
-pub use host::Host;
+pub use host::InspectedHost;

@@ -2,7 +2,7 @@
 //!
 //! The functions are pure. They depend on the hello, the identity of this core and the peers that the shard wants.
 
-use crate::runtime::driven::{Identity, PeerHello};
+use crate::runtime::core_trait::{Identity, PeerHello};
 use margay_engine::shard::{PeerAddress, PeerId};
 use margay_types::{ClusterId, Rules, ShardId};
 use margay_wire::hello::{PROTOCOL_MAX, PROTOCOL_MIN};
@@ -10,7 +10,7 @@ use margay_wire::{Code, FRAME_BYTES_MAX, Hello, HelloKind};
 
 /// The kind of an accepted connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Arrival {
+pub(crate) enum RemoteKind {
     /// A client or an operator.
     Client,
     /// A core of another node.
@@ -20,11 +20,11 @@ pub(crate) enum Arrival {
 /// Our side of a hello.
 pub(crate) fn own_hello(me: &Identity, kind: HelloKind) -> Hello {
     Hello {
-        protocol_min: oldest_for(me, kind),
+        protocol_min: oldest_protocol_for(me, kind),
         protocol_max: PROTOCOL_MAX,
         kind,
         sender: me.incarnation,
-        life: me.life,
+        life: me.boot_id,
         from_shard: me.shard,
         shard_count: me.shard_count,
         ..Hello::of_client(kind, me.cluster)
@@ -32,7 +32,7 @@ pub(crate) fn own_hello(me: &Identity, kind: HelloKind) -> Hello {
 }
 
 /// The oldest protocol that we speak with such a one. Clients of all versions are welcome; a node must know the rules.
-fn oldest_for(me: &Identity, kind: HelloKind) -> u16 {
+fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
     match kind {
         HelloKind::Client | HelloKind::Admin => PROTOCOL_MIN,
         HelloKind::Peer => me.rules.number().max(PROTOCOL_MIN),
@@ -42,7 +42,7 @@ fn oldest_for(me: &Identity, kind: HelloKind) -> u16 {
 /// The facts about a peer in its hello.
 fn peer_hello(hello: &Hello) -> PeerHello {
     PeerHello {
-        life: hello.life,
+        boot_id: hello.life,
         newest: Rules::new(hello.protocol_max),
     }
 }
@@ -58,25 +58,25 @@ pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
 
 /// Does a hello only ask who answers here? It comes from this node, from a copy of it, or from a peer that two
 /// processes dial in its name.
-pub(crate) fn asks_who_answers(hello: &Hello, me: &Identity) -> bool {
+pub(crate) fn is_probe_hello(hello: &Hello, me: &Identity) -> bool {
     let is_of_peer = (hello.cluster, hello.receiver, hello.to_shard)
         == (me.cluster, me.incarnation, ShardId::ANY);
     hello.kind == HelloKind::Peer && (hello.sender == me.incarnation || is_of_peer)
 }
 
 /// The other core of this node that a hello asks for.
-pub(crate) fn other_shard(hello: &Hello, me: &Identity) -> Option<ShardId> {
+pub(crate) fn handover_target(hello: &Hello, me: &Identity) -> Option<ShardId> {
     let is_other = hello.to_shard != me.shard && hello.to_shard.number() < me.shard_count;
     is_other.then_some(hello.to_shard)
 }
 
 /// Checks the hello of a new connection.
-pub(crate) fn judge_arrival(
+pub(crate) fn validate_inbound(
     hello: &Hello,
     me: &Identity,
     wanted: &[PeerAddress],
-) -> Result<Arrival, Code> {
-    judge_common(hello, me)?;
+) -> Result<RemoteKind, Code> {
+    validate_common(hello, me)?;
     if hello.to_shard != ShardId::ANY && hello.to_shard != me.shard {
         return Err(Code::UnknownShard);
     }
@@ -85,7 +85,7 @@ pub(crate) fn judge_arrival(
             if !hello.cluster.is_zero() && hello.cluster != me.cluster {
                 return Err(Code::OtherCluster);
             }
-            Ok(Arrival::Client)
+            Ok(RemoteKind::Client)
         }
         HelloKind::Peer => {
             if hello.cluster.is_zero() || hello.cluster != me.cluster {
@@ -95,14 +95,14 @@ pub(crate) fn judge_arrival(
                 address.incarnation == hello.sender && address.peer.shard == hello.from_shard
             });
             known.map_or(Err(Code::UnknownPeer), |address| {
-                Ok(Arrival::Peer(address.peer, peer_hello(hello)))
+                Ok(RemoteKind::Peer(address.peer, peer_hello(hello)))
             })
         }
     }
 }
 
 /// Judges the answer to a hello by which we dialed `wanted`.
-pub(crate) fn judge_answer(
+pub(crate) fn validate_answer(
     hello: &Hello,
     me: &Identity,
     wanted: &PeerAddress,
@@ -110,7 +110,7 @@ pub(crate) fn judge_answer(
     if let Some(refusal) = hello.refusal {
         return Err(refusal);
     }
-    judge_common(hello, me)?;
+    validate_common(hello, me)?;
     if hello.cluster != me.cluster {
         return Err(Code::OtherCluster);
     }
@@ -124,24 +124,24 @@ pub(crate) fn judge_answer(
 }
 
 /// Why a hello was refused, by this node or by the other side, with the details that identify both.
-pub(crate) fn describe(code: Code, hello: &Hello, me: &Identity) -> String {
+pub(crate) fn describe_refusal(code: Code, hello: &Hello, me: &Identity) -> String {
     let text = code.text();
     if code == Code::VersionRefused {
         let (oldest, newest) = (hello.protocol_min, hello.protocol_max);
-        let own = oldest_for(me, hello.kind);
+        let own = oldest_protocol_for(me, hello.kind);
         format!("{text}: it speaks {oldest} to {newest}, this node {own} to {PROTOCOL_MAX}")
     } else if code == Code::OtherCluster {
         let (other, own) = (cluster(hello.cluster), cluster(me.cluster));
         format!("{text}: it belongs to {other}, this node to {own}")
     } else if code == Code::UnknownPeer || code == Code::OtherNode {
-        format!("{text}: {}", whose_directory(code, hello, me))
+        format!("{text}: {}", describe_incarnation_mismatch(code, hello, me))
     } else {
         text.to_owned()
     }
 }
 
 /// Says which side has a data directory that the other does not expect.
-fn whose_directory(code: Code, hello: &Hello, me: &Identity) -> String {
+fn describe_incarnation_mismatch(code: Code, hello: &Hello, me: &Identity) -> String {
     const REMEDY: &str =
         "if `node replace` has replaced this data directory, it cannot return: stop this process";
     let (own, other, wanted) = (me.incarnation, hello.sender, hello.receiver);
@@ -169,15 +169,15 @@ fn cluster(id: ClusterId) -> String {
 }
 
 /// Our answer to a hello of a version that we cannot read.
-pub(crate) fn unread_answer(me: &Identity) -> Hello {
+pub(crate) fn version_refusal(me: &Identity) -> Hello {
     Hello {
         refusal: Some(Code::VersionRefused),
         ..own_hello(me, HelloKind::Client)
     }
 }
 
-fn judge_common(hello: &Hello, me: &Identity) -> Result<(), Code> {
-    let is_too_old = hello.protocol_max < oldest_for(me, hello.kind);
+fn validate_common(hello: &Hello, me: &Identity) -> Result<(), Code> {
+    let is_too_old = hello.protocol_max < oldest_protocol_for(me, hello.kind);
     if hello.common_version().is_none() || is_too_old {
         return Err(Code::VersionRefused);
     }
@@ -201,7 +201,7 @@ mod tests {
             cluster: ClusterId::new([7; 16]),
             node: NodeId::new(u16::from(node)),
             incarnation: Incarnation::new([node; 16]),
-            life: ProcessLife::new(u64::from(node) + 100),
+            boot_id: ProcessLife::new(u64::from(node) + 100),
             shard: ShardId::new(0),
             shard_count: 1,
             rules: Rules::FIRST,
@@ -211,7 +211,7 @@ mod tests {
     /// What the test's nodes say of themselves.
     fn said(life: u64) -> PeerHello {
         PeerHello {
-            life: ProcessLife::new(life),
+            boot_id: ProcessLife::new(life),
             newest: Rules::NEWEST,
         }
     }
@@ -227,18 +227,18 @@ mod tests {
         }
     }
 
-    fn judged(hello: Hello) -> Result<Arrival, Code> {
-        judge_arrival(&hello, &identity(2), &[address(1)])
+    fn judged(hello: Hello) -> Result<RemoteKind, Code> {
+        validate_inbound(&hello, &identity(2), &[address(1)])
     }
 
     #[test]
     fn a_known_peer_is_let_in_and_its_answer_too() {
         let hello = dialing_hello(&identity(1), &address(2));
         let arrival = judged(hello);
-        assert_eq!(arrival, Ok(Arrival::Peer(address(1).peer, said(101))));
+        assert_eq!(arrival, Ok(RemoteKind::Peer(address(1).peer, said(101))));
         let answer = hello.answer(own_hello(&identity(2), HelloKind::Peer), None);
         assert_eq!(
-            judge_answer(&answer, &identity(1), &address(2)),
+            validate_answer(&answer, &identity(1), &address(2)),
             Ok(said(102))
         );
     }
@@ -316,21 +316,21 @@ mod tests {
             ..hello
         };
         let dialing = older(dialing_hello(&identity(1), &address(2)));
-        let judged = judge_arrival(&dialing, &me, &[address(1)]);
+        let judged = validate_inbound(&dialing, &me, &[address(1)]);
         assert_eq!(judged, Err(Code::VersionRefused));
         let hello = dialing_hello(&me, &address(1));
         assert_eq!(hello.protocol_min, Rules::NEWEST.number());
         let answer = older(hello.answer(own_hello(&identity(1), HelloKind::Peer), None));
-        let judged = judge_answer(&answer, &me, &address(1));
+        let judged = validate_answer(&answer, &me, &address(1));
         assert_eq!(judged, Err(Code::VersionRefused));
         let client = older(Hello::of_client(HelloKind::Client, ClusterId::ZERO));
-        assert_eq!(judge_arrival(&client, &me, &[]), Ok(Arrival::Client));
+        assert_eq!(validate_inbound(&client, &me, &[]), Ok(RemoteKind::Client));
     }
 
     #[test]
     fn a_client_may_know_no_cluster_but_not_another_one() {
         let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
-        assert_eq!(judged(hello), Ok(Arrival::Client));
+        assert_eq!(judged(hello), Ok(RemoteKind::Client));
         let hello = Hello::of_client(HelloKind::Admin, ClusterId::new([8; 16]));
         assert_eq!(judged(hello), Err(Code::OtherCluster));
     }
@@ -344,7 +344,7 @@ mod tests {
             cluster: ClusterId::ZERO,
             ..dialing_hello(&identity(1), &address(3))
         };
-        let said = |code| describe(code, &hello, &me);
+        let said = |code| describe_refusal(code, &hello, &me);
         let newest = Rules::NEWEST.number();
         let speaks = format!("it speaks 8 to 9, this node 1 to {newest}");
         assert!(said(Code::VersionRefused).ends_with(&speaks));
@@ -366,7 +366,7 @@ mod tests {
             (Code::OtherNode, for_successor),
             (Code::UnknownPeer, refused),
         ] {
-            let told = describe(code, &hello, &me);
+            let told = describe_refusal(code, &hello, &me);
             assert!(told.contains(&me.incarnation.to_string()), "{told}");
             assert!(told.ends_with("stop this process"), "{told}");
         }
@@ -377,7 +377,7 @@ mod tests {
         let hello = dialing_hello(&identity(1), &address(2));
         let answer = hello.answer(own_hello(&identity(3), HelloKind::Peer), None);
         assert_eq!(
-            judge_answer(&answer, &identity(1), &address(2)),
+            validate_answer(&answer, &identity(1), &address(2)),
             Err(Code::OtherNode)
         );
         let refused = hello.answer(
@@ -385,7 +385,7 @@ mod tests {
             Some(Code::UnknownPeer),
         );
         assert_eq!(
-            judge_answer(&refused, &identity(1), &address(2)),
+            validate_answer(&refused, &identity(1), &address(2)),
             Err(Code::UnknownPeer)
         );
     }

@@ -2,7 +2,7 @@
 
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{
-    CLIENTS_MAX, DISPLACED_MAX, PEERS_RESERVED, PROCESS_DESCRIPTORS, SEGMENTS_RESERVED,
+    CLIENTS_MAX, EVICTED_CONNECTIONS_MAX, PEERS_RESERVED, PROCESS_DESCRIPTORS, SEGMENTS_RESERVED,
     SHARD_DESCRIPTORS,
 };
 use margay_engine::limits::{SEGMENTS_MAX, WRITE_UNIT_BYTES};
@@ -50,20 +50,20 @@ pub fn descriptor_shares(
     limits: ProcessLimits,
     shard_count: usize,
 ) -> Result<DescriptorShares, RuntimeError> {
-    descriptor_shares_beside(limits, shard_count, 0)
+    descriptor_shares_reserving(limits, shard_count, 0)
 }
 
 /// The same, when other threads of the process need up to `reserved` descriptors.
 ///
 /// # Errors
 /// See [`descriptor_shares`].
-pub fn descriptor_shares_beside(
+pub fn descriptor_shares_reserving(
     limits: ProcessLimits,
     shard_count: usize,
     reserved: usize,
 ) -> Result<DescriptorShares, RuntimeError> {
     let shards = shard_count.max(1) as u64;
-    let fixed = (SHARD_DESCRIPTORS + PEERS_RESERVED + DISPLACED_MAX) as u64;
+    let fixed = (SHARD_DESCRIPTORS + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX) as u64;
     let least = fixed + SEGMENTS_RESERVED as u64 + CLIENTS_MIN;
     let needed = (PROCESS_DESCRIPTORS + reserved) as u64 + shards * least;
     let Some(more) = limits.descriptors.checked_sub(needed) else {
@@ -129,7 +129,7 @@ mod tests {
         }
         let usual = descriptor_shares(limits(1024), 1).unwrap();
         assert_eq!((usual.clients_max, usual.segments_max), (264, 376));
-        let beside = descriptor_shares_beside(limits(1024), 1, 200).unwrap();
+        let beside = descriptor_shares_reserving(limits(1024), 1, 200).unwrap();
         assert_eq!(beside.clients_max + beside.segments_max, 264 + 376 - 200);
     }
 }

@@ -8,12 +8,12 @@
 //!
 //! Without the last rule, strangers that connect and send nothing could keep peers out.
 
-use super::connection::{Greeting, Phase};
-use super::network::{Network, Surroundings};
-use super::notice::Notice;
-use crate::runtime::driven::Core;
+use super::connection::{PartialHello, Phase};
+use super::network::{CoreContext, Network};
+use super::notice::NoticeKind;
+use crate::runtime::core_trait::Core;
 use crate::runtime::limits::{
-    DISPLACED_MAX, EARLY_SOCKETS_MAX, OPERATORS_RESERVED, PEERS_RESERVED,
+    EARLY_SOCKETS_MAX, EVICTED_CONNECTIONS_MAX, OPERATORS_RESERVED, PEERS_RESERVED,
 };
 use crate::runtime::slots::Key;
 use margay_wire::HelloKind;
@@ -21,42 +21,44 @@ use margay_wire::HelloKind;
 impl Network {
     /// Makes room for a new connection. If necessary, closes and logs the one that has been without a hello for
     /// longest. Returns `false` if there is no room.
-    pub(crate) fn make_place<C: Core>(&mut self, around: &mut Surroundings<'_, C>) -> bool {
-        let taken = self.connections.len() + self.handed.len();
-        let places = self.limits.clients_max + PEERS_RESERVED;
-        if taken < places {
+    pub(crate) fn make_slot<C: Core>(&mut self, context: &mut CoreContext<'_, C>) -> bool {
+        let taken = self.connections.len() + self.handovers.len();
+        let slots_max = self.limits.clients_max + PEERS_RESERVED;
+        if taken < slots_max {
             return true;
         }
         let is_soon_free = taken < self.sockets_max();
-        let victim = is_soon_free.then(|| self.longest_greeting()).flatten();
+        let victim = is_soon_free
+            .then(|| self.oldest_silent_connection())
+            .flatten();
         let (text, is_made) = match victim {
             Some(key) => (
-                format!("closed {}, which was silent", self.remote(key)),
+                format!("closed {}, which was silent", self.remote_label(key)),
                 true,
             ),
             None => ("none of the others is silent".to_owned(), false),
         };
         let text = format!("{} clients at most; {text}", self.limits.clients_max);
         self.notices
-            .tell(Notice::TooManyConnections, around.now_ns, &text);
+            .log(NoticeKind::TooManyConnections, context.now_ns, &text);
         if let Some(key) = victim {
-            self.end(key, around);
+            self.close(key, context);
         }
         is_made
     }
 
     /// The descriptors that each core has for sockets.
     pub(crate) fn sockets_max(&self) -> usize {
-        self.limits.clients_max + PEERS_RESERVED + DISPLACED_MAX
+        self.limits.clients_max + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX
     }
 
     /// May another connection wait for the shard to start, beside this many?
-    pub(crate) fn may_wait(&self, waiting: usize) -> bool {
+    pub(crate) fn can_queue_early_socket(&self, waiting: usize) -> bool {
         waiting < EARLY_SOCKETS_MAX.min(self.limits.clients_max + PEERS_RESERVED)
     }
 
     /// Is there a place for one that has said what it is?
-    pub(crate) fn has_place_for(&self, kind: HelloKind) -> bool {
+    pub(crate) fn has_slot_for(&self, kind: HelloKind) -> bool {
         match kind {
             HelloKind::Client => self.clients < self.limits.clients_max,
             HelloKind::Admin => self.clients < self.limits.clients_max + OPERATORS_RESERVED,
@@ -65,12 +67,12 @@ impl Network {
     }
 
     /// The stranger that has been silent longest, or whose end has taken longest.
-    fn longest_greeting(&self) -> Option<Key> {
+    fn oldest_silent_connection(&self) -> Option<Key> {
         let is_silent = |key: &Key| {
             let phase = self.connections.find(*key).map(|found| &found.phase);
             matches!(
                 phase,
-                Some(Phase::Greeting(Greeting { dialed: None, .. }) | Phase::Leaving)
+                Some(Phase::AwaitingHello(PartialHello { dialed: None, .. }) | Phase::Closing)
             )
         };
         let mut oldest_first = self.deadlines.iter().map(|(_, key)| *key);
@@ -85,7 +87,7 @@ mod tests {
     #[test]
     fn so_many_sockets_wait_for_a_shard_that_recovers_and_no_more() {
         let many = Network::idle(8_192);
-        assert!(many.may_wait(EARLY_SOCKETS_MAX - 1));
-        assert!(!many.may_wait(EARLY_SOCKETS_MAX));
+        assert!(many.can_queue_early_socket(EARLY_SOCKETS_MAX - 1));
+        assert!(!many.can_queue_early_socket(EARLY_SOCKETS_MAX));
     }
 }

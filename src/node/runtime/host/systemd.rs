@@ -10,7 +10,7 @@
 //! not end before its writes do, and while it lives it hands over what it leads, and says what is wrong.
 
 use crate::runtime::clock::{BootClock, nanoseconds};
-use crate::runtime::facts::Facts;
+use crate::runtime::loop_counters::LoopCounters;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
 use sd_notify::NotifyState;
@@ -26,11 +26,11 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 /// The pause between two looks at the shards.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a message waits for room at the service manager.
 const SEND_TIMEOUT: Duration = Duration::from_millis(500);
 /// The watchdog is fed so often within its time. One late feeding then ends nothing.
-const FEEDINGS: u32 = 4;
+const PINGS_PER_TIMEOUT: u32 = 4;
 
 /// Does a service manager wait for this process to say that it is ready?
 pub fn is_listening() -> bool {
@@ -65,18 +65,18 @@ pub fn runs_this_process() -> bool {
 }
 
 /// Sets the line that `systemctl status` shows.
-pub fn tell_status(text: &str) {
+pub fn notify_status(text: &str) {
     // A line end would begin another message.
-    tell(&[NotifyState::Status(&text.replace('\n', " "))]);
+    notify(&[NotifyState::Status(&text.replace('\n', " "))]);
 }
 
 /// Says that a process without shards is ready, and what it does.
-pub fn tell_ready(status: &str) {
-    tell(&[NotifyState::Ready, NotifyState::Status(status)]);
+pub fn notify_ready(status: &str) {
+    notify(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
 /// Returns whether the message has left.
-fn tell(states: &[NotifyState<'_>]) -> bool {
+fn notify(states: &[NotifyState<'_>]) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let sent = std::env::var_os("NOTIFY_SOCKET").map_or(Ok(()), |name| send(&name, states));
     if let Err(error) = &sent
@@ -109,7 +109,7 @@ pub struct Notifier {
 
 impl Notifier {
     /// Starts to report on the shards with these counters, if a service manager listens.
-    pub fn start(shards: Vec<Arc<Facts>>) -> Option<Self> {
+    pub fn start(shards: Vec<Arc<LoopCounters>>) -> Option<Self> {
         if !is_listening() {
             return None;
         }
@@ -133,14 +133,14 @@ impl Drop for Notifier {
     }
 }
 
-fn report(shards: &[Arc<Facts>], ended: &Receiver<()>) {
-    let period = sd_notify::watchdog_enabled().map(|time| time / FEEDINGS);
+fn report(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
+    let period = sd_notify::watchdog_enabled().map(|time| time / PINGS_PER_TIMEOUT);
     let mut progress = Progress::new(shards, period);
-    let pause = period.unwrap_or(PAUSE).min(PAUSE);
+    let pause = period.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL);
     while !shards.iter().any(|shard| shard.is_asked_to_stop()) {
-        let states = progress.look(BootClock.now_ns());
+        let states = progress.poll(BootClock.now_ns());
         let has_readiness = states.iter().any(|it| matches!(it, NotifyState::Ready));
-        if !states.is_empty() && !tell(&states) && has_readiness {
+        if !states.is_empty() && !notify(&states) && has_readiness {
             // The manager would wait for ever.
             progress.is_ready = false;
         }
@@ -148,46 +148,46 @@ fn report(shards: &[Arc<Facts>], ended: &Receiver<()>) {
             break;
         }
     }
-    tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+    notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
 /// What the service manager knows of the shards.
 struct Progress<'a> {
-    shards: &'a [Arc<Facts>],
+    shards: &'a [Arc<LoopCounters>],
     /// The time between two feedings, if there is a watchdog.
     period: Option<Duration>,
     is_ready: bool,
     status: String,
     /// The time of the last feeding, and the turns of each shard at it.
-    fed: (u64, Vec<u64>),
+    last_ping: (u64, Vec<u64>),
 }
 
 impl<'a> Progress<'a> {
-    fn new(shards: &'a [Arc<Facts>], period: Option<Duration>) -> Self {
+    fn new(shards: &'a [Arc<LoopCounters>], period: Option<Duration>) -> Self {
         Self {
             shards,
             period,
             is_ready: false,
             status: String::new(),
-            fed: (0, Vec::new()),
+            last_ping: (0, Vec::new()),
         }
     }
 
     /// What is new.
-    fn look(&mut self, now_ns: u64) -> Vec<NotifyState<'_>> {
+    fn poll(&mut self, now_ns: u64) -> Vec<NotifyState<'_>> {
         let mut states = Vec::new();
         let all = self.shards.len();
         let recovered = self.shards.iter().filter(|it| it.has_recovered()).count();
         let turns: Vec<u64> = self.shards.iter().map(|it| it.turns()).collect();
         let is_due = self
             .period
-            .is_some_and(|it| now_ns >= self.fed.0 + nanoseconds(it));
-        let standing = turns
+            .is_some_and(|it| now_ns >= self.last_ping.0 + nanoseconds(it));
+        let stalled_shard = turns
             .iter()
-            .zip(&self.fed.1)
+            .zip(&self.last_ping.1)
             .position(|(now, then)| now == then);
-        let standing = standing.filter(|_| is_due);
-        let status = match standing {
+        let stalled_shard = stalled_shard.filter(|_| is_due);
+        let status = match stalled_shard {
             _ if recovered < all => {
                 format!("recovering: {recovered} of {all} shards have read their logs")
             }
@@ -196,14 +196,14 @@ impl<'a> Progress<'a> {
         };
         if recovered == all && !self.is_ready {
             self.is_ready = true;
-            self.fed = (now_ns, turns);
+            self.last_ping = (now_ns, turns);
             states.push(NotifyState::Ready);
-        } else if self.is_ready && is_due && standing.is_none() {
-            self.fed = (now_ns, turns);
+        } else if self.is_ready && is_due && stalled_shard.is_none() {
+            self.last_ping = (now_ns, turns);
             states.push(NotifyState::Watchdog);
         }
         if status != self.status {
-            if standing.is_some() {
+            if stalled_shard.is_some() {
                 tracing::error!(code = %Code::ShardSilent, "{status}");
             }
             self.status = status;
@@ -231,30 +231,30 @@ mod tests {
 
     #[test]
     fn the_node_is_ready_when_all_shards_are_and_fed_while_all_turn() {
-        let shards: [Arc<Facts>; 2] = Default::default();
+        let shards: [Arc<LoopCounters>; 2] = Default::default();
         let mut progress = Progress::new(&shards, Some(Duration::from_nanos(10)));
-        let mut look = |now_ns, turning: &[usize]| {
+        let mut poll = |now_ns, turning: &[usize]| {
             for shard in turning {
                 shards[*shard].count_turn();
             }
-            let states = progress.look(now_ns);
+            let states = progress.poll(now_ns);
             states.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         shards[0].set_recovered();
         assert_eq!(
-            look(100, &[0, 1]),
+            poll(100, &[0, 1]),
             ["STATUS=recovering: 1 of 2 shards have read their logs"]
         );
-        assert_eq!(look(200, &[0, 1]), [""; 0]);
+        assert_eq!(poll(200, &[0, 1]), [""; 0]);
         shards[1].set_recovered();
-        assert_eq!(look(300, &[0, 1]), ["READY=1", "STATUS=running"]);
-        assert_eq!(look(305, &[0, 1]), [""; 0]);
-        assert_eq!(look(310, &[]), ["WATCHDOG=1"]);
+        assert_eq!(poll(300, &[0, 1]), ["READY=1", "STATUS=running"]);
+        assert_eq!(poll(305, &[0, 1]), [""; 0]);
+        assert_eq!(poll(310, &[]), ["WATCHDOG=1"]);
         assert_eq!(
-            look(320, &[0]),
+            poll(320, &[0]),
             ["STATUS=shard 1 hangs: the watchdog is not fed"]
         );
-        assert_eq!(look(900, &[0]), [""; 0]);
-        assert_eq!(look(901, &[1]), ["WATCHDOG=1", "STATUS=running"]);
+        assert_eq!(poll(900, &[0]), [""; 0]);
+        assert_eq!(poll(901, &[1]), ["WATCHDOG=1", "STATUS=running"]);
     }
 }

@@ -24,7 +24,7 @@ use std::thread::JoinHandle;
 const JOBS_MAX: usize = 1024;
 
 /// Names with a thread at a time: more than a cluster has nodes. Past it those threads end that have nothing to do.
-const NAMES_MAX: usize = 256;
+const RESOLVER_THREADS_MAX: usize = 256;
 
 /// Something that may block.
 pub(crate) enum Job {
@@ -35,7 +35,7 @@ pub(crate) enum Job {
     /// Ask how much room a file system has.
     FreeBytes(PathBuf),
     /// Compute on a thread of its own.
-    Aside(BlockingJob),
+    Blocking(BlockingJob),
 }
 
 impl fmt::Debug for Job {
@@ -44,7 +44,7 @@ impl fmt::Debug for Job {
             Self::Resolve(address) => write!(formatter, "resolve {address}"),
             Self::List(path) => write!(formatter, "list {}", path.display()),
             Self::FreeBytes(path) => write!(formatter, "read the free space of {}", path.display()),
-            Self::Aside(_) => formatter.write_str("compute"),
+            Self::Blocking(_) => formatter.write_str("compute"),
         }
     }
 }
@@ -59,39 +59,39 @@ pub(crate) enum JobAnswer {
     /// The free space in bytes.
     FreeBytes(io::Result<u64>),
     /// The thread is there.
-    Begun(io::Result<()>),
+    Spawned(io::Result<()>),
 }
 
 /// A job on its way, and where its answer goes.
-struct Errand<T> {
+struct JobRequest<T> {
     job: Job,
-    asked_ns: u64,
+    requested_ns: u64,
     key: Key,
     answer_to: MailboxSender<T>,
 }
 
 /// The cores' side of the threads. They end when the last of these is dropped and they have done what they are at.
-pub(crate) struct Helper<T> {
-    files: SyncSender<Errand<T>>,
-    names: SyncSender<Errand<T>>,
+pub(crate) struct BlockingThreads<T> {
+    files: SyncSender<JobRequest<T>>,
+    lookups: SyncSender<JobRequest<T>>,
 }
 
-impl<T> Clone for Helper<T> {
+impl<T> Clone for BlockingThreads<T> {
     fn clone(&self) -> Self {
         Self {
             files: self.files.clone(),
-            names: self.names.clone(),
+            lookups: self.lookups.clone(),
         }
     }
 }
 
-impl<T: From<(Key, JobAnswer)> + Send + 'static> Helper<T> {
+impl<T: From<(Key, JobAnswer)> + Send + 'static> BlockingThreads<T> {
     /// Starts the threads, and gives the one to wait for at the end. Nobody waits for those that resolve names: what
     /// they are at cannot be interrupted, and changes nothing; a stop must not take as long as a name service likes.
     pub(crate) fn start() -> io::Result<(Self, JoinHandle<()>)> {
         let (files, files_thread) = thread("helper", run)?;
-        let (names, _) = thread("names", pass_on)?;
-        Ok((Self { files, names }, files_thread))
+        let (lookups, _) = thread("names", dispatch_lookups)?;
+        Ok((Self { files, lookups }, files_thread))
     }
 
     /// Sends the thread that does such jobs on an errand.
@@ -99,47 +99,47 @@ impl<T: From<(Key, JobAnswer)> + Send + 'static> Helper<T> {
     /// # Errors
     /// Gives the job back when too many wait.
     pub(crate) fn send(&self, job: Job, key: Key, answer_to: MailboxSender<T>) -> Result<(), Job> {
-        let errand = Errand {
+        let request = JobRequest {
             job,
-            asked_ns: BootClock.now_ns(),
+            requested_ns: BootClock.now_ns(),
             key,
             answer_to,
         };
-        let thread = match errand.job {
-            Job::Resolve(_) => &self.names,
-            Job::List(_) | Job::FreeBytes(_) | Job::Aside(_) => &self.files,
+        let thread = match request.job {
+            Job::Resolve(_) => &self.lookups,
+            Job::List(_) | Job::FreeBytes(_) | Job::Blocking(_) => &self.files,
         };
-        thread.try_send(errand).map_err(|full| match full {
-            TrySendError::Full(errand) | TrySendError::Disconnected(errand) => errand.job,
+        thread.try_send(request).map_err(|full| match full {
+            TrySendError::Full(request) | TrySendError::Disconnected(request) => request.job,
         })
     }
 }
 
 impl Job {
     /// Does it; it was asked for at this time.
-    fn run(self, names: &mut Names, asked_ns: u64) -> JobAnswer {
+    fn run(self, names: &mut LookupCache, requested_ns: u64) -> JobAnswer {
         match self {
-            Self::Resolve(address) => JobAnswer::Resolved(names.resolve(&address, asked_ns)),
+            Self::Resolve(address) => JobAnswer::Resolved(names.resolve(&address, requested_ns)),
             Self::List(path) => JobAnswer::Listed(list(&path)),
             Self::FreeBytes(path) => JobAnswer::FreeBytes(free_bytes(&path)),
-            Self::Aside(work) => JobAnswer::Begun(begin(work)),
+            Self::Blocking(work) => JobAnswer::Spawned(spawn_blocking(work)),
         }
     }
 
     /// The answer if the helper cannot be asked.
-    pub(crate) fn refused(&self) -> JobAnswer {
+    pub(crate) fn busy_answer(&self) -> JobAnswer {
         let error = || io::Error::from_raw_os_error(libc::EAGAIN);
         match self {
             Self::Resolve(_) => JobAnswer::Resolved(Err(error())),
             Self::List(_) => JobAnswer::Listed(Err(error())),
             Self::FreeBytes(_) => JobAnswer::FreeBytes(Err(error())),
-            Self::Aside(_) => JobAnswer::Begun(Err(error())),
+            Self::Blocking(_) => JobAnswer::Spawned(Err(error())),
         }
     }
 }
 
 /// Starts the thread from here: one that a shard started would inherit its core.
-fn begin(work: BlockingJob) -> io::Result<()> {
+fn spawn_blocking(work: BlockingJob) -> io::Result<()> {
     let thread = std::thread::Builder::new().name("aside".to_owned());
     thread.spawn(move || {
         priority::run_as_batch();
@@ -149,28 +149,30 @@ fn begin(work: BlockingJob) -> io::Result<()> {
 }
 
 /// A thread that does errands, and what it is sent on them by.
-type Started<T> = (SyncSender<Errand<T>>, JoinHandle<()>);
+type JobThread<T> = (SyncSender<JobRequest<T>>, JoinHandle<()>);
 
-fn thread<T>(name: &str, run: fn(&Receiver<Errand<T>>)) -> io::Result<Started<T>>
+fn thread<T>(name: &str, run: fn(&Receiver<JobRequest<T>>)) -> io::Result<JobThread<T>>
 where
     T: From<(Key, JobAnswer)> + Send + 'static,
 {
-    let (errands, receiver) = sync_channel(JOBS_MAX);
+    let (requests, receiver) = sync_channel(JOBS_MAX);
     let thread = std::thread::Builder::new()
         .name(name.to_owned())
         .spawn(move || run(&receiver))?;
-    Ok((errands, thread))
+    Ok((requests, thread))
 }
 
 /// Passes each name on to the thread that looks it up.
-fn pass_on<T: From<(Key, JobAnswer)> + Send + 'static>(errands: &Receiver<Errand<T>>) {
+fn dispatch_lookups<T: From<(Key, JobAnswer)> + Send + 'static>(
+    requests: &Receiver<JobRequest<T>>,
+) {
     let mut threads = BTreeMap::new();
-    while let Ok(errand) = errands.recv() {
-        let Job::Resolve(name) = &errand.job else {
-            panic!("this thread only takes names, not: {:?}", errand.job);
+    while let Ok(request) = requests.recv() {
+        let Job::Resolve(name) = &request.job else {
+            panic!("this thread only takes names, not: {:?}", request.job);
         };
         if !threads.contains_key(name) {
-            if threads.len() >= NAMES_MAX {
+            if threads.len() >= RESOLVER_THREADS_MAX {
                 threads.clear();
             }
             if let Ok((thread, _)) = thread("name", run) {
@@ -178,23 +180,23 @@ fn pass_on<T: From<(Key, JobAnswer)> + Send + 'static>(errands: &Receiver<Errand
             }
         }
         let sent = match threads.get(name) {
-            Some(thread) => thread.try_send(errand).map_err(|full| match full {
-                TrySendError::Full(errand) | TrySendError::Disconnected(errand) => errand,
+            Some(thread) => thread.try_send(request).map_err(|full| match full {
+                TrySendError::Full(request) | TrySendError::Disconnected(request) => request,
             }),
-            None => Err(errand),
+            None => Err(request),
         };
-        if let Err(errand) = sent {
-            let answer = errand.job.refused();
-            errand.answer_to.answer(T::from((errand.key, answer)));
+        if let Err(request) = sent {
+            let answer = request.job.busy_answer();
+            request.answer_to.force_send(T::from((request.key, answer)));
         }
     }
 }
 
-fn run<T: From<(Key, JobAnswer)>>(errands: &Receiver<Errand<T>>) {
-    let mut names = Names::default();
-    while let Ok(errand) = errands.recv() {
-        let answer = errand.job.run(&mut names, errand.asked_ns);
-        errand.answer_to.answer(T::from((errand.key, answer)));
+fn run<T: From<(Key, JobAnswer)>>(requests: &Receiver<JobRequest<T>>) {
+    let mut names = LookupCache::default();
+    while let Ok(request) = requests.recv() {
+        let answer = request.job.run(&mut names, request.requested_ns);
+        request.answer_to.force_send(T::from((request.key, answer)));
     }
 }
 
@@ -203,41 +205,41 @@ fn run<T: From<(Key, JobAnswer)>>(errands: &Receiver<Errand<T>>) {
 /// All shards of a node lose a peer at once, and ask for the same name. A name service that is lost takes its time to
 /// say nothing, so the last of them would wait as many times as long.
 #[derive(Default)]
-struct Names(BTreeMap<String, Heard>);
+struct LookupCache(BTreeMap<String, CachedLookup>);
 
 /// The result of a look-up, and its time.
-struct Heard {
+struct CachedLookup {
     at_ns: u64,
     found: Result<SocketAddr, (io::ErrorKind, String)>,
 }
 
-impl Names {
-    /// Gives what was heard since `asked_ns`, or looks the name up.
-    fn resolve(&mut self, address: &str, asked_ns: u64) -> io::Result<SocketAddr> {
-        self.resolve_by(resolve, address, asked_ns)
+impl LookupCache {
+    /// Gives what was heard since `requested_ns`, or looks the name up.
+    fn resolve(&mut self, address: &str, requested_ns: u64) -> io::Result<SocketAddr> {
+        self.resolve_with(resolve, address, requested_ns)
     }
 
-    fn resolve_by(
+    fn resolve_with(
         &mut self,
         look_up: impl FnOnce(&str) -> io::Result<SocketAddr>,
         address: &str,
-        asked_ns: u64,
+        requested_ns: u64,
     ) -> io::Result<SocketAddr> {
         // Later requests only need newer results.
-        self.0.retain(|_, heard| heard.at_ns >= asked_ns);
-        if let Some(heard) = self.0.get(address) {
-            let found = heard.found.clone();
+        self.0.retain(|_, cached| cached.at_ns >= requested_ns);
+        if let Some(cached) = self.0.get(address) {
+            let found = cached.found.clone();
             return found.map_err(|(kind, text)| io::Error::new(kind, text));
         }
         let found = look_up(address);
-        let heard = Heard {
+        let cached = CachedLookup {
             at_ns: BootClock.now_ns(),
             found: match &found {
                 Ok(address) => Ok(*address),
                 Err(error) => Err((error.kind(), error.to_string())),
             },
         };
-        self.0.insert(address.to_owned(), heard);
+        self.0.insert(address.to_owned(), cached);
         found
     }
 }
@@ -309,8 +311,8 @@ mod tests {
     #[test]
     fn a_name_that_takes_its_time_holds_up_no_file() {
         let (files, thread) = thread("helper", run).unwrap();
-        let (names, _never_done) = sync_channel(JOBS_MAX);
-        let helper = Helper::<Arrived> { files, names };
+        let (lookups, _never_done) = sync_channel(JOBS_MAX);
+        let helper = BlockingThreads::<Arrived> { files, lookups };
         let key = Slots::new().insert(());
         let files = Mailbox::new(1).unwrap();
         let name = Job::Resolve("127.0.0.1:1".to_owned());
@@ -331,7 +333,7 @@ mod tests {
     /// Answers for a core that hangs must not hold up those for others.
     #[test]
     fn a_mailbox_that_nobody_empties_holds_up_no_other_core() {
-        let (helper, thread) = Helper::<Arrived>::start().unwrap();
+        let (helper, thread) = BlockingThreads::<Arrived>::start().unwrap();
         let (full, other) = (Mailbox::new(1).unwrap(), Mailbox::new(1).unwrap());
         let key = Slots::new().insert(());
         let job = || Job::FreeBytes(PathBuf::from("."));
@@ -350,8 +352,8 @@ mod tests {
     #[test]
     fn so_many_jobs_wait_and_one_more_fails_until_there_is_room() {
         let (files, waiting) = sync_channel(JOBS_MAX);
-        let helper = Helper::<Arrived> {
-            names: files.clone(),
+        let helper = BlockingThreads::<Arrived> {
+            lookups: files.clone(),
             files,
         };
         let mailbox = Mailbox::new(1).unwrap();
@@ -360,7 +362,7 @@ mod tests {
         for _ in 0..JOBS_MAX {
             assert!(send().is_ok());
         }
-        let JobAnswer::FreeBytes(Err(error)) = send().unwrap_err().refused() else {
+        let JobAnswer::FreeBytes(Err(error)) = send().unwrap_err().busy_answer() else {
             panic!("it asks for free bytes");
         };
         assert_eq!(error.raw_os_error(), Some(libc::EAGAIN), "{error}");
@@ -373,7 +375,7 @@ mod tests {
 
     #[test]
     fn a_name_that_takes_its_time_holds_up_no_other_peer() {
-        let (helper, thread) = Helper::<Arrived>::start().unwrap();
+        let (helper, thread) = BlockingThreads::<Arrived>::start().unwrap();
         let (slow, other) = (Mailbox::new(1).unwrap(), Mailbox::new(1).unwrap());
         let key = Slots::new().insert(());
         let job = |address: &str| Job::Resolve(address.to_owned());
@@ -391,19 +393,21 @@ mod tests {
 
     #[test]
     fn a_name_that_several_ask_for_is_looked_up_once() {
-        let mut names = Names::default();
+        let mut names = LookupCache::default();
         let mut count = 0;
-        let mut ask = |asked_ns| {
+        let mut ask = |requested_ns| {
             let look_up = |_: &str| {
                 count += 1;
                 Err(io::Error::new(io::ErrorKind::NotFound, "nobody knows"))
             };
-            let error = names.resolve_by(look_up, "n1:1", asked_ns).unwrap_err();
+            let error = names
+                .resolve_with(look_up, "n1:1", requested_ns)
+                .unwrap_err();
             assert_eq!(error.to_string(), "nobody knows");
             count
         };
-        let asked_ns = BootClock.now_ns();
-        assert_eq!((ask(asked_ns), ask(asked_ns)), (1, 1));
+        let requested_ns = BootClock.now_ns();
+        assert_eq!((ask(requested_ns), ask(requested_ns)), (1, 1));
         assert_eq!(ask(u64::MAX), 2, "who asks later wants to know anew");
     }
 

@@ -2,45 +2,46 @@
 //! see the script that runs every few minutes.
 
 use crate::runtime::clock::{BootClock, nanoseconds};
-use crate::runtime::limits::{PLAIN_REMEMBERED, PLAIN_SPEAKERS_MAX};
+use crate::runtime::limits::{PLAINTEXT_HOST_RETENTION, PLAINTEXT_HOSTS_MAX};
 use margay_engine::shard::Clock;
 use margay_wire::admin::security::PlainSpeaker;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The kind of connection, and its host.
-type Name = (&'static str, String);
+type HostKey = (&'static str, String);
 
 /// For each, the number of open connections and the time at which the last one was closed.
-type Table = BTreeMap<Name, (u32, u64)>;
+type Table = BTreeMap<HostKey, (u32, u64)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Speakers(Mutex<Table>);
+pub(crate) struct PlaintextHosts(Mutex<Table>);
 
 /// An open connection. It is counted until this is dropped.
-pub(crate) struct Speaking(Arc<Speakers>, Name);
+pub(crate) struct PlaintextGuard(Arc<PlaintextHosts>, HostKey);
 
-impl Speakers {
+impl PlaintextHosts {
     fn table(&self) -> MutexGuard<'_, Table> {
         self.0.lock().expect("nobody panics while it counts")
     }
 
-    pub(crate) fn on_open(self: &Arc<Self>, kind: &'static str, host: &str) -> Speaking {
-        let (mut table, mut name) = (self.table(), (kind, host.to_owned()));
-        if table.len() >= PLAIN_SPEAKERS_MAX && !table.contains_key(&name) {
-            name.1 = "others".to_owned();
+    pub(crate) fn on_open(self: &Arc<Self>, kind: &'static str, host: &str) -> PlaintextGuard {
+        let (mut table, mut key) = (self.table(), (kind, host.to_owned()));
+        if table.len() >= PLAINTEXT_HOSTS_MAX && !table.contains_key(&key) {
+            key.1 = "others".to_owned();
         }
-        table.entry(name.clone()).or_default().0 += 1;
-        Speaking(Arc::clone(self), name)
+        table.entry(key.clone()).or_default().0 += 1;
+        PlaintextGuard(Arc::clone(self), key)
     }
 
     pub(crate) fn list(&self) -> Vec<PlainSpeaker> {
         let (mut table, now_ns) = (self.table(), BootClock.now_ns());
         // A peer is connected all the time, so one that is not has changed to TLS.
         table.retain(|(kind, _), (open, closed_ns)| {
-            *open > 0 || (*kind != "peer" && now_ns < *closed_ns + nanoseconds(PLAIN_REMEMBERED))
+            *open > 0
+                || (*kind != "peer" && now_ns < *closed_ns + nanoseconds(PLAINTEXT_HOST_RETENTION))
         });
-        let row = |((kind, host), (open, closed_ns)): (&Name, &(u32, u64))| {
+        let row = |((kind, host), (open, closed_ns)): (&HostKey, &(u32, u64))| {
             let mut row = PlainSpeaker::default();
             (row.kind, row.host, row.connections) = ((*kind).to_owned(), host.clone(), *open);
             if *open == 0 {
@@ -52,7 +53,7 @@ impl Speakers {
     }
 }
 
-impl Drop for Speaking {
+impl Drop for PlaintextGuard {
     fn drop(&mut self) {
         if let Some((open, closed_ns)) = self.0.table().get_mut(&self.1) {
             (*open, *closed_ns) = (*open - 1, BootClock.now_ns());
@@ -66,15 +67,15 @@ mod tests {
 
     #[test]
     fn hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered() {
-        let speakers = Arc::new(Speakers::default());
+        let speakers = Arc::new(PlaintextHosts::default());
         drop(speakers.on_open("peer", "n1:7400"));
         assert_eq!(speakers.list(), []);
-        let hosts = (0..PLAIN_SPEAKERS_MAX + 5).map(|number| number.to_string());
+        let hosts = (0..PLAINTEXT_HOSTS_MAX + 5).map(|number| number.to_string());
         let open: Vec<_> = hosts.map(|it| speakers.on_open("client", &it)).collect();
         let others = || speakers.list().pop().map(|it| (it.host, it.connections));
         assert_eq!(others(), Some(("others".to_owned(), 5)));
         drop(open);
         assert_eq!(others(), Some(("others".to_owned(), 0)));
-        assert_eq!(speakers.list().len(), PLAIN_SPEAKERS_MAX + 1);
+        assert_eq!(speakers.list().len(), PLAINTEXT_HOSTS_MAX + 1);
     }
 }

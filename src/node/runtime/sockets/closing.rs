@@ -1,0 +1,125 @@
+//! How connections end: at once, or when their last bytes have left.
+
+use super::connection::{Connection, PartialHello, Phase};
+use super::network::{CoreContext, Network};
+use super::peer_link::PeerLinks;
+use super::tcp_state;
+use crate::runtime::clock::nanoseconds;
+use crate::runtime::core_trait::Core;
+use crate::runtime::kernel::listener;
+use crate::runtime::limits::HALF_CLOSE_TIMEOUT;
+use crate::runtime::slots::Key;
+
+impl Network {
+    /// The other side says no more. It may still read: what is queued for it leaves.
+    pub(crate) fn on_half_close<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
+        let Some(connection) = self.connections.find_mut(key) else {
+            return;
+        };
+        let may_read = matches!(connection.phase, Phase::Client | Phase::Closing);
+        let has_backlog = self.outgoing.borrow().has_backlog(key);
+        if !may_read || !has_backlog || tcp_state::has_ended(&connection.socket) {
+            self.close(key, context);
+            return;
+        }
+        connection.half_close_deadline_ns = Some(context.now_ns + nanoseconds(HALF_CLOSE_TIMEOUT));
+        self.notify_closed(key, context);
+        self.outgoing.borrow_mut().close_after(key);
+        self.add_deadline(key, context.now_ns);
+    }
+
+    /// The core stops: every connection ends when its last bytes have left.
+    pub(crate) fn close_all_gracefully<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
+        self.links = PeerLinks::new(1);
+        self.probes.stop();
+        for key in self.keys() {
+            self.notify_closed(key, context);
+            if let Some(connection) = self.connections.find_mut(key) {
+                connection.phase = Phase::Closing;
+            }
+            self.outgoing.borrow_mut().close_after(key);
+        }
+    }
+
+    /// The core stops now.
+    pub(crate) fn close_all<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
+        for key in self.keys() {
+            self.close(key, context);
+        }
+    }
+
+    /// The last bytes have left: waits for the other side to close, so that a reset cannot overtake them.
+    pub(crate) fn shut_down_sending<C: Core>(
+        &mut self,
+        key: Key,
+        context: &mut CoreContext<'_, C>,
+    ) {
+        self.notify_closed(key, context);
+        let Some(connection) = self.connections.find_mut(key) else {
+            return;
+        };
+        if matches!(connection.phase, Phase::Closed) {
+            return;
+        }
+        if connection.half_close_deadline_ns.is_some() {
+            // The other side has closed already.
+            self.close(key, context);
+            return;
+        }
+        connection.phase = Phase::Closing;
+        listener::shut_down_sending(&connection.socket);
+        self.add_deadline(key, context.now_ns);
+    }
+
+    /// Ends a connection at once.
+    pub(crate) fn close<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
+        self.notify_closed(key, context);
+        if let Some(connection) = self.connections.find_mut(key) {
+            connection.phase = Phase::Closed;
+            listener::shut_down(&connection.socket);
+            self.outgoing.borrow_mut().discard_queued(key);
+            self.free_if_closed(key);
+        }
+    }
+
+    /// Tells the shard, and the links, that a connection is over.
+    pub(crate) fn notify_closed<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
+        let Some(connection) = self.connections.find_mut(key) else {
+            return;
+        };
+        match std::mem::replace(&mut connection.phase, Phase::Closing) {
+            Phase::Client => {
+                self.clients -= 1;
+                let splitter = std::mem::take(&mut connection.splitter);
+                self.partial_bytes -= splitter.partial_bytes();
+                context.core.on_client_closed(self.connection_id(key));
+            }
+            Phase::Peer(peer) => {
+                self.outgoing.borrow_mut().unbind_peer(peer);
+                self.links.on_down(peer, key, context.now_ns);
+                context.core.on_peer_down(peer);
+            }
+            Phase::Dialing(peer)
+            | Phase::AwaitingHello(PartialHello {
+                dialed: Some(peer), ..
+            }) => {
+                self.links.on_down(peer, key, context.now_ns);
+                self.probes.on_ended(peer);
+            }
+            Phase::AwaitingHello(_) | Phase::HandingOver(_) | Phase::Closing => {}
+            Phase::Closed => connection.phase = Phase::Closed,
+        }
+    }
+
+    /// Frees the place of a dead connection when the kernel is done with it.
+    pub(crate) fn free_if_closed(&mut self, key: Key) {
+        let connection = self.connections.find(key);
+        let is_over = |connection: &Connection| {
+            matches!(connection.phase, Phase::Closed) && connection.is_idle()
+        };
+        if connection.is_some_and(is_over) {
+            self.connections.remove(key);
+            self.outgoing.borrow_mut().remove(key);
+        }
+    }
+}

@@ -3,9 +3,9 @@
 //! `any_keyspace` of either client finds a keyspace of any machine. Its sessions have the calls that end in `_encoded`.
 //! They take the id and the bytes of an operation, and promise what the typed calls do.
 
-use crate::calls::answer::Awaited;
+use crate::calls::answer::AnswerReceiver;
 use crate::calls::fate::{Delivered, Fate, Reply};
-use crate::calls::request::Wish;
+use crate::calls::request::ExtraAnswer;
 use crate::error::ClientError;
 use margay_machine::{Decode, DecodeError, Encode, Machine};
 use margay_wire::Refusal;
@@ -63,19 +63,22 @@ pub enum Until {
 
 impl Until {
     /// A wish for one attempt to send a command. `receipt` gets its answer.
-    pub(crate) fn wish(self, receipt: &mut Option<Awaited<bool>>) -> Wish {
+    pub(crate) fn extra_answer(self, receipt: &mut Option<AnswerReceiver<bool>>) -> ExtraAnswer {
         match self {
-            Self::Applied => Wish::Nothing,
-            Self::Received => Wish::each(Wish::Receipt, receipt)(),
+            Self::Applied => ExtraAnswer::Nothing,
+            Self::Received => ExtraAnswer::per_attempt(ExtraAnswer::Receipt, receipt)(),
         }
     }
 }
 
-pub(crate) fn delivered(fate: Fate, receipt: Option<Awaited<bool>>) -> Fate<Delivered<Reply>> {
+pub(crate) fn delivered(
+    fate: Fate,
+    receipt: Option<AnswerReceiver<bool>>,
+) -> Fate<Delivered<Reply>> {
     fate.then(|output| {
         Fate::Done(Delivered {
             output,
-            is_received_by_all: receipt.is_some() && Wish::granted(receipt),
+            is_received_by_all: receipt.is_some() && ExtraAnswer::take_answer(receipt),
             is_repeated: false,
         })
     })

@@ -45,11 +45,11 @@ pub enum ClientError {
     TimedOut,
     /// The cluster refused the request, and nothing was changed. After `NoSpace`,
     /// [`full_nodes`](crate::operator::full_nodes) tells which nodes lack what.
-    #[error(fmt = refused)]
+    #[error(fmt = fmt_refused)]
     Refused(Refusal),
     /// There is no keyspace with this name. Or it runs another machine, or it is spread over several groups and the
     /// call needs all keys in one: then the text after the name says so.
-    #[error(fmt = no_keyspace)]
+    #[error(fmt = fmt_no_keyspace)]
     NoKeyspace(String),
     /// The map does not contain this group.
     #[error("no group {0}")]
@@ -78,20 +78,20 @@ pub(crate) fn not_reached(endpoints: &[String], reason: &str) -> ClientError {
 }
 
 /// Follows the name in the error for a keyspace that has several groups where the call needs a single one.
-const SPREAD: &str = " is spread over several groups: use keyspace(..).of(key)";
+const SPREAD_SUFFIX: &str = " is spread over several groups: use keyspace(..).of(key)";
 
 /// The error when a keyspace has several groups and the call needs a single one. It has no variant of its own, because
 /// that would break programs that match all variants of [`ClientError`].
 pub(crate) fn spread(keyspace: &str) -> ClientError {
-    ClientError::NoKeyspace(format!("{keyspace}{SPREAD}"))
+    ClientError::NoKeyspace(format!("{keyspace}{SPREAD_SUFFIX}"))
 }
 
 /// Follows the name in the error for a keyspace of another machine.
-const OTHER_MACHINE: &str = " has another machine than this program asks for: ";
+const OTHER_MACHINE_SUFFIX: &str = " has another machine than this program asks for: ";
 
 /// The error for such a keyspace.
 pub(crate) fn other_machine(keyspace: &str, machine: &str) -> ClientError {
-    ClientError::NoKeyspace(format!("{keyspace}{OTHER_MACHINE}{machine}"))
+    ClientError::NoKeyspace(format!("{keyspace}{OTHER_MACHINE_SUFFIX}{machine}"))
 }
 
 /// The error when a program wants to read at a node that has no replica of the group.
@@ -102,7 +102,7 @@ pub(crate) fn no_replica(node: NodeId, group: GroupId) -> ClientError {
     }
 }
 
-fn refused(refusal: &Refusal, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn fmt_refused(refusal: &Refusal, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(formatter, "refused: {refusal}")?;
     match matches!(refusal, Refusal::NoSpace { .. }) {
         true => {
@@ -112,8 +112,11 @@ fn refused(refusal: &Refusal, formatter: &mut fmt::Formatter<'_>) -> fmt::Result
     }
 }
 
-fn no_keyspace(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match text.find(SPREAD).or_else(|| text.find(OTHER_MACHINE)) {
+fn fmt_no_keyspace(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match text
+        .find(SPREAD_SUFFIX)
+        .or_else(|| text.find(OTHER_MACHINE_SUFFIX))
+    {
         Some(at) => write!(formatter, "keyspace {:?}{}", &text[..at], &text[at..]),
         None => write!(formatter, "no keyspace {text:?}"),
     }

@@ -33,26 +33,26 @@ pub(crate) const WINDOW: u32 = 64;
 
 /// What the server does with commands and queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum Behavior {
     /// Applies and answers them.
     #[default]
-    Kind,
+    Normal,
     /// Neither applies nor answers them. A connection on which commands were lost ends when the server stops being
     /// deaf.
-    Deaf,
-    /// Like `Deaf`, and does not answer requests for the map either.
-    Mute,
+    IgnoresCalls,
+    /// Like `IgnoresCalls`, and does not answer requests for the map either.
+    IgnoresCallsAndMaps,
     /// Answers each command with `the session has expired`.
-    Forgetful,
+    ExpiresSessions,
     /// Refuses commands for lack of space, but accepts skips.
     Full,
     /// The address now belongs to another cluster: the server ends all connections and refuses hellos.
-    Renewed,
+    OtherCluster,
 }
 
 /// The state of the server, shared by all connections.
 #[derive(Default)]
-pub(crate) struct Memory {
+pub(crate) struct ServerState {
     /// The address on which it listens. `serve_from` sets it.
     pub(crate) address: String,
     /// The sum that commands add to.
@@ -73,7 +73,7 @@ pub(crate) struct Memory {
     pub(crate) closed: u64,
     /// Ends a connection right after this many commands were applied, before it answers them.
     pub(crate) cut_after: Option<u64>,
-    pub(crate) manner: Manner,
+    pub(crate) behavior: Behavior,
     /// The node belongs to no cluster, and says so when asked for one.
     pub(crate) is_blank: bool,
     /// The id and the name of the cluster that the node says it belongs to.
@@ -99,45 +99,46 @@ pub(crate) fn hang() -> (TcpListener, String) {
 
 /// Starts a server and returns its address.
 pub(crate) fn serve(cut_after: Option<u64>) -> String {
-    let memory = Memory {
+    let state = ServerState {
         cut_after,
-        ..Memory::default()
+        ..ServerState::default()
     };
-    serve_from(memory).0
+    serve_from(state).0
 }
 
 /// Starts a node of a cluster with this name, whose id consists of this byte, and returns its address.
 pub(crate) fn serve_cluster(name: &'static str, id: u8) -> String {
-    let memory = Memory {
+    let state = ServerState {
         cluster: Some((ClusterId::new([id; 16]), name)),
-        ..Memory::default()
+        ..ServerState::default()
     };
-    serve_from(memory).0
+    serve_from(state).0
 }
 
 /// Starts a server with this memory. Returns its address and the memory.
-pub(crate) fn serve_from(mut memory: Memory) -> (String, Arc<Mutex<Memory>>) {
+pub(crate) fn serve_from(mut state: ServerState) -> (String, Arc<Mutex<ServerState>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
-    memory.address.clone_from(&address);
-    let memory = Arc::new(Mutex::new(memory));
-    let shared = Arc::clone(&memory);
+    state.address.clone_from(&address);
+    let state = Arc::new(Mutex::new(state));
+    let shared = Arc::clone(&state);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let memory = Arc::clone(&memory);
+            let state = Arc::clone(&state);
             // A client that disconnects is not a test failure.
-            std::thread::spawn(move || stream.and_then(|stream| talk(stream, &memory)));
+            std::thread::spawn(move || stream.and_then(|stream| serve_connection(stream, &state)));
         }
     });
     (address, shared)
 }
 
-fn talk(mut stream: TcpStream, memory: &Mutex<Memory>) -> std::io::Result<()> {
+fn serve_connection(mut stream: TcpStream, state: &Mutex<ServerState>) -> std::io::Result<()> {
     let mut hello = [0; HELLO_BYTES];
     stream.read_exact(&mut hello)?;
     let hello = Hello::decode(&hello).expect("clients speak our version");
-    let is_renewed = memory.lock().expect("no server thread panics").manner == Manner::Renewed;
-    let refusal = is_renewed.then_some(Code::OtherCluster);
+    let is_other_cluster =
+        state.lock().expect("no server thread panics").behavior == Behavior::OtherCluster;
+    let refusal = is_other_cluster.then_some(Code::OtherCluster);
     stream.write_all(&hello.answer(hello, refusal).encode())?;
     let mut splitter = Splitter::default();
     let mut buffer = vec![0; 64 << 10];
@@ -148,42 +149,43 @@ fn talk(mut stream: TcpStream, memory: &Mutex<Memory>) -> std::io::Result<()> {
             return Ok(());
         }
         let mut out = Vec::new();
-        let mut memory = memory.lock().expect("no server thread panics");
-        let received = memory.received;
-        let is_over = has_lost_some && !matches!(memory.manner, Manner::Deaf | Manner::Mute);
-        if is_over || memory.manner == Manner::Renewed {
+        let mut state = state.lock().expect("no server thread panics");
+        let received = state.received;
+        let is_over = has_lost_some
+            && !matches!(
+                state.behavior,
+                Behavior::IgnoresCalls | Behavior::IgnoresCallsAndMaps
+            );
+        if is_over || state.behavior == Behavior::OtherCluster {
             return Ok(());
         }
         for frame in splitter.split(&buffer[..count]) {
-            answer(frame.expect("clients send frames"), &mut memory, &mut out);
+            answer(frame.expect("clients send frames"), &mut state, &mut out);
         }
-        has_lost_some |=
-            !matches!(memory.manner, Manner::Kind | Manner::Full) && memory.received > received;
-        if memory
-            .cut_after
-            .is_some_and(|after| memory.applied >= after)
-        {
-            memory.cut_after = None;
+        has_lost_some |= !matches!(state.behavior, Behavior::Normal | Behavior::Full)
+            && state.received > received;
+        if state.cut_after.is_some_and(|after| state.applied >= after) {
+            state.cut_after = None;
             return Ok(());
         }
-        drop(memory);
+        drop(state);
         stream.write_all(&out)?;
     }
 }
 
-fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
+fn answer(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>) {
     let head = ResponseHead {
         term: Term::new(1),
         index: Index::new(9),
         events: 0,
     };
     let request = frame.request;
-    if memory.is_blank && frame.kind != FrameKind::NodeInfo {
+    if state.is_blank && frame.kind != FrameKind::NodeInfo {
         write_refusal(out, request, head, &Refusal::NotFormed);
-    } else if frame.kind == FrameKind::KeyspaceCreate && memory.is_not_ready {
+    } else if frame.kind == FrameKind::KeyspaceCreate && state.is_not_ready {
         write_refusal(out, request, head, &Refusal::NotReady { retry_after_ms: 1 });
-    } else if frame.kind == FrameKind::KeyspaceCreate && memory.steps_down {
-        memory.steps_down = false;
+    } else if frame.kind == FrameKind::KeyspaceCreate && state.steps_down {
+        state.steps_down = false;
         let (leader, term) = (None, Term::new(1));
         write_refusal(
             out,
@@ -191,67 +193,67 @@ fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
             head,
             &Refusal::LeadershipLost { leader, term },
         );
-    } else if frame.kind == FrameKind::KeyspaceCreate && memory.refuses > 0 {
-        memory.refuses -= 1;
+    } else if frame.kind == FrameKind::KeyspaceCreate && state.refuses > 0 {
+        state.refuses -= 1;
         let (leader, term) = (Some(NodeId::new(2)), Term::new(1));
         write_refusal(out, request, head, &Refusal::NotLeader { leader, term });
-    } else if frame.kind == FrameKind::Map && memory.manner == Manner::Mute {
+    } else if frame.kind == FrameKind::Map && state.behavior == Behavior::IgnoresCallsAndMaps {
         // The client keeps waiting for the map.
     } else if frame.kind == FrameKind::Map {
-        let mut map = whole(&slot_map(memory));
-        map.is_unconfirmed = memory.is_cut_off;
+        let mut map = cluster_map(&slot_map(state));
+        map.is_unconfirmed = state.is_cut_off;
         write_map(out, request, frame.body, head, &map);
     } else if matches!(frame.kind, FrameKind::Open | FrameKind::Attach) {
-        let attached = attach(frame.kind, memory);
+        let attached = attach(frame.kind, state);
         write_attached(out, request, head, &attached);
     } else if frame.kind == FrameKind::Command {
-        memory.received += 1;
-        if memory.expires > 0 {
-            memory.expires -= 1;
+        state.received += 1;
+        if state.expires > 0 {
+            state.expires -= 1;
             write_refusal(out, request, head, &Refusal::SessionExpired);
             return;
         }
-        if memory.manner == Manner::Forgetful {
+        if state.behavior == Behavior::ExpiresSessions {
             write_refusal(out, request, head, &Refusal::SessionExpired);
         }
-        if !matches!(memory.manner, Manner::Kind | Manner::Full) {
+        if !matches!(state.behavior, Behavior::Normal | Behavior::Full) {
             return;
         }
-        apply(frame, memory, out, head);
+        apply(frame, state, out, head);
     } else if frame.kind == FrameKind::Query {
-        if memory.manner != Manner::Kind {
+        if state.behavior != Behavior::Normal {
             return;
         }
         let mut bytes = Vec::new();
-        margay_machine::Encode::encode(&memory.sum, &mut bytes);
+        margay_machine::Encode::encode(&state.sum, &mut bytes);
         write_done(out, request, head, &bytes);
     } else if frame.kind == FrameKind::KeepAlive {
-        memory.kept_alive += 1;
+        state.kept_alive += 1;
         write_detached(out, request, core::iter::empty());
     } else if frame.kind == FrameKind::NodeInfo {
-        admin::write_answer::<NodeInfoRequest>(out, request, head, &info(memory)).expect("it fits");
+        admin::write_answer::<NodeInfoRequest>(out, request, head, &info(state)).expect("it fits");
     } else if frame.kind == FrameKind::KeyspaceCreate {
         let answer = KeyspaceCreated::Existed(keyspace());
         admin::write_answer::<KeyspaceCreate>(out, request, head, &answer).expect("it fits");
     } else if frame.kind == FrameKind::Close {
-        memory.closed += 1;
+        state.closed += 1;
         write_done(out, request, head, &[]);
-    } else if frame.kind == FrameKind::LooseCommand && memory.manner == Manner::Deaf {
-        memory.received += 1;
+    } else if frame.kind == FrameKind::LooseCommand && state.behavior == Behavior::IgnoresCalls {
+        state.received += 1;
     } else if frame.kind != FrameKind::Listen {
         write_refusal(out, request, head, &Refusal::BadRequest);
     }
 }
 
 /// Opens a session, or attaches to the one that exists.
-fn attach(kind: FrameKind, memory: &mut Memory) -> Attached {
+fn attach(kind: FrameKind, state: &mut ServerState) -> Attached {
     if kind == FrameKind::Open {
-        memory.opened += 1;
-        memory.applied = 0;
+        state.opened += 1;
+        state.applied = 0;
     }
     Attached {
         session: SessionId::new(7),
-        next: SequenceNumber::new(memory.applied + 1),
+        next: SequenceNumber::new(state.applied + 1),
         attachment: Attachment(0),
         incarnation: 0,
         window: WINDOW,
@@ -259,10 +261,10 @@ fn attach(kind: FrameKind, memory: &mut Memory) -> Attached {
 }
 
 /// A confirmed map with these slots.
-pub(crate) fn whole(map: &SlotMap) -> ClusterMap {
-    let mut whole = ClusterMap::from(map.map.clone());
-    whole.slots.clone_from(&map.slots);
-    whole
+pub(crate) fn cluster_map(map: &SlotMap) -> ClusterMap {
+    let mut cluster = ClusterMap::from(map.map.clone());
+    cluster.slots.clone_from(&map.slots);
+    cluster
 }
 
 /// Writes the map with the fields that were requested.
@@ -288,20 +290,20 @@ pub(crate) fn write_map(
 }
 
 /// Applies the command, once per sequence number.
-fn apply(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>, head: ResponseHead) {
+fn apply(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>, head: ResponseHead) {
     let command = wire::command(frame.body).expect("a command");
     let view = margay_machine::CommandView::decode(command.payload).expect("a payload");
     assert_eq!(command.payload.len() - view.bytes.len(), COMMAND_HEADER);
     let refusal = match view.operation.number() {
-        1 if memory.manner == Manner::Full => Some(Refusal::NoSpace {
+        1 if state.behavior == Behavior::Full => Some(Refusal::NoSpace {
             retry_after_ms: 500,
         }),
         1 => None,
         // The machine does not have this operation. The server accepts the command that skips its number.
         2 => Some(Refusal::BadOperation),
-        _ if view.operation == SKIP && view.sequence.number() <= memory.applied => None,
+        _ if view.operation == SKIP && view.sequence.number() <= state.applied => None,
         _ if view.operation == SKIP => {
-            memory.applied = view.sequence.number();
+            state.applied = view.sequence.number();
             Some(Refusal::Skipped)
         }
         _ => Some(Refusal::OutputGone),
@@ -310,19 +312,19 @@ fn apply(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>, head: Respons
         write_refusal(out, frame.request, head, &refusal);
         return;
     }
-    if view.sequence.number() > memory.applied {
+    if view.sequence.number() > state.applied {
         let add: Add = margay_machine::Decode::decode(view.bytes).expect("an operation");
         assert_eq!(
             view.sequence.number(),
-            memory.applied + 1,
+            state.applied + 1,
             "in order, without holes"
         );
-        memory.applied += 1;
-        memory.sum += add.by;
-        memory.added.push(add.by);
+        state.applied += 1;
+        state.sum += add.by;
+        state.added.push(add.by);
     }
     let mut bytes = Vec::new();
-    margay_machine::Encode::encode(&memory.sum, &mut bytes);
+    margay_machine::Encode::encode(&state.sum, &mut bytes);
     write_done(out, frame.request, head, &bytes);
 }
 
@@ -338,8 +340,8 @@ pub(crate) fn keyspace() -> Keyspace {
 }
 
 /// The map with the additional keyspace `spread`, whose keys are spread over two groups.
-fn slot_map(memory: &Memory) -> SlotMap {
-    let mut map = map(memory);
+fn slot_map(state: &ServerState) -> SlotMap {
+    let mut map = map(state);
     let keyspace = Keyspace {
         name: SPREAD.to_owned(),
         groups: vec![GROUP, GroupId::new(2)],
@@ -354,11 +356,11 @@ fn slot_map(memory: &Memory) -> SlotMap {
     SlotMap { map, slots }
 }
 
-fn map(memory: &Memory) -> Map {
-    let addresses = [Some(&memory.address), memory.dead_leader.as_ref()];
+fn map(state: &ServerState) -> Map {
+    let addresses = [Some(&state.address), state.dead_leader.as_ref()];
     let nodes = (1_u8..).zip(addresses.into_iter().flatten());
     Map {
-        cluster: memory.cluster.map_or(ClusterId::ZERO, |(id, _)| id),
+        cluster: state.cluster.map_or(ClusterId::ZERO, |(id, _)| id),
         version: Index::new(4),
         nodes: nodes
             .map(|(number, address)| MapNode {
@@ -382,19 +384,19 @@ fn map(memory: &Memory) -> Map {
     }
 }
 
-fn info(memory: &Memory) -> NodeInfo {
+fn info(state: &ServerState) -> NodeInfo {
     NodeInfo {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([1; 16]),
         life: ProcessLife::new(1),
-        formation: memory
+        formation: state
             .cluster
             .map_or(Formation::Blank, |(cluster, name)| Formation::Member {
                 cluster,
                 name: name.to_owned(),
                 node: NodeId::new(1),
             }),
-        address: memory.address.clone(),
+        address: state.address.clone(),
         shards: 1,
         shard_ports: vec![],
     }

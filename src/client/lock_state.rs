@@ -3,7 +3,7 @@
 //! A holder that is cut off is not told that its session has expired. So it judges by its own clock, from the time at
 //! which it sent the last renewal that the group has confirmed.
 
-use crate::calls::status::Known;
+use crate::calls::status::SessionFacts;
 use crate::clock::{nanoseconds, reliable_until_ns};
 use crate::error::ClientError;
 use margay_resources::lock::{NAME_BYTES_MAX, Refused};
@@ -49,7 +49,7 @@ pub enum LockError {
     #[error("the lock is taken")]
     Taken,
     /// The machine takes no such request. Never [`Refused::Taken`].
-    #[error(fmt = refused)]
+    #[error(fmt = fmt_refused)]
     Refused(Refused),
     /// The lock or the place in its queue was lost.
     #[error("the lock is lost: {0}")]
@@ -59,7 +59,7 @@ pub enum LockError {
     Call(#[from] ClientError),
 }
 
-fn refused(why: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+fn fmt_refused(why: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
     match why {
         Refused::Taken => write!(formatter, "the lock is taken"),
         Refused::NameTooLong => write!(formatter, "a name has at most {NAME_BYTES_MAX} bytes"),
@@ -72,7 +72,7 @@ fn refused(why: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt
 }
 
 /// The state of a lock that was granted to this session, and the time until which it lasts without news.
-pub(crate) fn judge(session: Known, now_ns: u64) -> (LockState, u64) {
+pub(crate) fn evaluate_lock(session: SessionFacts, now_ns: u64) -> (LockState, u64) {
     let timeout = Duration::from_millis(session.timeout_ms.into());
     let doubt_ns = session.confirmed_ns + nanoseconds(timeout) / 5 * 4;
     let loss_ns = reliable_until_ns(session.confirmed_ns, timeout);
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn a_lock_is_in_doubt_and_then_lost_before_its_session_can_expire() {
         const MS: u64 = 1_000_000;
-        let mut session = Known {
+        let mut session = SessionFacts {
             id: SessionId::new(1),
             recoveries: 0,
             timeout_ms: 1_000,
@@ -100,13 +100,16 @@ mod tests {
             end: None,
             close_after_ns: u64::MAX,
         };
-        assert_eq!(judge(session, 5_799 * MS), (LockState::Held, 5_800 * MS));
+        assert_eq!(
+            evaluate_lock(session, 5_799 * MS),
+            (LockState::Held, 5_800 * MS)
+        );
         let doubtful = (LockState::Doubtful, 5_900 * MS);
-        assert_eq!(judge(session, 5_800 * MS), doubtful);
+        assert_eq!(evaluate_lock(session, 5_800 * MS), doubtful);
         let unconfirmed = LockState::Lost(LockLoss::Unconfirmed);
-        assert_eq!(judge(session, 5_900 * MS).0, unconfirmed);
+        assert_eq!(evaluate_lock(session, 5_900 * MS).0, unconfirmed);
         session.end = Some(Refusal::SessionExpired);
         let ended = LockState::Lost(LockLoss::SessionEnded(Refusal::SessionExpired));
-        assert_eq!(judge(session, 5_000 * MS).0, ended);
+        assert_eq!(evaluate_lock(session, 5_000 * MS).0, ended);
     }
 }

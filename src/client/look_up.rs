@@ -16,7 +16,7 @@ pub(crate) fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     let zoned = parts.and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
     match zoned {
         // Only the system knows the number of a zone, such as `eth0` in `fe80::1%eth0`.
-        Some(place) => place.to_socket_addrs().map(Vec::from_iter),
+        Some(host_and_port) => host_and_port.to_socket_addrs().map(Vec::from_iter),
         None => name.to_socket_addrs().map(Vec::from_iter),
     }
 }

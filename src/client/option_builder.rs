@@ -101,32 +101,34 @@ impl OptionsBuilder {
     /// # Errors
     /// The first option that is out of its range.
     pub fn build(self) -> Result<Options, OptionError> {
-        let known = Options::default();
+        let defaults = Options::default();
         let ms = |ms: u32| Duration::from_millis(ms.into());
         let sessions = ms(SESSION_TIMEOUT_MS_MIN)..=ms(SESSION_TIMEOUT_MS_MAX);
         let (least, longest) = (Duration::from_nanos(NS_MIN), Duration::from_nanos(NS_MAX));
 
-        let timeout = self.session_timeout.unwrap_or(ms(known.session_timeout_ms));
-        demand("session_timeout", timeout, &sessions)?;
+        let timeout = self
+            .session_timeout
+            .unwrap_or(ms(defaults.session_timeout_ms));
+        require_in_range("session_timeout", timeout, &sessions)?;
         let half = timeout / 2;
-        let silence = Duration::from_nanos(known.silence_ns).min(half);
+        let silence = Duration::from_nanos(defaults.silence_ns).min(half);
         let silence = self.silence.unwrap_or(silence);
-        demand("silence", silence, &(least..=half))?;
-        let retry = [known.retry_ns_min, known.retry_ns_max].map(Duration::from_nanos);
+        require_in_range("silence", silence, &(least..=half))?;
+        let retry = [defaults.retry_ns_min, defaults.retry_ns_max].map(Duration::from_nanos);
         let (first, last) = self.retry.unwrap_or(retry.into());
-        demand("retry (first)", first, &(least..=longest))?;
-        demand("retry (longest)", last, &(first..=longest))?;
+        require_in_range("retry (first)", first, &(least..=longest))?;
+        require_in_range("retry (longest)", last, &(first..=longest))?;
         let connections = self.connections_per_shard;
-        let connections_per_shard = connections.unwrap_or(known.connections_per_shard);
-        demand(
+        let connections_per_shard = connections.unwrap_or(defaults.connections_per_shard);
+        require_in_range(
             "connections_per_shard",
             connections_per_shard,
             &(1..=u16::MAX),
         )?;
-        let session_bytes_max = self.session_bytes_max.unwrap_or(known.session_bytes_max);
-        demand("session_bytes_max", session_bytes_max, &(1..=usize::MAX))?;
-        let command_bytes_max = self.command_bytes_max.unwrap_or(known.command_bytes_max);
-        demand(
+        let session_bytes_max = self.session_bytes_max.unwrap_or(defaults.session_bytes_max);
+        require_in_range("session_bytes_max", session_bytes_max, &(1..=usize::MAX))?;
+        let command_bytes_max = self.command_bytes_max.unwrap_or(defaults.command_bytes_max);
+        require_in_range(
             "command_bytes_max",
             command_bytes_max,
             &(1..=COMMAND_BYTES_MAX),
@@ -148,7 +150,7 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).expect("a day at most")
 }
 
-fn demand<T: PartialOrd + Debug>(
+fn require_in_range<T: PartialOrd + Debug>(
     option: &'static str,
     given: T,
     allowed: &RangeInclusive<T>,

@@ -3,7 +3,7 @@
 use super::{Client, Keyspace, Queue, Session};
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
-    Add, Counter, GROUP, Get, Manner, Memory, SPREAD, TIMEOUT, dead_address, serve_from,
+    Add, Behavior, Counter, GROUP, Get, SPREAD, ServerState, TIMEOUT, dead_address, serve_from,
 };
 use crate::options::Options;
 use margay_resources::lock::Locks;
@@ -11,8 +11,8 @@ use margay_wire::client::QueryLevel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-async fn connected() -> (Client, Arc<Mutex<Memory>>) {
-    let (address, memory) = serve_from(Memory::default());
+async fn connected() -> (Client, Arc<Mutex<ServerState>>) {
+    let (address, memory) = serve_from(ServerState::default());
     // One of the nodes may be down.
     let addresses = format!("{} , {address}", dead_address());
     let client = Client::connect_with(&addresses, Options::default(), TIMEOUT).await;
@@ -107,7 +107,7 @@ async fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
     let over = hits.of("a").within(Duration::ZERO);
     let over = over.call(&Add { by: 1 }).await;
     assert_eq!(over, Err(ClientError::TimedOut), "it is not sent");
-    memory.lock().expect("no panic").manner = Manner::Deaf;
+    memory.lock().expect("no panic").behavior = Behavior::IgnoresCalls;
     let short = Duration::from_secs(1);
     let late = hits.within(short).of("a").call(&Add { by: 1 }).await;
     assert!(
@@ -120,14 +120,14 @@ async fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
         .ask(&Get, QueryLevel::Causal)
         .await;
     assert_eq!(late.err(), Some(ClientError::TimedOut));
-    memory.lock().expect("no panic").manner = Manner::Kind;
+    memory.lock().expect("no panic").behavior = Behavior::Normal;
     assert_eq!(hits.of("a").call(&Add { by: 1 }).await?, 3);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_command_that_is_too_large_is_refused_here() -> Result<(), ClientError> {
-    let (address, _) = serve_from(Memory::default());
+    let (address, _) = serve_from(ServerState::default());
     let options = Options::builder().command_bytes_max(1).build();
     let options = options.expect("one byte is something");
     let client = Client::connect_with(&address, options, TIMEOUT).await?;

@@ -3,7 +3,7 @@
 use super::own_session::OwnSession;
 use super::session::Session;
 use crate::calls::fate::{Delivered, Fate, Reply};
-use crate::calls::request::Wish;
+use crate::calls::request::ExtraAnswer;
 use crate::calls::status::SessionState;
 use crate::clock::left;
 use crate::drivers::tokio::Call;
@@ -62,7 +62,7 @@ impl Session<AnyMachine> {
             Ok(session) => session.within(left(until_ns)),
             Err(error) => return Fate::NotSent(error),
         };
-        let fate = session.fate_in_turn(operation, bytes, Wish::Nothing);
+        let fate = session.fate_in_turn(operation, bytes, ExtraAnswer::Nothing);
         let mut fate = delivered(fate.await, None);
         if let Fate::Done(done) = &mut fate {
             done.is_repeated = session.was_used();
@@ -84,8 +84,8 @@ impl OwnSession<AnyMachine> {
         let mut call = match self.state() {
             SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
             SessionState::Open | SessionState::Suspended => {
-                let (session, wish) = (&self.own.session, until.wish(&mut receipt));
-                let posted = session.post_in_turn(deadline_ns, operation, bytes, wish, None);
+                let (session, extra) = (&self.own.session, until.extra_answer(&mut receipt));
+                let posted = session.post_in_turn(deadline_ns, operation, bytes, extra, None);
                 posted.await.unwrap_or_else(Call::refused)
             }
         };

@@ -12,7 +12,7 @@ impl KvWatcher {
     /// Waits for the next update. The future may be dropped at any point, as by a timeout or in `select!`: no update is
     /// lost.
     pub async fn next(&mut self) -> Option<Result<Update, WatchError>> {
-        poll_fn(|context| self.feed.poll_next(context)).await
+        poll_fn(|context| self.updates.poll_next(context)).await
     }
 }
 
@@ -20,6 +20,6 @@ impl Stream for KvWatcher {
     type Item = Result<Update, WatchError>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.feed.poll_next(context)
+        self.updates.poll_next(context)
     }
 }

@@ -14,6 +14,9 @@ mod calls;
 mod client;
 mod encoded;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/group_access.rs"]
+mod group_access;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
@@ -26,9 +29,6 @@ mod kv_watcher;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/lease_guard.rs"]
 mod lease_guard;
-#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
-#[path = "../handles/line.rs"]
-mod line;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/lock_guard.rs"]
 mod lock_guard;

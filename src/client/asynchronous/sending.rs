@@ -2,7 +2,7 @@
 
 use super::session::Session;
 use crate::calls::fate::Fate;
-use crate::calls::request::Wish;
+use crate::calls::request::ExtraAnswer;
 use crate::clock::left;
 use crate::drivers::tokio::{self as driver, typed};
 use crate::error::ClientError;
@@ -14,7 +14,7 @@ use margay_wire::client::QueryLevel;
 pub(super) use crate::drivers::tokio::{Client as DriverClient, Events};
 
 /// This driver lets each call wait for its turn when it is sent, so there is nothing to hold before that.
-pub(super) struct Turn;
+pub(super) struct CallPermit;
 
 impl<M: Machine> Session<M> {
     /// Programs use [`Self::open`]; this is the driver's handle to the shared session.
@@ -41,8 +41,12 @@ impl<M: Machine> Session<M> {
         session
     }
 
-    pub(super) const fn turn(&self, _bytes: usize, _until_ns: u64) -> Result<Turn, ClientError> {
-        Ok(Turn)
+    pub(super) const fn acquire_permit(
+        &self,
+        _bytes: usize,
+        _until_ns: u64,
+    ) -> Result<CallPermit, ClientError> {
+        Ok(CallPermit)
     }
 
     /// The open session, whose calls wait until `until_ns` at most.
@@ -55,10 +59,10 @@ impl<M: Machine> Session<M> {
     }
 
     /// The session has ended. Fails unless another one may take its place.
-    pub(super) async fn forget(&self, ended: SessionKey) -> Result<(), ClientError> {
-        self.end_of_own().map_or(Ok(()), Err)?;
-        let (sessions, patience) = (self.client.sessions(), self.client.driver().timeout());
-        Box::pin(sessions.forget(self.group, ended, patience)).await;
+    pub(super) async fn forget_ended(&self, ended: SessionKey) -> Result<(), ClientError> {
+        self.own_session_error().map_or(Ok(()), Err)?;
+        let (sessions, timeout) = (self.client.sessions(), self.client.driver().timeout());
+        Box::pin(sessions.forget_ended(self.group, ended, timeout)).await;
         Ok(())
     }
 
@@ -67,12 +71,12 @@ impl<M: Machine> Session<M> {
         session: &driver::Session,
         operation: OperationId,
         bytes: Vec<u8>,
-        wish: Wish,
+        extra: ExtraAnswer,
         _until_ns: u64,
     ) -> Fate {
         match self.gives_up {
-            true => session.fate_or_give_up(operation, bytes, wish).await,
-            false => session.fate_in_turn(operation, bytes, wish).await,
+            true => session.fate_or_give_up(operation, bytes, extra).await,
+            false => session.fate_in_turn(operation, bytes, extra).await,
         }
     }
 
@@ -83,7 +87,7 @@ impl<M: Machine> Session<M> {
     ) -> Result<Fate, ClientError> {
         self.client
             .driver()
-            .loose(self.group, operation, bytes)
+            .submit_loose(self.group, operation, bytes)
             .await
     }
 

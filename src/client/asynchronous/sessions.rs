@@ -14,11 +14,11 @@ use tokio::time::timeout;
 
 /// The place for a group's session, which is empty until the session is open. The task that opens the session holds the
 /// lock.
-type Place = Arc<tokio::sync::Mutex<Option<Session>>>;
+type SessionSlot = Arc<tokio::sync::Mutex<Option<Session>>>;
 
 /// The sessions of all groups.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<GroupId, Place>>);
+pub(super) struct Sessions(Mutex<BTreeMap<GroupId, SessionSlot>>);
 
 impl Sessions {
     /// The session of a group. Opens it if there is none. Its calls wait until `until_ns` at most.
@@ -28,57 +28,62 @@ impl Sessions {
         group: GroupId,
         until_ns: u64,
     ) -> Result<Session, ClientError> {
-        let place = self.place(group);
-        if let Ok(held) = place.try_lock()
-            && let Some(session) = &*held
+        let slot = self.slot(group);
+        if let Ok(guard) = slot.try_lock()
+            && let Some(session) = &*guard
         {
             return Ok(session.within(left(until_ns)));
         }
         // Boxed, so that the futures of all other calls need no room for it.
-        Box::pin(Self::open_in(place, client, group, until_ns)).await
+        Box::pin(Self::open_in(slot, client, group, until_ns)).await
     }
 
     async fn open_in(
-        place: Place,
+        slot: SessionSlot,
         client: &Client,
         group: GroupId,
         until_ns: u64,
     ) -> Result<Session, ClientError> {
-        let held = timeout(left(until_ns), place.lock()).await;
-        let mut held = held.map_err(|_| ClientError::TimedOut)?;
-        if let Some(session) = &*held {
+        let guard = timeout(left(until_ns), slot.lock()).await;
+        let mut guard = guard.map_err(|_| ClientError::TimedOut)?;
+        if let Some(session) = &*guard {
             return Ok(session.within(left(until_ns)));
         }
         let session = client.within(left(until_ns)).open_in_turn(group).await?;
-        *held = Some(session.clone());
+        *guard = Some(session.clone());
         Ok(session)
     }
 
     /// Forgets a session that has ended. The next call opens a new one. Whoever keeps the place for long does that.
-    pub(super) async fn forget(&self, group: GroupId, ended: SessionKey, patience: Duration) {
-        if let Ok(mut held) = timeout(patience, self.place(group).lock_owned()).await {
-            held.take_if(|session| session.key() == ended);
+    pub(super) async fn forget_ended(
+        &self,
+        group: GroupId,
+        ended: SessionKey,
+        lock_timeout: Duration,
+    ) {
+        if let Ok(mut guard) = timeout(lock_timeout, self.slot(group).lock_owned()).await {
+            guard.take_if(|session| session.key() == ended);
         }
     }
 
-    fn place(&self, group: GroupId) -> Place {
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(places.entry(group).or_default())
+    fn slot(&self, group: GroupId) -> SessionSlot {
+        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(slots.entry(group).or_default())
     }
 }
 
 /// A session of the program's own. Dropping this closes it.
 #[derive(Debug)]
-pub(super) struct Own {
+pub(super) struct OwnSessionGuard {
     pub(super) session: Session,
     pub(super) status: SessionStatus,
 }
 
 // Programs rely on handles being so. The closure in a session that prevents it is only ever called by its drop.
-impl UnwindSafe for Own {}
-impl RefUnwindSafe for Own {}
+impl UnwindSafe for OwnSessionGuard {}
+impl RefUnwindSafe for OwnSessionGuard {}
 
-impl Own {
+impl OwnSessionGuard {
     pub(super) async fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {
         let session = client.open_own(group).await?;
         let status = session.status().expect("it was asked for").clone();

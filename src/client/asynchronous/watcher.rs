@@ -1,6 +1,6 @@
 //! The watch of a `map`, for tasks.
 
-use crate::watch::{Feed, Position, Update, WatchError};
+use crate::watch::{Position, Update, UpdateReceiver, WatchError};
 use core::future::poll_fn;
 use core::pin::Pin;
 use core::task::{Context, Poll};
@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 /// watch and closes its sessions.
 #[derive(Debug)]
 pub struct Watcher {
-    pub(super) feed: Feed,
+    pub(super) updates: UpdateReceiver,
     /// They are stopped when this is dropped.
     pub(super) _followers: JoinSet<()>,
 }
@@ -19,20 +19,20 @@ pub struct Watcher {
 impl Watcher {
     /// Waits for the next update. Dropping the future loses none.
     pub async fn next(&mut self) -> Option<Result<Update, WatchError>> {
-        poll_fn(|context| self.feed.poll_next(context)).await
+        poll_fn(|context| self.updates.poll_next(context)).await
     }
 
     /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first
     /// instant after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        self.feed.is_current()
+        self.updates.is_current()
     }
 
     /// The position after the updates that were returned so far. A later watch can go on from it.
     #[must_use]
     pub fn position(&self) -> Position {
-        self.feed.position()
+        self.updates.position()
     }
 }
 
@@ -40,6 +40,6 @@ impl Stream for Watcher {
     type Item = Result<Update, WatchError>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.feed.poll_next(context)
+        self.updates.poll_next(context)
     }
 }

@@ -3,7 +3,7 @@
 use super::keyspace::Keyspace;
 use super::session::Session;
 use super::watcher::Watcher;
-use crate::watch::{Feed, Follower, WatchError, WatchOptions};
+use crate::watch::{Follower, UpdateReceiver, WatchError, WatchOptions};
 use core::future::poll_fn;
 use margay_resources::map::Map;
 use tokio::task::JoinSet;
@@ -16,15 +16,15 @@ impl Keyspace<Map> {
     /// See [`WatchError`]. From then on the watch waits through outages.
     pub async fn watch(&self, options: WatchOptions) -> Result<Watcher, WatchError> {
         let groups = options.groups(&self.slots);
-        let feed = Feed::new(&options, &groups)?;
+        let updates = UpdateReceiver::new(&options, &groups)?;
         let mut followers = JoinSet::new();
         for group in groups {
-            let line = Session::<Map>::new(self.client.clone(), group);
-            followers.spawn(Follower::new(line, &options, &feed).run());
+            let access = Session::<Map>::new(self.client.clone(), group);
+            followers.spawn(Follower::new(access, &options, &updates).run());
         }
-        poll_fn(|context| feed.poll_begun(context)).await?;
+        poll_fn(|context| updates.poll_begun(context)).await?;
         Ok(Watcher {
-            feed,
+            updates,
             _followers: followers,
         })
     }

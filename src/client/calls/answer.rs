@@ -15,102 +15,102 @@ use std::time::Duration;
 
 /// The state that both sides share.
 #[derive(Debug)]
-enum Place<T> {
+enum AnswerSlot<T> {
     /// No answer yet; holds the waker of the receiver.
     Empty(Option<Waker>),
-    Given {
+    Filled {
         answer: T,
         is_last: bool,
     },
     /// One side is gone.
-    Over,
+    Closed,
 }
 
 /// The sending side.
 #[derive(Debug)]
-pub(crate) struct Answer<T>(Arc<Mutex<Place<T>>>, Room);
+pub(crate) struct AnswerSender<T>(Arc<Mutex<AnswerSlot<T>>>, Permit);
 
 /// The room that a request takes within a limit. It is free when its last share is dropped.
-pub(crate) type Room = Option<Arc<dyn Any + Send + Sync>>;
+pub(crate) type Permit = Option<Arc<dyn Any + Send + Sync>>;
 
 /// The receiving side. Receives `None` when the sender was dropped without an answer.
 #[derive(Debug)]
-pub(crate) struct Awaited<T>(Arc<Mutex<Place<T>>>);
+pub(crate) struct AnswerReceiver<T>(Arc<Mutex<AnswerSlot<T>>>);
 
 /// Identifies an answer to the sending side.
 #[derive(Debug)]
-pub(crate) struct Ticket<T>(Arc<Mutex<Place<T>>>);
+pub(crate) struct Ticket<T>(Arc<Mutex<AnswerSlot<T>>>);
 
 /// Creates both sides of an answer.
-pub(crate) fn pair<T>() -> (Answer<T>, Awaited<T>) {
-    let place = Arc::new(Mutex::new(Place::Empty(None)));
-    (Answer(Arc::clone(&place), None), Awaited(place))
+pub(crate) fn answer_channel<T>() -> (AnswerSender<T>, AnswerReceiver<T>) {
+    let slot = Arc::new(Mutex::new(AnswerSlot::Empty(None)));
+    (AnswerSender(Arc::clone(&slot), None), AnswerReceiver(slot))
 }
 
 /// No code leaves the state half changed while it holds the lock, so a panic of the other side does no harm.
-fn lock<T>(place: &Mutex<Place<T>>) -> MutexGuard<'_, Place<T>> {
-    place.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(slot: &Mutex<AnswerSlot<T>>) -> MutexGuard<'_, AnswerSlot<T>> {
+    slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Stores `next`, unless one side is gone. The previous content is dropped after the lock is released, because its
 /// destructor may do more than free memory.
-fn put<T>(place: &Mutex<Place<T>>, next: Place<T>) {
-    let mut guard = lock(place);
+fn put<T>(slot: &Mutex<AnswerSlot<T>>, next: AnswerSlot<T>) {
+    let mut guard = lock(slot);
     let before = match *guard {
-        Place::Over => next,
-        Place::Empty(_) | Place::Given { .. } => core::mem::replace(&mut *guard, next),
+        AnswerSlot::Closed => next,
+        AnswerSlot::Empty(_) | AnswerSlot::Filled { .. } => core::mem::replace(&mut *guard, next),
     };
     drop(guard);
-    if let Place::Empty(Some(waker)) = before {
+    if let AnswerSlot::Empty(Some(waker)) = before {
         waker.wake();
     }
 }
 
-impl<T> Answer<T> {
+impl<T> AnswerSender<T> {
     /// Keeps this room taken until the last answer is sent, even if the caller has gone.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks drop their calls")
     )]
-    pub(crate) fn taking(mut self, room: Room) -> Self {
-        self.1 = room;
+    pub(crate) fn with_permit(mut self, permit: Permit) -> Self {
+        self.1 = permit;
         self
     }
 
     /// Sends the last answer. Does nothing if the receiver is gone.
     pub(crate) fn send(self, answer: T) {
         let is_last = true;
-        put(&self.0, Place::Given { answer, is_last });
+        put(&self.0, AnswerSlot::Filled { answer, is_last });
     }
 
     /// Sends an interim answer. The last one is still to come.
-    pub(crate) fn tell(&self, answer: T) {
+    pub(crate) fn send_interim(&self, answer: T) {
         let is_last = false;
-        put(&self.0, Place::Given { answer, is_last });
+        put(&self.0, AnswerSlot::Filled { answer, is_last });
     }
 
     /// Whether the ticket identifies this answer.
-    pub(crate) fn is_of(&self, ticket: &Ticket<T>) -> bool {
+    pub(crate) fn has_ticket(&self, ticket: &Ticket<T>) -> bool {
         Arc::ptr_eq(&self.0, &ticket.0)
     }
 
     /// Whether the receiver is gone.
     pub(crate) fn is_closed(&self) -> bool {
-        matches!(*lock(&self.0), Place::Over)
+        matches!(*lock(&self.0), AnswerSlot::Closed)
     }
 }
 
-impl<T> Drop for Answer<T> {
+impl<T> Drop for AnswerSender<T> {
     fn drop(&mut self) {
-        if let Place::Given { is_last, .. } = &mut *lock(&self.0) {
+        if let AnswerSlot::Filled { is_last, .. } = &mut *lock(&self.0) {
             *is_last = true;
             return;
         }
-        put(&self.0, Place::Over);
+        put(&self.0, AnswerSlot::Closed);
     }
 }
 
-impl<T> Awaited<T> {
+impl<T> AnswerReceiver<T> {
     /// Blocks this thread until the answer arrives.
     pub(crate) fn wait(mut self) -> Option<T> {
         loop {
@@ -131,30 +131,30 @@ impl<T> Awaited<T> {
     }
 }
 
-impl<T> Future for Awaited<T> {
+impl<T> Future for AnswerReceiver<T> {
     type Output = Option<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let mut place = lock(&self.0);
-        match core::mem::replace(&mut *place, Place::Over) {
-            Place::Given { answer, is_last } => {
+        let mut slot = lock(&self.0);
+        match core::mem::replace(&mut *slot, AnswerSlot::Closed) {
+            AnswerSlot::Filled { answer, is_last } => {
                 if !is_last {
-                    *place = Place::Empty(None);
+                    *slot = AnswerSlot::Empty(None);
                 }
                 Poll::Ready(Some(answer))
             }
-            Place::Over => Poll::Ready(None),
-            Place::Empty(_) => {
-                *place = Place::Empty(Some(context.waker().clone()));
+            AnswerSlot::Closed => Poll::Ready(None),
+            AnswerSlot::Empty(_) => {
+                *slot = AnswerSlot::Empty(Some(context.waker().clone()));
                 Poll::Pending
             }
         }
     }
 }
 
-impl<T> Drop for Awaited<T> {
+impl<T> Drop for AnswerReceiver<T> {
     fn drop(&mut self) {
-        put(&self.0, Place::Over);
+        put(&self.0, AnswerSlot::Closed);
     }
 }
 
@@ -163,7 +163,7 @@ pub(crate) fn block_on<T>(
     timeout: Duration,
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> Poll<T> {
-    let waker = Waker::from(Arc::new(Parked(thread::current())));
+    let waker = Waker::from(Arc::new(ThreadWaker(thread::current())));
     let mut context = Context::from_waker(&waker);
     let timeout_ns = nanoseconds(timeout);
     let until_ns = now_ns().saturating_add(timeout_ns);
@@ -192,9 +192,9 @@ pub(crate) fn wait<F: Future>(future: F) -> F::Output {
 }
 
 /// Wakes a thread that waits.
-struct Parked(Thread);
+struct ThreadWaker(Thread);
 
-impl Wake for Parked {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
@@ -206,18 +206,18 @@ mod tests {
 
     #[test]
     fn an_answer_reaches_a_thread_that_waits_and_one_that_comes_later() {
-        let (answer, awaited) = pair();
+        let (answer, awaited) = answer_channel();
         let waiting = thread::spawn(|| awaited.wait());
         answer.send(7);
         assert_eq!(waiting.join().expect("no panic"), Some(7));
-        let (answer, awaited) = pair();
+        let (answer, awaited) = answer_channel();
         answer.send(8);
         assert_eq!(awaited.wait(), Some(8));
     }
 
     #[test]
     fn whoever_waits_for_an_answer_that_will_not_come_is_told_so() {
-        let (answer, awaited) = pair::<u8>();
+        let (answer, awaited) = answer_channel::<u8>();
         let waiting = thread::spawn(|| awaited.wait());
         drop(answer);
         assert_eq!(waiting.join().expect("no panic"), None);
@@ -226,16 +226,16 @@ mod tests {
     /// If the receiver has not taken the interim answer yet, the last one replaces it.
     #[test]
     fn an_answer_comes_behind_what_was_told_before_it() {
-        let (answer, mut awaited) = pair();
+        let (answer, mut awaited) = answer_channel();
         assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Pending);
-        answer.tell(1);
+        answer.send_interim(1);
         assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Ready(Some(1)));
         assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Pending);
-        answer.tell(2);
+        answer.send_interim(2);
         answer.send(3);
         assert_eq!(awaited.wait(), Some(3));
-        let (answer, mut awaited) = pair();
-        answer.tell(4);
+        let (answer, mut awaited) = answer_channel();
+        answer.send_interim(4);
         drop(answer);
         assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Ready(Some(4)));
         assert_eq!(awaited.wait(), None);
@@ -246,7 +246,7 @@ mod tests {
     fn an_answer_that_nobody_takes_is_dropped() {
         for is_gone_first in [true, false] {
             let held = Arc::new(());
-            let (answer, awaited) = pair();
+            let (answer, awaited) = answer_channel();
             if is_gone_first {
                 drop(awaited);
                 assert!(answer.is_closed());

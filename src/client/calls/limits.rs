@@ -32,7 +32,7 @@ pub const ENDED_SESSIONS_MAX: usize = 4_096;
 pub(crate) const REQUESTS_PER_TURN: usize = 128;
 
 /// Places in the queue. Each session reserves one for its end, so that a handle can be dropped without waiting.
-pub(crate) const QUEUE_PLACES: usize = REQUESTS_MAX + SESSIONS_MAX;
+pub(crate) const QUEUE_CAPACITY: usize = REQUESTS_MAX + SESSIONS_MAX;
 
 /// Bytes of the events that one reader has not read yet; each counts 64 more than its payload. Beyond this, the reader
 /// loses the oldest, and is told so: `EventError::Lost`.

@@ -19,7 +19,7 @@ const EVENTS_PER_POLL: usize = 32;
 
 /// The state that both sides share.
 #[derive(Debug, Default)]
-struct Unread {
+struct UnreadEvents {
     /// With their numbers, and the indexes of their entries.
     events: VecDeque<(u64, Index, Arc<[u8]>)>,
     bytes: usize,
@@ -32,12 +32,12 @@ struct Unread {
 
 /// The sending side.
 #[derive(Debug)]
-pub(crate) struct Mailbox(Arc<Mutex<Unread>>);
+pub(crate) struct Mailbox(Arc<Mutex<UnreadEvents>>);
 
 /// The receiving side.
 #[derive(Debug)]
-pub(crate) struct Reader {
-    unread: Arc<Mutex<Unread>>,
+pub(crate) struct EventReader {
+    unread: Arc<Mutex<UnreadEvents>>,
     pub(crate) session: SessionId,
     /// The last event that was read or reported as lost.
     last: u64,
@@ -53,11 +53,11 @@ pub(crate) fn mailbox(
     session: SessionId,
     last: u64,
     status: Option<SessionStatus>,
-) -> (Mailbox, Reader) {
+) -> (Mailbox, EventReader) {
     let unread = Arc::default();
     (
         Mailbox(Arc::clone(&unread)),
-        Reader {
+        EventReader {
             unread,
             session,
             last,
@@ -69,11 +69,11 @@ pub(crate) fn mailbox(
 }
 
 /// No code that can panic runs while the lock is held.
-fn lock(unread: &Mutex<Unread>) -> MutexGuard<'_, Unread> {
+fn lock(unread: &Mutex<UnreadEvents>) -> MutexGuard<'_, UnreadEvents> {
     unread.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Unread {
+impl UnreadEvents {
     fn trim(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max {
             self.pop();
@@ -118,7 +118,7 @@ impl Mailbox {
         self.change(|_| {});
     }
 
-    fn change(&self, change: impl FnOnce(&mut Unread)) {
+    fn change(&self, change: impl FnOnce(&mut UnreadEvents)) {
         let mut unread = lock(&self.0);
         change(&mut unread);
         let waker = unread.waker.take();
@@ -133,7 +133,7 @@ impl Drop for Mailbox {
     }
 }
 
-impl Reader {
+impl EventReader {
     #[cfg(feature = "tokio")]
     pub(crate) fn limit_unread(&self, bytes_max: Arc<AtomicUsize>) {
         lock(&self.unread).bytes_max = Some(bytes_max);
@@ -169,8 +169,8 @@ impl Reader {
                 unread.waker = Some(context.waker().clone());
                 return Poll::Pending;
             };
-            let is_news = !core::mem::replace(&mut self.is_over, true);
-            return Poll::Ready(is_news.then_some(Err(EventError::SessionEnded(why))));
+            let is_first_report = !core::mem::replace(&mut self.is_over, true);
+            return Poll::Ready(is_first_report.then_some(Err(EventError::SessionEnded(why))));
         };
         if number > self.last + 1 {
             let lost = EventsLost {

@@ -1,7 +1,7 @@
 //! A call that waits for a map. For half of its time it waits for one that group 0 has confirmed.
 
 use super::request::Result;
-use crate::calls::answer::Answer;
+use crate::calls::answer::AnswerSender;
 use crate::clock::now_ns;
 use crate::error::ClientError;
 use crate::protocol::Protocol;
@@ -13,9 +13,9 @@ pub(super) struct MapCall {
     /// The number of the first map that answers the call.
     number: u64,
     /// From when on any map will do. `None` once that time has come.
-    modest_ns: Option<u64>,
+    accept_unconfirmed_ns: Option<u64>,
     deadline_ns: u64,
-    answer: Answer<Result<SlotMap>>,
+    answer: AnswerSender<Result<SlotMap>>,
 }
 
 impl MapCall {
@@ -23,11 +23,11 @@ impl MapCall {
     pub(super) fn begin(
         protocol: &mut Protocol,
         deadline_ns: u64,
-        answer: Answer<Result<SlotMap>>,
+        answer: AnswerSender<Result<SlotMap>>,
     ) -> Self {
         Self {
             number: protocol.ask_for_map(),
-            modest_ns: Some(now_ns().midpoint(deadline_ns).min(deadline_ns)),
+            accept_unconfirmed_ns: Some(now_ns().midpoint(deadline_ns).min(deadline_ns)),
             deadline_ns,
             answer,
         }
@@ -35,11 +35,12 @@ impl MapCall {
 
     /// The latest time for the next call of [`Self::on_time`]. If it has passed after that call, the time is up.
     pub(super) fn due_ns(&self) -> u64 {
-        self.modest_ns.unwrap_or(self.deadline_ns)
+        self.accept_unconfirmed_ns.unwrap_or(self.deadline_ns)
     }
 
     pub(super) fn on_time(&mut self, now_ns: u64) {
-        self.modest_ns.take_if(|modest_ns| *modest_ns <= now_ns);
+        self.accept_unconfirmed_ns
+            .take_if(|accept_unconfirmed_ns| *accept_unconfirmed_ns <= now_ns);
     }
 
     /// Whether there is no reason to wait any longer.
@@ -48,7 +49,7 @@ impl MapCall {
     }
 
     fn has_map(&self, protocol: &Protocol) -> bool {
-        match self.modest_ns {
+        match self.accept_unconfirmed_ns {
             Some(_) => protocol.has_map(self.number),
             None => protocol.has_any_map(self.number),
         }

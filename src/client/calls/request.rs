@@ -1,8 +1,8 @@
 //! The requests that handles send to the driver of their client.
 
-use crate::calls::answer::{Answer, Awaited, Room, Ticket, pair};
+use crate::calls::answer::{AnswerReceiver, AnswerSender, Permit, Ticket, answer_channel};
 use crate::calls::fate::Fate;
-use crate::calls::mailbox::Reader;
+use crate::calls::mailbox::EventReader;
 use crate::calls::status::SessionStatus;
 use crate::error::ClientError;
 use crate::protocol::Contact;
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 pub(crate) type Result<T> = core::result::Result<T, ClientError>;
 
 /// A recovery number and an index for each group.
-type Seen = BTreeMap<GroupId, (u32, Index)>;
+type SeenPositions = BTreeMap<GroupId, (u32, Index)>;
 
 /// A command that has no sequence number yet.
 #[derive(Debug)]
@@ -27,37 +27,37 @@ pub(crate) struct Command {
     pub(crate) operation: OperationId,
     pub(crate) bytes: Vec<u8>,
     pub(crate) deadline_ns: u64,
-    pub(crate) answer: Answer<Fate>,
-    pub(crate) wish: Wish,
+    pub(crate) answer: AnswerSender<Fate>,
+    pub(crate) extra: ExtraAnswer,
 }
 
 /// What the caller of a command wants besides its output. It is answered before the command is.
 #[derive(Debug)]
-pub(crate) enum Wish {
+pub(crate) enum ExtraAnswer {
     Nothing,
     /// Level `Linearizable`, and whether all sessions have received the events.
-    Receipt(Answer<bool>),
+    Receipt(AnswerSender<bool>),
     /// The events that follow the answer.
-    Events(Answer<Reader>),
+    Events(AnswerSender<EventReader>),
 }
 
-impl Wish {
-    /// A new wish for each attempt to send a command. `awaited` has the answer to the last one.
-    pub(crate) fn each<T>(
-        wish: fn(Answer<T>) -> Self,
-        awaited: &mut Option<Awaited<T>>,
+impl ExtraAnswer {
+    /// A new wish for each attempt to send a command. `last_receiver` has the answer to the last one.
+    pub(crate) fn per_attempt<T>(
+        extra: fn(AnswerSender<T>) -> Self,
+        last_receiver: &mut Option<AnswerReceiver<T>>,
     ) -> impl FnMut() -> Self {
         move || {
-            let (answer, answered) = pair();
-            *awaited = Some(answered);
-            wish(answer)
+            let (answer, receiver) = answer_channel();
+            *last_receiver = Some(receiver);
+            extra(answer)
         }
     }
 
     /// The answer to the wish of a command that has its output. It is there already, so this does not block.
-    pub(crate) fn granted<T>(awaited: Option<Awaited<T>>) -> T {
-        awaited
-            .and_then(Awaited::wait)
+    pub(crate) fn take_answer<T>(last_receiver: Option<AnswerReceiver<T>>) -> T {
+        last_receiver
+            .and_then(AnswerReceiver::wait)
             .expect("a wish is answered before its command")
     }
 }
@@ -69,15 +69,15 @@ pub(crate) enum Request {
     Map {
         keyspace: Option<String>,
         deadline_ns: u64,
-        answer: Answer<Result<SlotMap>>,
+        answer: AnswerSender<Result<SlotMap>>,
     },
     /// With a renewal in the strategy, the session has a status, and its readers are told of that.
     Open {
         group: GroupId,
         deadline_ns: u64,
         strategy: Strategy,
-        release: Release,
-        answer: Answer<Result<Hold>>,
+        release: ReleaseHook,
+        answer: AnswerSender<Result<SessionGuard>>,
     },
     Submit {
         session: SessionKey,
@@ -92,19 +92,19 @@ pub(crate) enum Request {
         question: Question,
         strategy: Strategy,
         bytes: Vec<u8>,
-        answer: Answer<Fate>,
+        answer: AnswerSender<Fate>,
     },
     /// Asks a group for its identity, and whether it has reached an index.
     Identify {
-        place: (GroupId, Index),
+        position: (GroupId, Index),
         read_at: ReadAt,
         deadline_ns: u64,
-        answer: Answer<Fate>,
+        answer: AnswerSender<Fate>,
     },
     /// Asks for the cluster, and the recovery number and index that the client has seen of each group.
-    Positions(Answer<(ClusterId, Seen)>),
+    Positions(AnswerSender<(ClusterId, SeenPositions)>),
     /// Asks which of these groups are later than all that the present map knows of.
-    Unmapped(Vec<GroupId>, Answer<Vec<GroupId>>),
+    Unmapped(Vec<GroupId>, AnswerSender<Vec<GroupId>>),
     /// Later queries must reflect these positions.
     AtLeast(Vec<Position>),
     /// A command of level `None`.
@@ -112,59 +112,62 @@ pub(crate) enum Request {
     /// Asks for the events of a session.
     Events {
         session: SessionKey,
-        answer: Answer<Result<Reader>>,
+        answer: AnswerSender<Result<EventReader>>,
     },
     Close {
         session: SessionKey,
         deadline_ns: u64,
-        answer: Answer<Result<()>>,
+        answer: AnswerSender<Result<()>>,
     },
     /// Asks why a session ended; `None` if it was not lost.
     Ended {
         session: SessionKey,
-        answer: Answer<Option<Refusal>>,
+        answer: AnswerSender<Option<Refusal>>,
     },
     /// Asks how often the group of an open session was recovered.
     Recoveries {
         session: SessionKey,
-        answer: Answer<Option<u32>>,
+        answer: AnswerSender<Option<u32>>,
     },
     /// Asks how well the client is in touch with its cluster.
-    Contact(Answer<Contact>),
+    Contact(AnswerSender<Contact>),
     /// The last handle of a session was dropped.
     Release(SessionKey),
     /// Closes all sessions and ends the client.
     End {
         deadline_ns: u64,
-        answer: Answer<Result<()>>,
+        answer: AnswerSender<Result<()>>,
     },
 }
 
 /// What to do with a session when its last handle is dropped.
-pub(crate) struct Release(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>, Room);
+pub(crate) struct ReleaseHook(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>, Permit);
 
-impl Release {
-    /// Calls `release` when the last handle of the session is dropped. The session takes `room` until then, and until
+impl ReleaseHook {
+    /// Calls `release` when the last handle of the session is dropped. The session takes `permit` until then, and until
     /// it is closed.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks hold sessions by handles")
     )]
-    pub(crate) fn by(room: Room, release: impl FnOnce(SessionKey) + Send + Sync + 'static) -> Self {
-        Self(Some(Box::new(release)), room)
+    pub(crate) fn new(
+        permit: Permit,
+        release: impl FnOnce(SessionKey) + Send + Sync + 'static,
+    ) -> Self {
+        Self(Some(Box::new(release)), permit)
     }
 
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn permit(&self) -> Permit {
         self.1.clone()
     }
 
     /// Leaves the session open until it is closed or its client ends.
-    pub(crate) const fn with_client() -> Self {
+    pub(crate) const fn none() -> Self {
         Self(None, None)
     }
 }
 
-impl core::fmt::Debug for Release {
+impl core::fmt::Debug for ReleaseHook {
     fn fmt(&self, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         formatter.write_str(if self.0.is_some() {
             "by handle"
@@ -176,19 +179,19 @@ impl core::fmt::Debug for Release {
 
 /// The right to use a session. The driver passes it to a handle. Dropping it releases the session.
 #[derive(Debug)]
-pub(crate) struct Hold {
+pub(crate) struct SessionGuard {
     pub(crate) key: SessionKey,
     pub(crate) status: Option<SessionStatus>,
     /// Whether the command of its idempotency key was applied before.
     pub(crate) was_used: bool,
-    release: Release,
+    release: ReleaseHook,
 }
 
-impl Hold {
+impl SessionGuard {
     pub(crate) const fn new(
         key: SessionKey,
         status: Option<SessionStatus>,
-        release: Release,
+        release: ReleaseHook,
     ) -> Self {
         Self {
             key,
@@ -199,7 +202,7 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
         if let Some(release) = self.release.0.take() {
             release(self.key);

@@ -1,6 +1,6 @@
 //! How a client and a session stand.
 
-use crate::calls::watched::Watched;
+use crate::calls::watch_cell::WatchCell;
 use crate::clock::now_ns;
 use crate::protocol::suspension_ns;
 use margay_types::SessionId;
@@ -39,7 +39,7 @@ pub enum SessionState {
 
 /// What is known of a session that has opened.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Known {
+pub(crate) struct SessionFacts {
     pub(crate) id: SessionId,
     pub(crate) recoveries: u32,
     pub(crate) timeout_ms: u32,
@@ -50,9 +50,9 @@ pub(crate) struct Known {
 }
 
 /// The driver of a client keeps this up to date for a session of the program's own.
-pub(crate) type SessionStatus = Watched<Known>;
+pub(crate) type SessionStatus = WatchCell<SessionFacts>;
 
-impl Known {
+impl SessionFacts {
     /// The state now. After a pause of the process, the program may run before the driver does. So this reads the
     /// clock itself.
     pub(crate) fn state(self) -> SessionState {
@@ -69,17 +69,17 @@ impl Known {
 impl SessionStatus {
     /// The first reason counts.
     pub(crate) fn end(&self, why: Refusal) {
-        self.change(|known| known.end = known.end.or(Some(why)));
+        self.change(|facts| facts.end = facts.end.or(Some(why)));
     }
 
     /// Waits until the state is another than `from`.
     pub(crate) async fn changed(&self, from: SessionState) -> SessionState {
-        let other = |known: Known| Some(known.state()).filter(|state| *state != from);
+        let other = |facts: SessionFacts| Some(facts.state()).filter(|state| *state != from);
         self.until(other).await
     }
 
     /// Waits until the session has ended.
     pub(crate) async fn ended(&self) -> Refusal {
-        self.until(|known| known.end).await
+        self.until(|facts| facts.end).await
     }
 }

@@ -16,20 +16,20 @@ use std::time::Duration;
 /// A timer on the client's clock. Nobody reads it, because each ring is an edge of its own.
 pub(super) struct Alarm {
     timer: OwnedFd,
-    rings_ns: u64,
+    due_ns: u64,
 }
 
 impl Alarm {
     pub(super) fn new(registry: &Registry, token: Token) -> io::Result<Self> {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?;
         registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
-        Ok(Self { timer, rings_ns: 0 })
+        Ok(Self { timer, due_ns: 0 })
     }
 
     /// Makes it ring at `until_ns`, which is after `now_ns`, or earlier. A busy client moves its deadline ahead with
     /// every turn, and one early ring costs less than a system call each time.
-    pub(super) fn ring_by(&mut self, until_ns: u64, now_ns: u64) -> io::Result<()> {
-        if self.rings_ns <= now_ns || until_ns < self.rings_ns {
+    pub(super) fn arm(&mut self, until_ns: u64, now_ns: u64) -> io::Result<()> {
+        if self.due_ns <= now_ns || until_ns < self.due_ns {
             let time = Itimerspec {
                 it_interval: Timespec::default(),
                 it_value: Duration::from_nanos(until_ns)
@@ -37,7 +37,7 @@ impl Alarm {
                     .map_err(io::Error::other)?,
             };
             timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &time)?;
-            self.rings_ns = until_ns;
+            self.due_ns = until_ns;
         }
         Ok(())
     }

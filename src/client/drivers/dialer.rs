@@ -18,11 +18,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{io, thread};
 
 /// Asks the name service. Blocks as long as the service takes.
-pub(crate) type LookUp = fn(&str) -> io::Result<Vec<SocketAddr>>;
+pub(crate) type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
 
 /// The results of lookups, and the waker of the driver that wants them.
 #[derive(Debug, Default)]
-struct Found {
+struct LookupResults {
     names: Vec<(String, io::Result<Vec<SocketAddr>>)>,
     waker: Option<Waker>,
 }
@@ -30,25 +30,25 @@ struct Found {
 /// The dials that wait for an address, and the last known addresses of each name.
 #[derive(Debug)]
 pub(crate) struct Dialer {
-    look_up: LookUp,
+    look_up: Resolver,
     known: BTreeMap<String, Vec<SocketAddr>>,
     /// Names that are being looked up now.
-    asked: BTreeSet<String>,
-    found: Arc<Mutex<Found>>,
+    resolving: BTreeSet<String>,
+    results: Arc<Mutex<LookupResults>>,
     waiting: Vec<Dial>,
-    ready: Vec<Ready>,
+    ready: Vec<ResolvedDial>,
 }
 
 /// A connection with the address to dial, or the reason why there is none.
-pub(crate) type Ready = (ConnectionId, Result<SocketAddr, String>);
+pub(crate) type ResolvedDial = (ConnectionId, Result<SocketAddr, String>);
 
 impl Dialer {
-    pub(crate) fn new(look_up: LookUp) -> Self {
+    pub(crate) fn new(look_up: Resolver) -> Self {
         Self {
             look_up,
             known: BTreeMap::new(),
-            asked: BTreeSet::new(),
-            found: Arc::default(),
+            resolving: BTreeSet::new(),
+            results: Arc::default(),
             waiting: Vec::new(),
             ready: Vec::new(),
         }
@@ -60,7 +60,7 @@ impl Dialer {
             self.ready.push((dial.connection, Ok(address)));
             return;
         }
-        self.ask(&dial.address);
+        self.start_lookup(&dial.address);
         match self.known.get(&dial.address) {
             Some(addresses) => {
                 let address = pick(dial.connection, addresses);
@@ -76,28 +76,28 @@ impl Dialer {
     }
 
     /// The next connection whose address is known. `waker` is woken when there may be more.
-    pub(crate) fn next(&mut self, waker: &Waker) -> Option<Ready> {
-        if self.ready.is_empty() && !self.asked.is_empty() {
-            self.take_found(waker);
+    pub(crate) fn next(&mut self, waker: &Waker) -> Option<ResolvedDial> {
+        if self.ready.is_empty() && !self.resolving.is_empty() {
+            self.take_results(waker);
         }
         self.ready.pop()
     }
 
-    fn take_found(&mut self, waker: &Waker) {
+    fn take_results(&mut self, waker: &Waker) {
         let names = {
-            let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-            found.waker = Some(waker.clone());
-            core::mem::take(&mut found.names)
+            let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
+            results.waker = Some(waker.clone());
+            core::mem::take(&mut results.names)
         };
         for (name, result) in names {
-            self.asked.remove(&name);
+            self.resolving.remove(&name);
             let outcome = match result {
                 Ok(addresses) if addresses.is_empty() => Err("the name has no address".to_owned()),
                 Ok(addresses) => Ok(addresses),
                 Err(error) => Err(error.to_string()),
             };
-            let is_meant = |dial: &mut Dial| dial.address == name;
-            for dial in self.waiting.extract_if(.., is_meant) {
+            let is_for_name = |dial: &mut Dial| dial.address == name;
+            for dial in self.waiting.extract_if(.., is_for_name) {
                 let addresses = outcome.as_ref().map_err(Clone::clone);
                 let address = addresses.and_then(|addresses| pick(dial.connection, addresses));
                 self.ready.push((dial.connection, address));
@@ -109,28 +109,32 @@ impl Dialer {
         }
     }
 
-    fn ask(&mut self, name: &str) {
-        if !self.asked.insert(name.to_owned()) {
+    fn start_lookup(&mut self, name: &str) {
+        if !self.resolving.insert(name.to_owned()) {
             return;
         }
-        let (look_up, found) = (self.look_up, Arc::clone(&self.found));
-        let asked = name.to_owned();
+        let (look_up, results) = (self.look_up, Arc::clone(&self.results));
+        let owned_name = name.to_owned();
         let started = thread::Builder::new()
             .name("resolver".to_owned())
             .spawn(move || {
-                let result = look_up(&asked);
-                tell(&found, asked, result);
+                let result = look_up(&owned_name);
+                publish_result(&results, owned_name, result);
             });
         if let Err(error) = started {
-            tell(&self.found, name.to_owned(), Err(error));
+            publish_result(&self.results, name.to_owned(), Err(error));
         }
     }
 }
 
-fn tell(found: &Mutex<Found>, name: String, result: io::Result<Vec<SocketAddr>>) {
-    let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
-    found.names.push((name, result));
-    if let Some(waker) = found.waker.take() {
+fn publish_result(
+    results: &Mutex<LookupResults>,
+    name: String,
+    result: io::Result<Vec<SocketAddr>>,
+) {
+    let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+    results.names.push((name, result));
+    if let Some(waker) = results.waker.take() {
         waker.wake();
     }
 }
@@ -138,8 +142,10 @@ fn tell(found: &Mutex<Found>, name: String, result: io::Result<Vec<SocketAddr>>)
 /// Each dial of a name tries the next one of its addresses.
 fn pick(connection: ConnectionId, addresses: &[SocketAddr]) -> Result<SocketAddr, String> {
     let turn = usize::try_from(connection.life).unwrap_or_default();
-    let place = turn.checked_rem(addresses.len());
-    let address = place.and_then(|place| addresses.get(place)).copied();
+    let position = turn.checked_rem(addresses.len());
+    let address = position
+        .and_then(|position| addresses.get(position))
+        .copied();
     address.ok_or_else(|| "the name has no address".to_owned())
 }
 
@@ -162,7 +168,7 @@ mod tests {
     }
 
     /// Polls until something is ready, as a driver does that was woken.
-    fn wait(dialer: &mut Dialer) -> Ready {
+    fn wait(dialer: &mut Dialer) -> ResolvedDial {
         loop {
             if let Some(ready) = dialer.next(Waker::noop()) {
                 return ready;
@@ -213,7 +219,7 @@ mod tests {
         let mut dialer = Dialer::new(|_| Ok(vec![address("127.0.0.1:1")]));
         dialer.dial(dial(0, "n1:7400"));
         dialer.forget(ConnectionId { link: 0, life: 0 });
-        while !dialer.asked.is_empty() {
+        while !dialer.resolving.is_empty() {
             assert_eq!(dialer.next(Waker::noop()), None);
             thread::yield_now();
         }

@@ -51,13 +51,13 @@ struct Socket {
 }
 
 /// The token of a socket is the number of its link. No link gets these two.
-const BELL: Token = Token(usize::MAX);
+const WAKER: Token = Token(usize::MAX);
 const ALARM: Token = Token(usize::MAX - 1);
 
 /// Wakes a driver that waits.
-struct Bell(mio::Waker);
+struct PollWaker(mio::Waker);
 
-impl Wake for Bell {
+impl Wake for PollWaker {
     fn wake(self: Arc<Self>) {
         // It fails only when no driver is left to wake.
         let _ = self.0.wake();
@@ -98,7 +98,7 @@ impl Driver {
         protocol.on_time(now_ns());
         protocol.complete_tls(None);
         let poll = Poll::new()?;
-        let bell = Bell(mio::Waker::new(poll.registry(), BELL)?);
+        let poll_waker = PollWaker(mio::Waker::new(poll.registry(), WAKER)?);
         Ok(Self {
             protocol,
             #[cfg(target_os = "linux")]
@@ -107,7 +107,7 @@ impl Driver {
             events: None,
             sockets: BTreeMap::new(),
             dialer: Dialer::new(look_up),
-            waker: Waker::from(Arc::new(bell)),
+            waker: Waker::from(Arc::new(poll_waker)),
             received: vec![0; RECEIVE_BYTES],
         })
     }
@@ -148,7 +148,7 @@ impl Driver {
             let began_ns = now_ns();
             let timeout = match until_ns.saturating_sub(began_ns) {
                 #[cfg(target_os = "linux")]
-                1.. => self.alarm.ring_by(until_ns, began_ns).map(|()| None)?,
+                1.. => self.alarm.arm(until_ns, began_ns).map(|()| None)?,
                 // kqueue refuses a very long time, and may not count a suspension.
                 left_ns => Some(Duration::from_nanos(left_ns).min(Duration::from_secs(1))),
             };
@@ -201,7 +201,10 @@ impl Driver {
         let Ok(link) = u32::try_from(event.token().0) else {
             return;
         };
-        let [first, last] = [0, u32::MAX].map(|life| ConnectionId { link, life });
+        let [first, last] = [0, u32::MAX].map(|generation| ConnectionId {
+            link,
+            life: generation,
+        });
         let Some((&connection, socket)) = self.sockets.range_mut(first..=last).next_back() else {
             return;
         };
@@ -210,13 +213,13 @@ impl Driver {
                 if let Ok(Some(error)) | Err(error) = socket.stream.take_error() {
                     self.fail(connection, &error.to_string());
                 } else if socket.stream.peer_addr().is_ok() {
-                    self.watch(connection, SocketState::Open);
+                    self.reregister(connection, SocketState::Open);
                     self.protocol.on_connected(connection, now_ns());
                 }
                 return;
             }
             SocketState::Full if event.is_writable() => {
-                self.watch(connection, SocketState::Open);
+                self.reregister(connection, SocketState::Open);
                 self.send(connection);
             }
             SocketState::Full | SocketState::Open => {}
@@ -237,11 +240,13 @@ impl Driver {
                 let received = self.received.get(..bytes).unwrap_or_default();
                 self.protocol.on_received(connection, received, now_ns());
                 if bytes == self.received.len() || has_ended {
-                    self.watch(connection, state);
+                    self.reregister(connection, state);
                 }
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-            Err(error) if error.kind() == ErrorKind::Interrupted => self.watch(connection, state),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {
+                self.reregister(connection, state)
+            }
             Err(error) => self.fail(connection, &error.to_string()),
         }
     }
@@ -259,7 +264,7 @@ impl Driver {
                 Ok(bytes) => self.protocol.on_sent(connection, bytes),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.watch(connection, SocketState::Full);
+                    self.reregister(connection, SocketState::Full);
                     return;
                 }
                 Err(error) => {
@@ -271,7 +276,7 @@ impl Driver {
     }
 
     /// Puts a socket into a state, and asks for the events of that. If it is ready already, the next turn hears so.
-    fn watch(&mut self, connection: ConnectionId, state: SocketState) {
+    fn reregister(&mut self, connection: ConnectionId, state: SocketState) {
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return;
         };
@@ -299,7 +304,7 @@ const fn token_of(connection: ConnectionId) -> Token {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drivers::socket_options::demand_prepared;
+    use crate::drivers::socket_options::assert_prepared;
     use crate::options::Options;
     use margay_types::ClientId;
     use std::net::TcpListener;
@@ -322,7 +327,7 @@ mod tests {
     #[test]
     fn a_connection_asks_whether_the_server_is_still_there() {
         let (driver, _listener) = dialing();
-        demand_prepared(&driver.sockets.values().next().expect("it dials").stream);
+        assert_prepared(&driver.sockets.values().next().expect("it dials").stream);
     }
 
     #[test]

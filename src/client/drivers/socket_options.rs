@@ -31,7 +31,7 @@ pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
 
 /// Checks the options of a socket, as the kernel reports them.
 #[cfg(test)]
-pub(crate) fn demand_prepared(socket: impl AsFd) {
+pub(crate) fn assert_prepared(socket: impl AsFd) {
     let socket = socket.as_fd();
     assert_eq!(sockopt::tcp_nodelay(socket), Ok(true));
     assert_eq!(sockopt::socket_keepalive(socket), Ok(true));

@@ -6,7 +6,7 @@ use crate::options::Options;
 use crate::protocol::Protocol;
 use crate::tls::Tls;
 #[cfg(not(target_os = "linux"))]
-use getrandom::fill;
+use getrandom::fill_random;
 use margay_types::ClientId;
 
 /// Creates a client of the cluster at these addresses, which must have this name if there is one.
@@ -28,7 +28,7 @@ pub(crate) fn start(
             .map_err(|reason| not_reached(endpoints, &format!("`{endpoint}`: {reason}")))
     });
     let names = names.collect::<Result<Vec<String>, ClientError>>()?;
-    let (client, seed) = drawn().map_err(|error| not_reached(endpoints, &error))?;
+    let (client, seed) = random_id_and_seed().map_err(|error| not_reached(endpoints, &error))?;
     let mut protocol = Protocol::new(options, names, client, seed);
     protocol.complete_tls(tls);
     if let Some(name) = name {
@@ -38,15 +38,15 @@ pub(crate) fn start(
 }
 
 /// Splits a list of addresses at its commas. `start` checks each address.
-pub(crate) fn listed(addresses: &str) -> Vec<String> {
+pub(crate) fn split_addresses(addresses: &str) -> Vec<String> {
     let addresses = addresses.split(',');
     addresses.map(|address| address.trim().to_owned()).collect()
 }
 
 /// A random client id, and a random seed.
-fn drawn() -> Result<(ClientId, u64), String> {
+fn random_id_and_seed() -> Result<(ClientId, u64), String> {
     let mut bytes = [0; 24];
-    fill(&mut bytes).map_err(|error| error.to_string())?;
+    fill_random(&mut bytes).map_err(|error| error.to_string())?;
     let (id, seed) = bytes
         .split_first_chunk::<16>()
         .ok_or("24 bytes are at least 16")?;
@@ -56,7 +56,7 @@ fn drawn() -> Result<(ClientId, u64), String> {
 
 /// Asks the kernel itself, because a static program may run in a root without `/dev/urandom`.
 #[cfg(target_os = "linux")]
-fn fill(bytes: &mut [u8]) -> std::io::Result<()> {
+fn fill_random(bytes: &mut [u8]) -> std::io::Result<()> {
     use rustix::rand::{GetRandomFlags, getrandom};
     if getrandom(&mut *bytes, GetRandomFlags::empty())? < bytes.len() {
         return Err(std::io::Error::other(

@@ -169,8 +169,8 @@ fn timers(group: GroupId, count: u64) -> Result<u64> {
 
 #[expect(clippy::print_stdout, reason = "a program for people")]
 fn main() -> Result<()> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let [what, group, number] = &words[..] else {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [what, group, number] = &arguments[..] else {
         return Err("usage: crowd puts|events|timers|sessions GROUP NUMBER".into());
     };
     let (group, number) = (

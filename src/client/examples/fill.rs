@@ -51,7 +51,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let value = vec![7; usize::try_from(value_bytes)?];
     let puts = wanted / (value_bytes + KEY_BYTES as u64);
     let (begin, mut under_way) = (Instant::now(), VecDeque::new());
-    let (mut longest, mut told) = (Duration::ZERO, Instant::now());
+    let (mut longest, mut reported) = (Duration::ZERO, Instant::now());
     for number in 0..=puts + under_way_max {
         if number < puts {
             let put = Put {
@@ -67,9 +67,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
             call.await?.map_err(|full| format!("no room: {full:?}"))?;
             longest = longest.max(since.elapsed());
         }
-        if told.elapsed() > Duration::from_secs(5) {
+        if reported.elapsed() > Duration::from_secs(5) {
             println!("{number} of {puts} puts after {:.1?}", begin.elapsed());
-            told = Instant::now();
+            reported = Instant::now();
         }
     }
     let seconds = begin.elapsed().as_secs_f64();

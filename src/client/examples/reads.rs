@@ -108,13 +108,13 @@ fn requests_at_followers(endpoints: &str, group: GroupId) -> Result<u64> {
 #[expect(clippy::print_stdout, reason = "a program for people")]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [kind, place, count] = &arguments[..] else {
+    let [kind, label, count] = &arguments[..] else {
         return Err("usage: reads KIND leader|follower COUNT".into());
     };
-    let read_at = match place.as_str() {
+    let read_at = match label.as_str() {
         "leader" => ReadAt::Leader,
         "follower" => ReadAt::Follower,
-        _ => return Err(format!("no such place: {place}").into()),
+        _ => return Err(format!("no such place: {label}").into()),
     };
     let (count, endpoints) = (count.parse()?, std::env::var("MARGAY_ENDPOINTS")?);
     let client = Client::connect(&endpoints).await?.within(TIMEOUT);

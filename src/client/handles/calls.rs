@@ -3,11 +3,11 @@
 use super::own_session::OwnSession;
 use super::sending::Events;
 use super::session::Session;
-use super::sessions::Own;
+use super::sessions::OwnSessionGuard;
 use super::waits::{awaitable, public_calls};
 use crate::calls::answered::Answered;
 use crate::calls::fate::{Delivered, Fate, Reply, loose_output};
-use crate::calls::request::Wish;
+use crate::calls::request::ExtraAnswer;
 use crate::clock::{left, now_ns};
 use crate::encoded::{AnyMachine, Until, delivered, encoded};
 use crate::error::{ClientError, EventError, SubmitError};
@@ -28,7 +28,7 @@ public_calls!(
         /// but not answered in time, and is applied once or never. `NoOutput` and `BadAnswer`: it was applied, but its
         /// output is lost. Any other error: it was not applied and never will be.
         pub async fn call<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
-            self.fate_with(command, || Wish::Nothing)
+            self.fate_with(command, || ExtraAnswer::Nothing)
                 .await
                 .into_result()
         }
@@ -36,7 +36,7 @@ public_calls!(
         /// Runs a command. If no output arrives, the result says whether the command was applied, as far as that is
         /// known, so that the caller can decide whether to run it again.
         pub async fn fate<C: Command<M>>(&self, command: &C) -> Fate<C::Output> {
-            self.fate_with(command, || Wish::Nothing).await
+            self.fate_with(command, || ExtraAnswer::Nothing).await
         }
 
         /// Runs a command of level `Linearizable`: it returns when every session has received the events that the
@@ -50,13 +50,16 @@ public_calls!(
         ) -> Result<Delivered<C::Output>, ClientError> {
             let mut receipt = None;
             let output = self
-                .fate_with(command, Wish::each(Wish::Receipt, &mut receipt))
+                .fate_with(
+                    command,
+                    ExtraAnswer::per_attempt(ExtraAnswer::Receipt, &mut receipt),
+                )
                 .await
                 .into_result()?;
             Ok(Delivered {
                 is_repeated: false,
                 output,
-                is_received_by_all: Wish::granted(receipt),
+                is_received_by_all: ExtraAnswer::take_answer(receipt),
             })
         }
 
@@ -83,9 +86,15 @@ public_calls!(
         ) -> Result<(C::Output, Events<M::Event>), ClientError> {
             let mut reader = None;
             let fate = self
-                .fate_with(command, Wish::each(Wish::Events, &mut reader))
+                .fate_with(
+                    command,
+                    ExtraAnswer::per_attempt(ExtraAnswer::Events, &mut reader),
+                )
                 .await;
-            Ok((fate.into_result()?, Events::new(Wish::granted(reader))))
+            Ok((
+                fate.into_result()?,
+                Events::new(ExtraAnswer::take_answer(reader)),
+            ))
         }
 
         /// Runs a command, then waits for the first event after its answer that `is_wanted` accepts. Both together take
@@ -116,7 +125,7 @@ public_calls!(
                 let session = self.open_until(until_ns).await?;
                 match self.listen(&session).await {
                     Err(ClientError::Submit(SubmitError::NotOpen)) => {
-                        self.forget(session.key()).await?
+                        self.forget_ended(session.key()).await?
                     }
                     events => return events,
                 }
@@ -135,7 +144,7 @@ public_calls!(
         ) -> Result<Answered<M, Q>, ClientError> {
             let mut bytes = encoded(query)?;
             let until_ns = self.client.driver().deadline_ns();
-            let _turn = self.turn(bytes.len(), until_ns)?;
+            let _permit = self.acquire_permit(bytes.len(), until_ns)?;
             loop {
                 let session = self.open_until(until_ns).await?.key();
                 let fate = self
@@ -144,7 +153,7 @@ public_calls!(
                 if !fate.has_no_session() || until_ns <= now_ns() {
                     return fate.into_result().map(Answered::new);
                 }
-                self.forget(session).await?;
+                self.forget_ended(session).await?;
                 bytes = encoded(query)?;
             }
         }
@@ -181,7 +190,7 @@ public_calls!(
         /// # Errors
         /// `Refused`, or `TimedOut`. `NotReached` if it is to read at a node that has no replica of the group.
         pub async fn open(&self) -> Result<OwnSession<M>, ClientError> {
-            let own = awaitable(Own::open(self.client.driver(), self.group)).await?;
+            let own = awaitable(OwnSessionGuard::open(self.client.driver(), self.group)).await?;
             Ok(OwnSession::new(self, own))
         }
     }
@@ -197,7 +206,8 @@ public_calls!(
             until: Until,
         ) -> Fate<Delivered<Reply>> {
             let mut receipt = None;
-            let fate = self.fate_of(operation, || Ok(bytes.to_vec()), || until.wish(&mut receipt));
+            let extra_answer = || until.extra_answer(&mut receipt);
+            let fate = self.fate_of(operation, || Ok(bytes.to_vec()), extra_answer);
             let fate = fate.await;
             delivered(fate, receipt)
         }
@@ -208,9 +218,9 @@ impl<M: Machine> Session<M> {
     async fn fate_with<C: Command<M>>(
         &self,
         command: &C,
-        wish: impl FnMut() -> Wish,
+        extra: impl FnMut() -> ExtraAnswer,
     ) -> Fate<C::Output> {
-        let fate = self.fate_of(C::OPERATION, || encoded(command), wish);
+        let fate = self.fate_of(C::OPERATION, || encoded(command), extra);
         fate.await.decoded()
     }
 
@@ -219,15 +229,15 @@ impl<M: Machine> Session<M> {
         &self,
         operation: OperationId,
         encode: impl Fn() -> Result<Vec<u8>, ClientError>,
-        mut wish: impl FnMut() -> Wish,
+        mut extra: impl FnMut() -> ExtraAnswer,
     ) -> Fate {
         let mut bytes = match encode() {
             Ok(bytes) => bytes,
             Err(error) => return Fate::NotSent(error),
         };
         let until_ns = self.client.driver().deadline_ns();
-        let _turn = match self.turn(bytes.len(), until_ns) {
-            Ok(turn) => turn,
+        let _permit = match self.acquire_permit(bytes.len(), until_ns) {
+            Ok(permit) => permit,
             Err(error) => return Fate::NotSent(error),
         };
         loop {
@@ -236,13 +246,17 @@ impl<M: Machine> Session<M> {
                 Err(error) => return Fate::NotSent(error),
             };
             let fate = self
-                .send_command(&session, operation, bytes, wish(), until_ns)
+                .send_command(&session, operation, bytes, extra(), until_ns)
                 .await;
             // The command was not sent, so another session may take it.
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate;
             }
-            bytes = match self.forget(session.key()).await.and_then(|()| encode()) {
+            bytes = match self
+                .forget_ended(session.key())
+                .await
+                .and_then(|()| encode())
+            {
                 Ok(bytes) => bytes,
                 Err(error) => return Fate::NotSent(error),
             };
@@ -258,7 +272,7 @@ impl<M: Machine> Session<M> {
         bytes: Vec<u8>,
     ) -> Result<Reply, ClientError> {
         let until_ns = self.client.driver().deadline_ns();
-        let _turn = self.turn(bytes.len(), until_ns)?;
+        let _permit = self.acquire_permit(bytes.len(), until_ns)?;
         let fate = self.send_query(session, operation, level, bytes, until_ns);
         fate.await.into_result()
     }

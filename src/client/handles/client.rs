@@ -5,9 +5,9 @@ use super::sending::DriverClient;
 use super::session::Session;
 use super::sessions::Sessions;
 use super::waits::{awaitable, public_calls};
-use crate::calls::inquiries::{Stamps, machine_of, slots_of};
+use crate::calls::lookups::{StampCache, machine_of, slots_of};
 use crate::calls::status::ClientState;
-use crate::drivers::start::listed;
+use crate::drivers::start::split_addresses;
 use crate::encoded::{AnyMachine, MachineNames};
 use crate::error::{ClientError, TokenError};
 use crate::options::{Options, TIMEOUT};
@@ -34,7 +34,7 @@ pub struct Client {
 #[derive(Debug, Default)]
 struct Shared {
     sessions: Sessions,
-    stamps: Stamps,
+    stamps: StampCache,
 }
 
 public_calls!(
@@ -164,7 +164,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let endpoints = listed(addresses);
+        let endpoints = split_addresses(addresses);
         let driver = DriverClient::begin(cluster, tls, &endpoints, options, timeout);
         Ok(Self {
             driver: awaitable(driver).await?,
@@ -239,7 +239,7 @@ impl Client {
         &self.driver
     }
 
-    pub(super) fn stamps(&self) -> &Stamps {
+    pub(super) fn stamps(&self) -> &StampCache {
         &self.shared.stamps
     }
 

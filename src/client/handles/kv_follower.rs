@@ -12,12 +12,14 @@ use super::own_session::OwnSession;
 use super::session::Session;
 use super::waits::{awaitable, poll_within, spawn};
 use crate::calls::answered::Answered;
-use crate::calls::mailbox::Reader;
+use crate::calls::mailbox::EventReader;
 use crate::calls::status::ClientState;
 use crate::encoded::encoded;
 use crate::error::{ClientError, EventError};
-use crate::kv::{Change, Feed, Sender, Start, Update};
-use crate::watch::{Interruption, PAUSE, QUIET, WatchError, judge, until_suspension};
+use crate::kv::{Change, Start, Update, UpdateReceiver, UpdateSender};
+use crate::watch::{
+    IDLE_PROBE_INTERVAL, Interruption, REOPEN_DELAY, WatchError, classify_error, until_suspension,
+};
 use core::task::Poll;
 use core::time::Duration;
 use margay_machine::{Decode, Query};
@@ -33,7 +35,7 @@ pub(super) struct KvFollower {
     shared: Session<Kv>,
     /// Encoded, because `Keys` only borrows.
     keys: Vec<u8>,
-    sender: Sender,
+    sender: UpdateSender,
     /// The changes up to this revision are sent. `None` until the present values are.
     known: Option<u64>,
 }
@@ -41,9 +43,9 @@ pub(super) struct KvFollower {
 /// A session that hears when the store moves.
 struct Listener {
     session: OwnSession<Kv>,
-    events: Reader,
+    events: EventReader,
     /// The store has reached this revision.
-    heard: u64,
+    store_revision: u64,
 }
 
 impl KvFollower {
@@ -52,14 +54,14 @@ impl KvFollower {
         shared: Session<Kv>,
         keys: Keys<'_>,
         start: Start,
-    ) -> Result<Feed, WatchError> {
+    ) -> Result<UpdateReceiver, WatchError> {
         let (keys, listener) = (encoded(&keys)?, Listener::open(&shared).await?);
         let known = match start {
-            Start::Now => Some(listener.heard),
+            Start::Now => Some(listener.store_revision),
             Start::PresentValues => None,
             Start::After(revision) => Some(listener.check(revision).await?),
         };
-        let (feed, sender) = Feed::after(known.unwrap_or(0));
+        let (updates, sender) = UpdateReceiver::after(known.unwrap_or(0));
         let follower = Self {
             shared,
             keys,
@@ -71,7 +73,7 @@ impl KvFollower {
             follower.shared.group,
             follower.run(listener),
         )?;
-        Ok(feed)
+        Ok(updates)
     }
 
     /// Runs until the watch is dropped, or something fails that waiting does not mend.
@@ -83,12 +85,12 @@ impl KvFollower {
                 Err(error) => Err(WatchError::Call(error)),
             };
             let may_wait = self.shared.client.state() != ClientState::Closed;
-            match stopped.or_else(|error| judge(error, may_wait)) {
+            match stopped.or_else(|error| classify_error(error, may_wait)) {
                 Ok(why) => self.sender.on_interrupted(why),
                 Err(error) => break error,
             }
-            poll_within(PAUSE, |context| self.sender.poll_end(context)).await;
-            if let Err(error) = self.room().await {
+            poll_within(REOPEN_DELAY, |context| self.sender.poll_end(context)).await;
+            if let Err(error) = self.await_capacity().await {
                 break error;
             }
             listener = Listener::open(&self.shared).await;
@@ -106,14 +108,16 @@ impl KvFollower {
         let status = listener.session.own.status.clone();
         self.sender.on_caught_up(status);
         loop {
-            let next = poll_within(QUIET, |context| match self.sender.poll_end(context) {
-                Poll::Ready(error) => Poll::Ready(Err(error)),
-                Poll::Pending => listener.events.poll_next(context).map(Ok),
+            let next = poll_within(IDLE_PROBE_INTERVAL, |context| {
+                match self.sender.poll_end(context) {
+                    Poll::Ready(error) => Poll::Ready(Err(error)),
+                    Poll::Pending => listener.events.poll_next(context).map(Ok),
+                }
             });
             let next = next.await.unwrap_or(Ok(Some(Err(EventError::TimedOut))))?;
             match next.unwrap_or(Err(EventError::SessionEnded(Refusal::SessionClosed))) {
                 Ok(Moved(revision)) if revision <= known => continue,
-                Ok(Moved(revision)) => listener.heard = revision,
+                Ok(Moved(revision)) => listener.store_revision = revision,
                 Err(EventError::Suspended) => return Ok(Interruption::Suspended),
                 Err(EventError::SessionEnded(Refusal::NotFound)) => {
                     return Err(WatchError::KeyspaceDeleted);
@@ -130,13 +134,13 @@ impl KvFollower {
     async fn send_present_values(&mut self, listener: &Listener) -> Result<u64, WatchError> {
         let (mut values, mut at, mut from) = (Vec::new(), At::Now, Vec::new());
         let revision = loop {
-            self.room().await?;
+            self.await_capacity().await?;
             let mut range = Range::new(keys_of(&self.keys));
             (range.at, range.from) = (at, &from);
             let answer = listener.ask(&range, QueryLevel::Sequential).await?;
-            let page = answer.value()?.map_err(failure)?;
+            let page = answer.value()?.map_err(watch_error)?;
             for pair in &page.pairs {
-                values.push(listener.complete(pair).await?);
+                values.push(listener.fetch_full_value(pair).await?);
             }
             match page.next {
                 Some(next) => (at, from) = (At::Before(page.before), next.to_vec()),
@@ -154,11 +158,11 @@ impl KvFollower {
         let mut query = Changes::new(keys_of(&self.keys), Position::after(known));
         let (mut level, mut goal, mut changes) = (QueryLevel::Sequential, None, Vec::new());
         loop {
-            self.room().await?;
+            self.await_capacity().await?;
             let answer = listener.ask(&query, level).await?;
-            let page = answer.value()?.map_err(failure)?;
+            let page = answer.value()?.map_err(watch_error)?;
             for change in &page.changes {
-                changes.push(listener.complete(&change.pair).await?);
+                changes.push(listener.fetch_full_value(&change.pair).await?);
             }
             // A page may end inside a revision, which then waits for its rest.
             let through = page.next.revision - 1;
@@ -166,10 +170,10 @@ impl KvFollower {
             send_by_revision(&self.sender, core::mem::replace(&mut changes, rest));
             self.sender.advance(through, None);
             self.known = Some(through);
-            if through >= *goal.get_or_insert(page.revision.max(listener.heard)) {
+            if through >= *goal.get_or_insert(page.revision.max(listener.store_revision)) {
                 return Ok(through);
             }
-            if page.revision < listener.heard {
+            if page.revision < listener.store_revision {
                 // This replica is behind the one that sent the event.
                 level = QueryLevel::Linearizable;
             }
@@ -178,11 +182,11 @@ impl KvFollower {
     }
 
     /// Waits until the program has taken all updates, or has gone.
-    async fn room(&self) -> Result<(), WatchError> {
+    async fn await_capacity(&self) -> Result<(), WatchError> {
         loop {
-            let room = poll_within(Duration::MAX, |context| self.sender.poll_room(context));
-            if let Some(room) = room.await {
-                return room;
+            let capacity = poll_within(Duration::MAX, |context| self.sender.poll_capacity(context));
+            if let Some(capacity) = capacity.await {
+                return capacity;
             }
         }
     }
@@ -192,22 +196,22 @@ impl Listener {
     async fn open(shared: &Session<Kv>) -> Result<Self, ClientError> {
         let client = shared.client.on_overflow(Overflow::LoseOldest);
         let session = awaitable(Session::<Kv>::new(client, shared.group).open()).await?;
-        let (heard, events) = awaitable(session.call_and_listen(&Listen(true))).await?;
+        let (store_revision, events) = awaitable(session.call_and_listen(&Listen(true))).await?;
         Ok(Self {
             session,
             events: events.into_reader(),
-            heard,
+            store_revision,
         })
     }
 
     /// Whether a watch may begin after this revision. The grace after a compaction is for those that are under way.
     async fn check(&self, revision: u64) -> Result<u64, WatchError> {
         let answer = awaitable(self.session.ask(&Status, QueryLevel::Sequential)).await?;
-        let standing = answer.value()?;
-        if revision > standing.revision {
+        let status = answer.value()?;
+        if revision > status.revision {
             Err(WatchError::FutureRevision)
-        } else if revision + 1 < standing.compacted {
-            Err(WatchError::Compacted(standing.compacted))
+        } else if revision + 1 < status.compacted {
+            Err(WatchError::Compacted(status.compacted))
         } else {
             Ok(revision)
         }
@@ -234,12 +238,12 @@ impl Listener {
     }
 
     /// Fetches the rest of a long value.
-    async fn complete(&self, pair: &Pair<'_>) -> Result<Change, WatchError> {
+    async fn fetch_full_value(&self, pair: &Pair<'_>) -> Result<Change, WatchError> {
         let mut value = pair.value.to_vec();
         while (value.len() as u64) < pair.value_bytes {
             let rest = Value::of(pair, value.len() as u64);
             let answer = self.ask(&rest, QueryLevel::Sequential).await?;
-            value.extend(answer.value()?.map_err(failure)?);
+            value.extend(answer.value()?.map_err(watch_error)?);
         }
         Ok(Change {
             key: pair.key.to_vec(),
@@ -252,7 +256,7 @@ impl Listener {
     }
 }
 
-fn send_by_revision(sender: &Sender, changes: Vec<Change>) {
+fn send_by_revision(sender: &UpdateSender, changes: Vec<Change>) {
     let mut changes = changes.into_iter().peekable();
     while let Some(revision) = changes.peek().map(|it| it.revision) {
         let same = core::iter::from_fn(|| changes.next_if(|it| it.revision == revision));
@@ -264,7 +268,7 @@ fn keys_of(bytes: &[u8]) -> Keys<'_> {
     Keys::decode(bytes).expect("the follower has encoded them")
 }
 
-fn failure(why: Refused) -> WatchError {
+fn watch_error(why: Refused) -> WatchError {
     if let Refused::Compacted(oldest) = why {
         WatchError::Compacted(oldest)
     } else if why == Refused::FutureRevision {

@@ -3,7 +3,7 @@
 use super::keyspace::Keyspace;
 use super::kv_follower::KvFollower;
 use super::waits::public_calls;
-use crate::kv::{Feed, Start};
+use crate::kv::{Start, UpdateReceiver};
 use crate::watch::WatchError;
 use margay_resources::kv::{Keys, Kv};
 
@@ -14,7 +14,7 @@ use margay_resources::kv::{Keys, Kv};
 /// Dropping it ends the watch and closes its session.
 #[derive(Debug)]
 pub struct KvWatcher {
-    pub(super) feed: Feed,
+    pub(super) updates: UpdateReceiver,
 }
 
 public_calls!(
@@ -30,8 +30,8 @@ public_calls!(
             keys: Keys<'_>,
             start: Start,
         ) -> Result<KvWatcher, WatchError> {
-            let feed = KvFollower::begin(self.store()?, keys, start).await?;
-            Ok(KvWatcher { feed })
+            let updates = KvFollower::begin(self.store()?, keys, start).await?;
+            Ok(KvWatcher { updates })
         }
     }
 );
@@ -41,13 +41,13 @@ impl KvWatcher {
     /// same keys can go on [after](Start::After) it.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.feed.revision()
+        self.updates.revision()
     }
 
     /// Whether the watch has caught up and is in touch at this moment. This reads the clock, so it is right even in the
     /// first instant after a pause of the process. Updates may still wait to be taken.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        self.feed.is_current()
+        self.updates.is_current()
     }
 }

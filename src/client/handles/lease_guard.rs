@@ -1,17 +1,17 @@
 //! A lease of `kv` that is held, and the task or thread that renews it.
 
 use super::keyspace::Keyspace;
-use super::lock_guard::{LOOK, after};
+use super::lock_guard::{CLOCK_POLL_INTERVAL, deadline_after};
 use super::own_session::OwnSession;
 use super::session::Session;
 use super::waits::{self, awaitable, public_calls, spawn};
 use crate::calls::status::{ClientState, SessionState};
-use crate::calls::watched::Watched;
+use crate::calls::watch_cell::WatchCell;
 use crate::clock::{left, now_ns};
 use crate::error::ClientError;
-use crate::kv::{LeaseError, LeaseLoss, Tenure};
+use crate::kv::{LeaseError, LeaseLoss, LeaseValidity};
 use crate::strategy::ReadAt;
-use crate::watch::PAUSE;
+use crate::watch::REOPEN_DELAY;
 use margay_machine::Command;
 use margay_resources::kv::{As, Caller, Grant, Kv, Refused, Renew, RenewAs, Revoke};
 use margay_wire::Refusal;
@@ -28,21 +28,21 @@ use std::time::Duration;
 #[derive(Debug)]
 #[must_use = "dropping it revokes the lease"]
 pub struct LeaseGuard {
-    holding: Holding,
+    held: HeldLease,
 }
 
 /// What a guard and its renewer share.
 #[derive(Clone, Debug)]
-struct Holding {
+struct HeldLease {
     shared: Session<Kv>,
     id: i64,
-    tenure: Watched<Tenure>,
-    wish: Watched<Wish>,
+    validity: WatchCell<LeaseValidity>,
+    action: WatchCell<RenewerAction>,
 }
 
 /// What the guard wants of its renewer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wish {
+enum RenewerAction {
     Renew,
     Revoke,
     /// The guard has revoked the lease itself.
@@ -65,14 +65,14 @@ public_calls!(
             let session = open(&shared, shared.client.driver().deadline_ns()).await?;
             let sent_ns = now_ns();
             let lease = call(&session, Grant::new(seconds)).await??;
-            let holding = Holding {
+            let held = HeldLease {
                 shared,
                 id: lease.id,
-                tenure: Watched::new(Tenure::new(lease.ttl_seconds, sent_ns)),
-                wish: Watched::new(Wish::Renew),
+                validity: WatchCell::new(LeaseValidity::new(lease.ttl_seconds, sent_ns)),
+                action: WatchCell::new(RenewerAction::Renew),
             };
-            spawn("margay-lease", session.group, holding.clone().run(session))?;
-            let guard = LeaseGuard { holding };
+            spawn("margay-lease", session.group, held.clone().run(session))?;
+            let guard = LeaseGuard { held };
             guard.check()?;
             Ok(guard)
         }
@@ -89,8 +89,8 @@ public_calls!(
         /// its keyspace's handle. It is not renewed again in either case.
         pub async fn release(self) -> Result<(), LeaseError> {
             self.check()?;
-            let revoked = self.holding.revoke().await?;
-            self.holding.wish.change(|wish| *wish = Wish::Nothing);
+            let revoked = self.held.revoke().await?;
+            self.held.action.change(|action| *action = RenewerAction::Nothing);
             Ok(revoked.map(drop).map_err(|_| LeaseLoss::Ended)?)
         }
     }
@@ -100,7 +100,7 @@ impl LeaseGuard {
     /// The id that binds a key to this lease: see [`Put::lease`](crate::resources::kv::Put::lease).
     #[must_use]
     pub const fn id(&self) -> i64 {
-        self.holding.id
+        self.held.id
     }
 
     /// Checks that the lease is not lost at this moment. It asks no server but reads the clock, so it is right even in
@@ -109,48 +109,48 @@ impl LeaseGuard {
     /// # Errors
     /// Why it is lost.
     pub fn check(&self) -> Result<(), LeaseLoss> {
-        self.holding.loss().map_or(Ok(()), Err)
+        self.held.loss().map_or(Ok(()), Err)
     }
 
     /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lease, even if a clock is
     /// slewed. The lease counts as lost from then on. Each renewal moves this time on.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
-        self.holding.tenure.value().loss_ns()
+        self.held.validity.value().loss_ns()
     }
 
     pub(super) async fn until_loss(&self, timeout: Duration) -> Option<LeaseLoss> {
-        let (until_ns, tenure) = (after(timeout), &self.holding.tenure);
-        while self.holding.loss().is_none() && now_ns() < until_ns {
-            let time = left(tenure.value().loss_ns().min(until_ns)).min(LOOK);
-            waits::within(time, tenure.until(|it| it.loss(now_ns()))).await;
+        let (until_ns, validity) = (deadline_after(timeout), &self.held.validity);
+        while self.held.loss().is_none() && now_ns() < until_ns {
+            let time = left(validity.value().loss_ns().min(until_ns)).min(CLOCK_POLL_INTERVAL);
+            waits::within(time, validity.until(|it| it.loss(now_ns()))).await;
         }
-        self.holding.loss()
+        self.held.loss()
     }
 }
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
-        self.holding.wish.change(|wish| {
-            if *wish == Wish::Renew {
-                *wish = Wish::Revoke;
+        self.held.action.change(|action| {
+            if *action == RenewerAction::Renew {
+                *action = RenewerAction::Revoke;
             }
         });
     }
 }
 
-impl Holding {
+impl HeldLease {
     fn loss(&self) -> Option<LeaseLoss> {
         // The clock is read first. So a renewal that this does not see finds the time as late, and the loss stays.
         let now_ns = now_ns();
-        self.tenure.value().loss(now_ns)
+        self.validity.value().loss(now_ns)
     }
 
     /// Renews until the lease is lost. It revokes only when the guard has gone, because its holder needs time to stop.
     async fn run(self, mut session: OwnSession<Kv>) {
-        let other = |wish| (wish != Wish::Renew).then_some(wish);
-        let mut due_ns = self.tenure.value().renewal_ns();
-        while (waits::within(left(due_ns), self.wish.until(other)).await).is_none()
+        let other = |action| (action != RenewerAction::Renew).then_some(action);
+        let mut due_ns = self.validity.value().renewal_ns();
+        while (waits::within(left(due_ns), self.action.until(other)).await).is_none()
             && self.loss().is_none()
             && self.shared.client.state() != ClientState::Closed
         {
@@ -159,16 +159,16 @@ impl Holding {
                 Ok(is_renewed) => is_renewed,
                 Err(ClientError::NoGroup(_) | ClientError::Refused(Refusal::NotFound)) => false,
                 Err(_) => {
-                    due_ns = after(PAUSE);
+                    due_ns = deadline_after(REOPEN_DELAY);
                     continue;
                 }
             };
-            self.tenure
+            self.validity
                 .change(|it| it.on_answer(is_renewed, sent_ns, now_ns()));
-            due_ns = self.tenure.value().renewal_ns();
+            due_ns = self.validity.value().renewal_ns();
         }
         drop(session);
-        if self.wish.until(other).await == Wish::Revoke {
+        if self.action.until(other).await == RenewerAction::Revoke {
             // If this fails, the lease runs out by itself.
             let _ = self.revoke().await;
         }
@@ -177,14 +177,15 @@ impl Holding {
     /// Returns whether the store still has the lease. It waits for as long as an answer is of use, so that an outage
     /// does not pile up renewals.
     async fn renew(&self, session: &mut OwnSession<Kv>) -> Result<bool, ClientError> {
-        let until_ns = self.tenure.value().loss_ns();
+        let until_ns = self.validity.value().loss_ns();
         if matches!(session.state(), SessionState::Ended(_)) {
             *session = open(&self.shared, until_ns).await?;
         }
-        let (asking, renew) = (session.within(left(until_ns)), Renew(vec![self.id]));
-        let renewed = awaitable(asking.call(&renew)).await?;
+        let (timed_session, renew) = (session.within(left(until_ns)), Renew(vec![self.id]));
+        let renewed = awaitable(timed_session.call(&renew)).await?;
         if let Err(Refused::Denied(_)) = renewed {
-            let renewed = awaitable(asking.call(&RenewAs(vec![(Caller::Owner, self.id)]))).await?;
+            let renewed =
+                awaitable(timed_session.call(&RenewAs(vec![(Caller::Owner, self.id)]))).await?;
             return Ok(renewed.is_ok_and(|(_, ttls)| matches!(ttls[..], [Ok(1..)])));
         }
         Ok(renewed.is_ok_and(|it| it.ttl_seconds.iter().any(|ttl| *ttl > 0)))

@@ -10,7 +10,7 @@ use super::session::Session;
 use super::waits::{self, awaitable, public_calls};
 use crate::clock::{left, nanoseconds, now_ns, reliable_until_ns};
 use crate::error::{ClientError, EventError};
-use crate::lock_state::{LockError, LockLoss, LockState, judge};
+use crate::lock_state::{LockError, LockLoss, LockState, evaluate_lock};
 use crate::strategy::{ReadAt, Renewal};
 use margay_resources::lock::{Acquire, Acquired, Locks, Outcome, Refused};
 use margay_types::Overflow;
@@ -19,7 +19,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 /// The longest wait between two looks at the clock. Timers stand still while the machine is suspended.
-pub(super) const LOOK: Duration = Duration::from_millis(100);
+pub(super) const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A request for a lock that has its place in the queue. Dropping it withdraws it.
 #[derive(Debug)]
@@ -107,7 +107,7 @@ impl LockRequest {
         name: &str,
         wait: Option<Duration>,
     ) -> Result<Self, LockError> {
-        let until_ns = after(wait.unwrap_or(Duration::MAX));
+        let until_ns = deadline_after(wait.unwrap_or(Duration::MAX));
         let answer_ns = shared.client.driver().deadline_ns();
         let client = shared.client.read_at(ReadAt::Leader);
         let client = client.renewing(Renewal::Eager);
@@ -115,8 +115,9 @@ impl LockRequest {
         let session = awaitable(Session::new(client, shared.group).open()).await?;
         // The group keeps the time, too: a process that is stopped must not get a lock that it no longer wants.
         let wait = wait.map(|_| left(until_ns));
-        let asking = session.within(left(answer_ns));
-        let (acquired, events) = awaitable(asking.call_and_listen(&Acquire { name, wait })).await?;
+        let timed_session = session.within(left(answer_ns));
+        let (acquired, events) =
+            awaitable(timed_session.call_and_listen(&Acquire { name, wait })).await?;
         let (fence, events) = match acquired {
             Acquired::Granted { fence } => (fence, None),
             Acquired::Queued { fence } => (fence, Some(events)),
@@ -160,7 +161,7 @@ public_calls!(
             }
             // The grant may have waited in a stopped process. It counts once the session is known to live.
             let status = &self.session.own.status;
-            let known = status.until(|it| match (judge(it, now_ns()).0, it.end) {
+            let known = status.until(|it| match (evaluate_lock(it, now_ns()).0, it.end) {
                 (_, Some(why)) => Some(Err(ended(why))),
                 (state, None) => (state == LockState::Held).then_some(Ok(())),
             });
@@ -203,7 +204,7 @@ impl LockGuard {
     /// The state at this moment, by the clock: it is right even in the first instant after a pause of the process.
     #[must_use]
     pub fn state(&self) -> LockState {
-        self.judge().0
+        self.evaluate().0
     }
 
     /// Checks that the lock is not lost at this moment. It asks no server.
@@ -232,19 +233,19 @@ impl LockGuard {
     }
 
     async fn until<T>(&self, timeout: Duration, find: fn(LockState) -> Option<T>) -> Option<T> {
-        let until_ns = after(timeout);
+        let until_ns = deadline_after(timeout);
         loop {
-            let (state, lasts_ns) = self.judge();
+            let (state, lasts_ns) = self.evaluate();
             if find(state).is_some() || now_ns() >= until_ns {
                 return find(state);
             }
-            let time = left(lasts_ns.min(until_ns)).min(LOOK);
+            let time = left(lasts_ns.min(until_ns)).min(CLOCK_POLL_INTERVAL);
             waits::within(time, self.session.own.status.ended()).await;
         }
     }
 
-    fn judge(&self) -> (LockState, u64) {
-        let (state, lasts_ns) = judge(self.session.own.status.value(), now_ns());
+    fn evaluate(&self) -> (LockState, u64) {
+        let (state, lasts_ns) = evaluate_lock(self.session.own.status.value(), now_ns());
         match loss_of(state).or(self.loss.get().copied()) {
             Some(loss) => (
                 LockState::Lost(*self.loss.get_or_init(|| self.give_up(loss))),
@@ -276,6 +277,6 @@ const fn ended(why: Refusal) -> LockError {
     LockError::Lost(LockLoss::SessionEnded(why))
 }
 
-pub(super) fn after(time: Duration) -> u64 {
+pub(super) fn deadline_after(time: Duration) -> u64 {
     now_ns().saturating_add(nanoseconds(time))
 }

@@ -3,7 +3,7 @@
 //! Each client adds the calls whose signatures differ, in its `own.rs`.
 
 use super::session::Session;
-use super::sessions::Own;
+use super::sessions::OwnSessionGuard;
 use crate::calls::status::SessionState;
 use core::fmt;
 use core::ops::Deref;
@@ -19,17 +19,17 @@ use std::time::Duration;
 /// * It has a [`SessionState`], and its events tell of each change: it is suspended before its group can expire it.
 pub struct OwnSession<M> {
     session: Session<M>,
-    pub(super) own: Arc<Own>,
+    pub(super) own: Arc<OwnSessionGuard>,
 }
 
 impl<M> fmt::Debug for OwnSession<M> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = self.own.status.value();
+        let facts = self.own.status.value();
         let mut shown = formatter.debug_struct("OwnSession");
         shown
             .field("group", &self.session.group)
-            .field("id", &known.id);
-        shown.field("state", &known.state()).finish()
+            .field("id", &facts.id);
+        shown.field("state", &facts.state()).finish()
     }
 }
 
@@ -51,7 +51,7 @@ impl<M> Deref for OwnSession<M> {
 }
 
 impl<M: Machine> OwnSession<M> {
-    pub(super) fn new(opener: &Session<M>, own: Own) -> Self {
+    pub(super) fn new(opener: &Session<M>, own: OwnSessionGuard) -> Self {
         let (mut session, own) = (opener.clone(), Arc::new(own));
         session.own = Some(Arc::clone(&own));
         Self { session, own }

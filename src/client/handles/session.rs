@@ -1,7 +1,7 @@
 //! The session of a group, which opens when it is needed.
 
 use super::client::Client;
-use super::sessions::Own;
+use super::sessions::OwnSessionGuard;
 use crate::error::ClientError;
 use core::fmt;
 use core::marker::PhantomData;
@@ -21,7 +21,7 @@ pub struct Session<M> {
     pub(super) client: Client,
     pub(super) group: GroupId,
     /// Takes the place of the shared session.
-    pub(super) own: Option<Arc<Own>>,
+    pub(super) own: Option<Arc<OwnSessionGuard>>,
     /// Whether a command that nobody waits for any more is cancelled. Only the client on Tokio can be told so.
     pub(super) gives_up: bool,
     machine: PhantomData<fn() -> M>,
@@ -66,14 +66,14 @@ impl<M: Machine> Session<M> {
     /// A handle to the same session whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
-        self.through(self.client.within(timeout))
+        self.with_client(self.client.within(timeout))
     }
 
     /// A handle to the same session whose `Causal` and `Sequential` queries reflect all that was committed `age` before
     /// they were asked.
     #[must_use]
     pub fn no_staler_than(&self, age: Duration) -> Self {
-        self.through(self.client.no_staler_than(age))
+        self.with_client(self.client.no_staler_than(age))
     }
 
     /// A handle to the same session whose queries wait until the group has applied an entry after `index`, which is
@@ -83,10 +83,10 @@ impl<M: Machine> Session<M> {
     /// older version, and with a bound on staleness. So pause if the index of a quick answer has not moved.
     #[must_use]
     pub fn after(&self, index: Index) -> Self {
-        self.through(self.client.with(|strategy| strategy.after = Some(index)))
+        self.with_client(self.client.with(|strategy| strategy.after = Some(index)))
     }
 
-    fn through(&self, client: Client) -> Self {
+    fn with_client(&self, client: Client) -> Self {
         Self {
             client,
             group: self.group,
@@ -97,10 +97,10 @@ impl<M: Machine> Session<M> {
     }
 
     /// Why a session of the program's own has refused a call: it has ended, and no other takes its place.
-    pub(super) fn end_of_own(&self) -> Option<ClientError> {
-        let known = self.own.as_ref()?.status.value();
+    pub(super) fn own_session_error(&self) -> Option<ClientError> {
+        let facts = self.own.as_ref()?.status.value();
         Some(ClientError::Refused(
-            known.end.unwrap_or(Refusal::SessionClosed),
+            facts.end.unwrap_or(Refusal::SessionClosed),
         ))
     }
 }

@@ -30,10 +30,10 @@ pub struct Taker {
     attempt: Mutex<Option<Attempt>>,
 }
 
-type Attempt = Pin<Box<dyn Future<Output = Attempted> + Send>>;
+type Attempt = Pin<Box<dyn Future<Output = AttemptResult> + Send>>;
 
 /// What has come of one request.
-struct Attempted {
+struct AttemptResult {
     session: Option<OwnSession<Queues>>,
     asked_ns: u64,
     lease: Duration,
@@ -78,7 +78,7 @@ public_calls!(
                 if !taken.items.is_empty() {
                     return Ok(Some(taken));
                 }
-                if !waits || !is_woken(events, until).await {
+                if !waits || !await_ready(events, until).await {
                     return Ok(None);
                 }
             }
@@ -94,9 +94,9 @@ public_calls!(
                 return Ok(true);
             }
             let (until, request) = (Deadline::after(wait), self.request(0, Duration::ZERO, true));
-            let attempted = request.await;
-            self.session = attempted.session;
-            Ok(is_woken(attempted.answer?.1, until).await)
+            let result = request.await;
+            self.session = result.session;
+            Ok(await_ready(result.answer?.1, until).await)
         }
 
         /// Ends its leases, and waits until the group has confirmed that. Items that a dropped future had asked for are
@@ -167,11 +167,11 @@ impl Taker {
         *self.attempt() = Some(Box::pin(self.request(count, lease, waits)));
     }
 
-    async fn finish(&mut self) -> Attempted {
-        let attempted = self.attempt().as_mut().expect("it has begun").await;
+    async fn finish(&mut self) -> AttemptResult {
+        let result = self.attempt().as_mut().expect("it has begun").await;
         *self.attempt() = None;
-        (self.session, self.asked_ns) = (attempted.session.clone(), attempted.asked_ns);
-        attempted
+        (self.session, self.asked_ns) = (result.session.clone(), result.asked_ns);
+        result
     }
 
     /// The items that a dropped future had asked for, unless their lease has run out meanwhile.
@@ -179,7 +179,7 @@ impl Taker {
         if self.attempt().is_none() {
             return Ok(None);
         }
-        let Attempted {
+        let AttemptResult {
             asked_ns,
             lease,
             answer,
@@ -199,14 +199,14 @@ impl Taker {
         count: u32,
         lease: Duration,
         waits: bool,
-    ) -> impl Future<Output = Attempted> + use<> {
+    ) -> impl Future<Output = AttemptResult> + use<> {
         let (queue, dead, mut session) = (self.queue.clone(), self.dead, self.session.clone());
         async move {
             let mut take = Take::new(&queue.name, count, lease);
             (take.dead, take.waits) = (dead, waits);
             let asked_ns = now_ns();
             let answer = ask(&queue, &mut session, &take).await;
-            Attempted {
+            AttemptResult {
                 session,
                 asked_ns,
                 lease,
@@ -231,11 +231,11 @@ async fn ask(
         }
     };
     let (taken, events) = awaitable(session.call_and_listen(take)).await?;
-    Ok((complete(session, taken?).await?, events))
+    Ok((fetch_large_items(session, taken?).await?, events))
 }
 
 /// Returns whether it is worth asking again before the time is over.
-async fn is_woken(mut events: Events<Ready>, until: Deadline) -> bool {
+async fn await_ready(mut events: Events<Ready>, until: Deadline) -> bool {
     loop {
         match awaitable(events.next_within(until.left().unwrap_or_default())).await {
             Err(EventError::TimedOut) => return false,
@@ -246,7 +246,10 @@ async fn is_woken(mut events: Events<Ready>, until: Deadline) -> bool {
 }
 
 /// Fetches the items that were too large for the output.
-async fn complete(session: &Session<Queues>, mut taken: Taken) -> Result<Taken, QueueError> {
+async fn fetch_large_items(
+    session: &Session<Queues>,
+    mut taken: Taken,
+) -> Result<Taken, QueueError> {
     let receipt = |id: u64| Receipt::new(taken.fence, id);
     let all: Vec<Receipt> = taken.items.iter().map(|it| receipt(it.id)).collect();
     for item in taken.items.iter_mut().filter(|it| it.is_left_out) {

@@ -23,7 +23,7 @@ impl FromStr for Endpoint {
         if let Some((scheme, _)) = text.split_once("://") {
             return Err(format!("remove `{scheme}://`: write a node as HOST:PORT"));
         }
-        if text.contains(|letter: char| letter.is_whitespace() || ",;".contains(letter)) {
+        if text.contains(|character: char| character.is_whitespace() || ",;".contains(character)) {
             return Err("separate nodes with commas: n1:7400,n2:7400".to_owned());
         }
         // The resolver would read a number as an IP address.
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn what_names_no_node_is_refused_with_what_would() {
-        for (text, told) in [
+        for (text, response) in [
             ("", "HOST:PORT"),
             (":7400", "HOST:PORT"),
             ("2", "a number is no address"),
@@ -118,7 +118,7 @@ mod tests {
             ("n1:7400 n2:7400", "with commas"),
         ] {
             let refused = text.parse::<Endpoint>().expect_err("it names none");
-            assert!(refused.contains(told), "{text}: {refused}");
+            assert!(refused.contains(response), "{text}: {refused}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Rates as people write them: `5000`, `200k`, `1.5M`, `10_000/s`.
 
-use super::size::whole;
+use super::size::scale_exactly;
 
 /// Units and their factors.
 const UNITS: [(&str, u64); 4] = [("k", 1_000), ("K", 1_000), ("M", 1_000_000), ("", 1)];
@@ -19,7 +19,7 @@ pub fn rate(text: &str) -> Result<u64, String> {
         .iter()
         .find_map(|(unit, factor)| Some((text.strip_suffix(*unit)?, *factor)));
     let (number, factor) = unit.unwrap_or((text, 1));
-    whole(number.trim_end(), factor).ok_or_else(|| EXAMPLE.to_owned())
+    scale_exactly(number.trim_end(), factor).ok_or_else(|| EXAMPLE.to_owned())
 }
 
 #[cfg(test)]

@@ -22,8 +22,10 @@ const EXAMPLE: &str = "it must be a size in bytes, such as 67108864 or 64MiB";
 /// A text that says what a size looks like.
 pub fn size(text: &str) -> Result<u64, String> {
     let text = text.trim();
-    let is_digit = |letter: char| letter.is_ascii_digit() || "._".contains(letter);
-    let end = text.find(|letter| !is_digit(letter)).unwrap_or(text.len());
+    let is_digit = |character: char| character.is_ascii_digit() || "._".contains(character);
+    let end = text
+        .find(|character| !is_digit(character))
+        .unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let unit = unit.trim_start();
     let known = UNITS
@@ -32,19 +34,19 @@ pub fn size(text: &str) -> Result<u64, String> {
     let Some((_, factor)) = known else {
         return Err(match unit.trim_end_matches(['b', 'B']) {
             "k" | "K" | "m" | "M" | "g" | "G" | "t" | "T" if !number.is_empty() => {
-                let letter = unit.chars().next().unwrap_or('K').to_ascii_uppercase();
+                let character = unit.chars().next().unwrap_or('K').to_ascii_uppercase();
                 format!(
-                    "`{unit}` may mean thousands or {letter}iB: write {number}{letter}iB, or the bytes"
+                    "`{unit}` may mean thousands or {character}iB: write {number}{character}iB, or the bytes"
                 )
             }
             _ => EXAMPLE.to_owned(),
         });
     };
-    whole(number, *factor).ok_or_else(|| EXAMPLE.to_owned())
+    scale_exactly(number, *factor).ok_or_else(|| EXAMPLE.to_owned())
 }
 
 /// A decimal number times a factor; `None` when the result is not a whole number.
-pub(super) fn whole(number: &str, factor: u64) -> Option<u64> {
+pub(super) fn scale_exactly(number: &str, factor: u64) -> Option<u64> {
     let digits = number.replace('_', "");
     let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, "0"));
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

@@ -32,11 +32,13 @@ pub fn time(text: &str) -> Result<Duration, String> {
     let mut sum_ns: u64 = 0;
     let example = || EXAMPLE.to_owned();
     loop {
-        let is_digit = |letter: char| letter.is_ascii_digit() || "._".contains(letter);
-        let end = rest.find(|letter| !is_digit(letter)).ok_or_else(example)?;
+        let is_digit = |character: char| character.is_ascii_digit() || "._".contains(character);
+        let end = rest
+            .find(|character| !is_digit(character))
+            .ok_or_else(example)?;
         let (number, behind) = rest.split_at(end);
         let behind = behind.trim_start();
-        let end = behind.find(|letter: char| !letter.is_ascii_alphabetic());
+        let end = behind.find(|character: char| !character.is_ascii_alphabetic());
         let (unit, behind) = behind.split_at(end.unwrap_or(behind.len()));
         let factor_ns = unit_ns(unit).ok_or_else(example)?;
         let part_ns = nanoseconds(number, factor_ns).ok_or_else(example)?;
@@ -75,11 +77,11 @@ fn nanoseconds(number: &str, factor_ns: u64) -> Option<u64> {
         .unwrap_or(u64::MAX)
         .saturating_mul(factor_ns);
     let mut fraction_ns = 0;
-    let mut place_ns = factor_ns;
+    let mut digit_unit_ns = factor_ns;
     for digit in fraction.bytes() {
         let digit = u64::from(digit - b'0');
-        fraction_ns += place_ns * digit / 10;
-        place_ns /= 10;
+        fraction_ns += digit_unit_ns * digit / 10;
+        digit_unit_ns /= 10;
     }
     Some(whole_ns.saturating_add(fraction_ns))
 }

@@ -3,9 +3,9 @@
 //! An address may have passed to a node of another cluster. Whoever asks only the first endpoint that answers would
 //! then read and write there.
 
-use super::asking::{PAUSE, ask};
 use super::deadline::Deadline;
 use super::error::OperatorError;
+use super::requests::{PAUSE, ask};
 use core::fmt;
 use margay_types::ClusterId;
 use margay_wire::Refusal;
@@ -16,10 +16,10 @@ use std::time::Duration;
 use thiserror::Error;
 
 /// Silent endpoints get a quarter of the timeout, but no more than this.
-const PATIENCE_MAX: Duration = Duration::from_secs(2);
+const SILENT_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// What they get once most endpoints have named the same cluster.
-const PATIENCE_OF_MAJORITY: Duration = Duration::from_millis(200);
+const MAJORITY_GRACE: Duration = Duration::from_millis(200);
 
 /// An endpoint, and the cluster of the node that answers there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,16 +89,17 @@ pub fn choose_cluster(
         (None, [_]) => &[],
         _ => endpoints,
     };
-    let (mut seen, mut failure) = sight(asked, expected, deadline);
+    let (mut seen, mut failure) = identify_clusters(asked, expected, deadline);
     while expected.is_some() && seen.is_empty() {
         if !deadline.pause(PAUSE) {
             return Err(ChoiceError::Unanswered(failure));
         }
-        (seen, failure) = sight(asked, expected, deadline);
+        (seen, failure) = identify_clusters(asked, expected, deadline);
     }
     let is_unknown = |address: &&String| seen.iter().all(|it| it.address != **address);
     let unknown = endpoints.iter().filter(is_unknown).cloned().collect();
-    let (members, strangers): (Vec<_>, Vec<_>) = seen.into_iter().partition(|it| it.is(expected));
+    let (members, strangers): (Vec<_>, Vec<_>) =
+        seen.into_iter().partition(|it| it.has_name(expected));
     if members.iter().any(|it| it.cluster != members[0].cluster) {
         return Err(ChoiceError::Several(members));
     }
@@ -114,7 +115,7 @@ pub fn choose_cluster(
 }
 
 /// The clusters at the endpoints that answer in time, in the order of the list, and why another one names none.
-fn sight(
+fn identify_clusters(
     endpoints: &[String],
     expected: Option<&str>,
     deadline: Deadline,
@@ -130,15 +131,18 @@ fn sight(
     drop(sender);
     let address = endpoints.join(",");
     let (mut seen, mut failure) = (Vec::new(), OperatorError::TimedOut { address });
-    let mut patience = deadline.share(4).at_most(PATIENCE_MAX);
+    let mut silent_deadline = deadline.share(4).at_most(SILENT_TIMEOUT_MAX);
     loop {
-        let members = seen.iter().filter(|it: &&Sighting| it.is(expected)).count();
+        let members = seen
+            .iter()
+            .filter(|it: &&Sighting| it.has_name(expected))
+            .count();
         if members * 2 > endpoints.len() {
-            patience = patience.at_most(PATIENCE_OF_MAJORITY);
+            silent_deadline = silent_deadline.at_most(MAJORITY_GRACE);
         }
         let wait = match expected.is_some() && members == 0 {
             true => deadline,
-            false => patience,
+            false => silent_deadline,
         };
         match receiver.recv_timeout(wait.left().unwrap_or_default()) {
             Ok(Ok(sighting)) => seen.push(sighting),
@@ -165,7 +169,7 @@ impl Sighting {
         }
     }
 
-    fn is(&self, expected: Option<&str>) -> bool {
+    fn has_name(&self, expected: Option<&str>) -> bool {
         expected.is_none_or(|name| name == self.name)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::error::Conclusion;
-use crate::fake_server::{Memory, TIMEOUT, dead_address, keyspace, serve, serve_from};
+use crate::fake_server::{ServerState, TIMEOUT, dead_address, keyspace, serve, serve_from};
 use std::net::TcpListener;
 
 fn create(endpoints: &[String], timeout: Duration) -> Result<KeyspaceCreated, OperatorError> {
@@ -33,9 +33,9 @@ fn a_node_that_hangs_keeps_nobody_from_the_next_one() {
 
 #[test]
 fn a_blank_node_does_not_speak_for_the_cluster() {
-    let blank = Memory {
+    let blank = ServerState {
         is_blank: true,
-        ..Memory::default()
+        ..ServerState::default()
     };
     let blank = serve_from(blank).0;
     let endpoints = [blank.clone(), serve(None)];
@@ -50,10 +50,10 @@ fn a_blank_node_does_not_speak_for_the_cluster() {
 /// The next leader is elected a moment later. Until then the node keeps answering that it does not lead.
 #[test]
 fn while_a_leader_is_elected_the_cluster_is_asked_until_the_deadline() {
-    let follower = Memory {
+    let follower = ServerState {
         dead_leader: Some(dead_address()),
         refuses: 5,
-        ..Memory::default()
+        ..ServerState::default()
     };
     let (address, memory) = serve_from(follower);
     assert_eq!(
@@ -75,10 +75,10 @@ fn nodes_that_all_hang_are_late_and_nobody_waits_longer_for_them() {
 /// about the request.
 #[test]
 fn what_a_leader_took_with_it_stays_unknown() {
-    let stepping_down = Memory {
+    let stepping_down = ServerState {
         steps_down: true,
         refuses: u32::MAX,
-        ..Memory::default()
+        ..ServerState::default()
     };
     let endpoints = [serve_from(stepping_down).0];
     let error = create(&endpoints, Duration::from_secs(2)).expect_err("nobody leads");
@@ -106,17 +106,18 @@ impl Question for Acting {
 #[test]
 fn an_order_that_was_not_confirmed_stays_unknown() {
     let endpoints = [true, false].map(|is_not_ready| {
-        let memory = Memory {
+        let memory = ServerState {
             is_not_ready,
             refuses: u32::MAX,
-            ..Memory::default()
+            ..ServerState::default()
         };
         serve_from(memory).0
     });
     for endpoints in [&endpoints[..], &endpoints[..1]] {
         let deadline = Deadline::after(TIMEOUT);
         let mut greeter = greeter::Greeter::new(endpoints, deadline);
-        let error = asking::round(&mut greeter, &Acting, deadline).expect_err("nobody confirms");
+        let error =
+            requests::ask_each_once(&mut greeter, &Acting, deadline).expect_err("nobody confirms");
         assert_eq!(error.conclusion(), Conclusion::Unknown, "{error:?}");
     }
 }
@@ -125,9 +126,9 @@ fn an_order_that_was_not_confirmed_stays_unknown() {
 /// itself.
 #[test]
 fn a_cluster_without_a_leader_ends_as_not_applied() {
-    let leaderless = Memory {
+    let leaderless = ServerState {
         refuses: u32::MAX,
-        ..Memory::default()
+        ..ServerState::default()
     };
     let endpoints = [serve_from(leaderless).0];
     let fail = |ms| create(&endpoints, Duration::from_millis(ms)).expect_err("nobody leads");

@@ -1,9 +1,9 @@
 //! Which nodes are full, when a command was refused for lack of space.
 
-use super::asking::{ask, ask_cluster};
 use super::deadline::Deadline;
-use super::detours::locate;
+use super::endpoint_fallback::locate;
 use super::error::OperatorError;
+use super::requests::{ask, ask_cluster};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{MapNode, MapRequest, SpaceMark, StatusRequest};
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
         from_group: GroupId::SYSTEM,
         groups_max: 1,
     };
-    let look = |node: &MapNode| {
+    let check_node = |node: &MapNode| {
         let status = ask(&addresses[&node.node], &request, deadline).ok()?;
         // The code of the disk also stands for a forecast.
         let has_disk_space = status.shards.iter().all(|it| it.space == SpaceMark::Free);
@@ -72,7 +72,7 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
         // A process that is short of memory itself may get no thread.
         let spawn = |node| {
             thread::Builder::new()
-                .spawn_scoped(scope, move || look(node))
+                .spawn_scoped(scope, move || check_node(node))
                 .ok()
         };
         let asked: Vec<_> = map.nodes.iter().filter_map(spawn).collect();

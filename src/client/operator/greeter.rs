@@ -16,27 +16,27 @@ use std::thread;
 use std::time::Duration;
 
 /// A node that is silent for this long is busy or hangs. The next node is then greeted in parallel.
-const PATIENCE: Duration = Duration::from_millis(200);
+const NEXT_NODE_DELAY: Duration = Duration::from_millis(200);
 
 /// The nodes of a list, and which of them have not answered the greeting yet.
 pub(super) struct Greeter<'a> {
     endpoints: &'a [String],
     deadline: Deadline,
-    sender: Sender<Greeted>,
-    receiver: Receiver<Greeted>,
+    sender: Sender<GreetingResult>,
+    receiver: Receiver<GreetingResult>,
     /// Whether the node at this position of the list still owes an answer.
     is_awaited: Vec<bool>,
 }
 
 /// The position of a node in the list, and a connection to it or the reason why there is none.
-pub(super) type Greeted = (usize, Result<Link, OperatorError>);
+pub(super) type GreetingResult = (usize, Result<Link, OperatorError>);
 
 /// One pass over the list, which greets each node once.
 pub(super) struct Round<'a, 'b> {
     greeter: &'a mut Greeter<'b>,
     next: usize,
     /// Whether a node answered in this round. The round then waits only briefly for the others.
-    is_somebody_there: bool,
+    has_answer: bool,
 }
 
 impl<'a> Greeter<'a> {
@@ -56,69 +56,69 @@ impl<'a> Greeter<'a> {
         Round {
             greeter: self,
             next: 0,
-            is_somebody_there: false,
+            has_answer: false,
         }
     }
 
-    fn greet(&mut self, place: usize) {
-        if std::mem::replace(&mut self.is_awaited[place], true) {
+    fn greet(&mut self, position: usize) {
+        if std::mem::replace(&mut self.is_awaited[position], true) {
             return;
         }
-        let (address, deadline) = (self.endpoints[place].clone(), self.deadline);
+        let (address, deadline) = (self.endpoints[position].clone(), self.deadline);
         let sender = self.sender.clone();
         let greeting = move || {
             // The caller may be gone.
-            let _ = sender.send((place, Link::open(&address, deadline)));
+            let _ = sender.send((position, Link::open(&address, deadline)));
         };
         let started = thread::Builder::new()
             .name("greeting".to_owned())
             .spawn(greeting);
         if let Err(error) = started {
-            let address = self.endpoints[place].clone();
+            let address = self.endpoints[position].clone();
             let reason = error.to_string();
             let refused = OperatorError::NotReached { address, reason };
-            let _ = self.sender.send((place, Err(refused)));
+            let _ = self.sender.send((position, Err(refused)));
         }
     }
 
-    fn take(&mut self, patience: Duration) -> Option<Greeted> {
-        let greeted = self.receiver.recv_timeout(patience).ok()?;
-        self.is_awaited[greeted.0] = false;
-        Some(greeted)
+    fn take(&mut self, timeout: Duration) -> Option<GreetingResult> {
+        let result = self.receiver.recv_timeout(timeout).ok()?;
+        self.is_awaited[result.0] = false;
+        Some(result)
     }
 }
 
 impl Iterator for Round<'_, '_> {
-    type Item = Greeted;
+    type Item = GreetingResult;
 
-    fn next(&mut self) -> Option<Greeted> {
+    fn next(&mut self) -> Option<GreetingResult> {
         let count = self.greeter.endpoints.len();
         while self.next < count {
             self.greeter.greet(self.next);
             self.next += 1;
-            if let Some(greeted) = self.greeter.take(PATIENCE) {
-                self.is_somebody_there |= greeted.1.is_ok();
-                return Some(greeted);
+            if let Some(result) = self.greeter.take(NEXT_NODE_DELAY) {
+                self.has_answer |= result.1.is_ok();
+                return Some(result);
             }
         }
-        let place = self.greeter.is_awaited.iter().position(|it| *it)?;
+        let position = self.greeter.is_awaited.iter().position(|it| *it)?;
         let left = self.greeter.deadline.left().unwrap_or_default();
-        let patience = if self.is_somebody_there {
-            left.min(PATIENCE)
+        let timeout = if self.has_answer {
+            left.min(NEXT_NODE_DELAY)
         } else {
             // The greeting itself reports that its deadline has passed, a moment later.
-            left + PATIENCE
+            left + NEXT_NODE_DELAY
         };
-        let greeted = self.greeter.take(patience);
-        if greeted.is_none() && !self.is_somebody_there {
+        let result = self.greeter.take(timeout);
+        if result.is_none() && !self.has_answer {
             // The kernel rounds long timeouts of sockets up, so that report may come too late.
             self.greeter.is_awaited.fill(false);
-            let address = self.greeter.endpoints[place].clone();
-            return Some((place, Err(OperatorError::TimedOut { address })));
+            let address = self.greeter.endpoints[position].clone();
+            return Some((position, Err(OperatorError::TimedOut { address })));
         }
-        let greeted = greeted?;
-        self.is_somebody_there |= greeted.1.is_ok();
-        Some(greeted)
+        let result = result?;
+        self.has_answer |= result.1.is_ok();
+        Some(result)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Asks the leader of a group, wherever it is. The endpoints need not have a replica of the group.
 
-use super::asking::{PAUSE, Tries, ask_cluster, round};
 use super::deadline::Deadline;
 use super::error::OperatorError;
 use super::greeter::Greeter;
 use super::question::Question;
+use super::requests::{FailedAttempts, PAUSE, ask_cluster, ask_each_once};
 use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub fn ask_leader<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Option<Q::Answer>, OperatorError> {
-    let mut tries = Tries::default();
+    let mut attempts = FailedAttempts::default();
     let mut members = members_of(map, group);
     while let Some(known) = members.clone() {
         let others = endpoints.iter().filter(|it| !known.contains(it));
@@ -31,13 +31,13 @@ pub fn ask_leader<Q: Question>(
         let mut greeter = Greeter::new(&addresses, deadline);
         let mut fresh = Deadline::after(MAP_AGE_MAX);
         while members.as_ref() == Some(&known) {
-            let error = match round(&mut greeter, question, deadline) {
+            let error = match ask_each_once(&mut greeter, question, deadline) {
                 Ok(answer) => return Ok(Some(answer)),
                 Err(error) => error,
             };
-            let is_settled = tries.note(question.effect(), &error);
+            let is_settled = attempts.note(question.effect(), &error);
             if is_settled || !deadline.pause(PAUSE) {
-                return Err(tries.conclude(error));
+                return Err(attempts.conclude(error));
             }
             if fresh.left().is_none() {
                 let read = ask_cluster(&addresses, &MapRequest, deadline.at_most(MAP_AGE_MAX));

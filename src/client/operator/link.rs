@@ -39,18 +39,18 @@ impl Link {
         Self::open_at(address, &resolve(address, deadline)?, deadline)
     }
 
-    /// Connects to the first of `places` that accepts, as the node `address`, and exchanges hellos.
+    /// Connects to the first of `socket_addresses` that accepts, as the node `address`, and exchanges hellos.
     pub(super) fn open_at(
         address: &str,
-        places: &[SocketAddr],
+        socket_addresses: &[SocketAddr],
         deadline: Deadline,
     ) -> Result<Self, OperatorError> {
         let mut last = io::Error::from(ErrorKind::TimedOut);
-        for (tried, place) in places.iter().enumerate() {
-            let share = deadline.share(places.len() - tried);
+        for (tried, socket_address) in socket_addresses.iter().enumerate() {
+            let share = deadline.share(socket_addresses.len() - tried);
             // Also a caller that was held up should learn that nothing listens.
             let left = share.left().unwrap_or(ATTEMPT_MIN);
-            let connected = TcpStream::connect_timeout(place, left);
+            let connected = TcpStream::connect_timeout(socket_address, left);
             match connected.and_then(|it| Socket::new(it, address, deadline)) {
                 Ok(stream) => {
                     let mut link = Self {
@@ -69,7 +69,7 @@ impl Link {
                 Err(error) => last = error,
             }
         }
-        Err(lost(address, Effect::Reads, &last))
+        Err(connection_error(address, Effect::Reads, &last))
     }
 
     /// The node, as the caller wrote it.
@@ -110,31 +110,31 @@ impl Link {
         let mut bytes = [0; HELLO_BYTES];
         let mut filled = 0;
         while let Some(rest) = bytes.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-            self.limit()?;
+            self.set_timeouts()?;
             match self.stream.read(rest) {
                 Ok(0) if filled > 0 => {
-                    return Err(self.stranger("it closed the connection without a hello"));
+                    return Err(self.not_margay("it closed the connection without a hello"));
                 }
-                Ok(0) => return Err(self.lost(&ErrorKind::ConnectionReset.into())),
+                Ok(0) => return Err(self.connection_error(&ErrorKind::ConnectionReset.into())),
                 Ok(count) => filled += count,
-                Err(error) => return Err(self.lost(&error)),
+                Err(error) => return Err(self.connection_error(&error)),
             }
         }
         let hello = Hello::decode(&bytes).map_err(|error| {
             match matches!(error, WireError::BadChecksum { .. }) {
-                true => self.lost(&io::Error::other(error)),
-                false => self.stranger(error),
+                true => self.connection_error(&io::Error::other(error)),
+                false => self.not_margay(error),
             }
         })?;
         self.has_checksums = !self.stream.is_secure() && Checksums::are_known_by(&hello);
         if let Some(code @ AnyCode::TlsRequired) = Hello::exact_refusal(&bytes) {
-            return Err(self.lost(&io::Error::other(code.text())));
+            return Err(self.connection_error(&io::Error::other(code.text())));
         }
         self.newest_rules = Rules::new(hello.protocol_max);
-        self.demand_welcome(&hello)
+        self.require_accepted(&hello)
     }
 
-    fn demand_welcome(&self, hello: &Hello) -> Result<(), OperatorError> {
+    fn require_accepted(&self, hello: &Hello) -> Result<(), OperatorError> {
         let address = self.address.clone();
         if hello.common_version().is_none() || hello.refusal == Some(Code::VersionRefused) {
             return Err(OperatorError::OtherProtocol {
@@ -149,7 +149,7 @@ impl Link {
         Err(match Refusal::without_detail(code) {
             Some(Refusal::OtherCluster) => OperatorError::OtherCluster { address },
             Some(refusal) => OperatorError::Refused { address, refusal },
-            None => self.stranger(format_args!(
+            None => self.not_margay(format_args!(
                 "its hello contains an unexpected refusal: {}",
                 code.text()
             )),
@@ -157,24 +157,25 @@ impl Link {
     }
 
     fn send(&mut self, bytes: &[u8]) -> Result<(), OperatorError> {
-        self.limit()?;
+        self.set_timeouts()?;
         self.stream
             .write_all(bytes)
-            .map_err(|error| self.lost(&error))
+            .map_err(|error| self.connection_error(&error))
     }
 
     fn answer<Q: Question>(&mut self) -> Result<Q::Answer, OperatorError> {
         let mut splitter = Splitter::default();
         let mut piece = vec![0; PIECE_BYTES];
         loop {
-            self.limit()?;
+            self.set_timeouts()?;
             let count = match self.stream.read(&mut piece) {
-                Ok(0) => return Err(self.lost(&ErrorKind::UnexpectedEof.into())),
+                Ok(0) => return Err(self.connection_error(&ErrorKind::UnexpectedEof.into())),
                 Ok(count) => count,
-                Err(error) => return Err(self.lost(&error)),
+                Err(error) => return Err(self.connection_error(&error)),
             };
             for frame in splitter.split_any(piece.get(..count).unwrap_or_default()) {
-                let frame = frame.map_err(|error| self.lost(&io::Error::other(error)))?;
+                let frame =
+                    frame.map_err(|error| self.connection_error(&io::Error::other(error)))?;
                 if frame.kind == AnyKind::Response && frame.request == REQUEST {
                     return self.read::<Q>(frame);
                 }
@@ -183,9 +184,11 @@ impl Link {
     }
 
     fn read<Q: Question>(&self, frame: AnyFrame<'_>) -> Result<Q::Answer, OperatorError> {
-        let response = response(frame.body).map_err(|error| self.garbled(error))?;
+        let response = response(frame.body).map_err(|error| self.decode_error(error))?;
         match response.answer {
-            Answer::Done(output) => read_answer::<Q>(output).map_err(|error| self.garbled(error)),
+            Answer::Done(output) => {
+                read_answer::<Q>(output).map_err(|error| self.decode_error(error))
+            }
             Answer::Refused(refusal) => Err(OperatorError::Refused {
                 address: self.address.clone(),
                 refusal,
@@ -194,23 +197,23 @@ impl Link {
     }
 
     /// Limits the next socket call to the remaining time.
-    fn limit(&self) -> Result<(), OperatorError> {
+    fn set_timeouts(&self) -> Result<(), OperatorError> {
         let Some(left) = self.deadline.left() else {
-            return Err(self.lost(&ErrorKind::TimedOut.into()));
+            return Err(self.connection_error(&ErrorKind::TimedOut.into()));
         };
         let stream = self.stream.stream();
         stream
             .set_read_timeout(Some(left))
             .and_then(|()| stream.set_write_timeout(Some(left)))
-            .map_err(|error| self.lost(&error))
+            .map_err(|error| self.connection_error(&error))
     }
 
-    fn lost(&self, error: &io::Error) -> OperatorError {
-        lost(&self.address, self.effect, error)
+    fn connection_error(&self, error: &io::Error) -> OperatorError {
+        connection_error(&self.address, self.effect, error)
     }
 
     /// The other side sent something that is not a hello.
-    fn stranger(&self, reason: impl Display) -> OperatorError {
+    fn not_margay(&self, reason: impl Display) -> OperatorError {
         OperatorError::NotMargay {
             address: self.address.clone(),
             reason: reason.to_string(),
@@ -218,10 +221,10 @@ impl Link {
     }
 
     /// The hello was valid, but the answer is not. After a change, the outcome is therefore unknown.
-    fn garbled(&self, reason: impl Display) -> OperatorError {
+    fn decode_error(&self, reason: impl Display) -> OperatorError {
         let reason = format!("cannot decode its answer: {reason}");
         match self.effect {
-            Effect::Reads => self.stranger(reason),
+            Effect::Reads => self.not_margay(reason),
             Effect::Changes => OperatorError::OutcomeUnknown {
                 address: self.address.clone(),
                 reason,
@@ -232,7 +235,7 @@ impl Link {
 
 /// The error for a lost connection. A request that only reads has changed nothing; for one that changes something, the
 /// outcome is unknown.
-fn lost(address: &str, effect: Effect, error: &io::Error) -> OperatorError {
+fn connection_error(address: &str, effect: Effect, error: &io::Error) -> OperatorError {
     let address = address.to_owned();
     // A read or write that times out reports `WouldBlock`.
     let is_late = matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock);

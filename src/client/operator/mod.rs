@@ -8,10 +8,9 @@
 //! Requests that change nothing can be repeated on any node. Requests that change something are designed to be safe to
 //! repeat. Still, when such a request was sent and not answered, the error says that the outcome is unknown.
 
-mod asking;
 mod cluster_choice;
 mod deadline;
-mod detours;
+mod endpoint_fallback;
 mod error;
 mod full_nodes;
 mod greeter;
@@ -19,19 +18,20 @@ mod leader;
 mod link;
 pub(crate) mod name;
 mod question;
+mod requests;
 mod socket;
 
 pub use crate::local_route::set_local_route;
-pub use asking::{Line, PAUSE, ask, ask_at, ask_cluster};
 pub use cluster_choice::{ChoiceError, ChosenCluster, Sighting, choose_cluster};
 pub use deadline::Deadline;
-pub use detours::locate;
+pub use endpoint_fallback::locate;
 pub use error::OperatorError;
 pub use full_nodes::{FullNode, full_nodes};
 pub use leader::ask_leader;
 pub use margay_wire::admin::{Claim, Claimed};
 pub use name::resolve;
 pub use question::{Effect, Question};
+pub use requests::{Line, PAUSE, ask, ask_at, ask_cluster};
 pub use socket::Socket;
 
 use link::Link;
@@ -116,8 +116,8 @@ pub fn keyspace_list(
 /// the cluster's own choice, if groups with the machine exist, or a node does not say what it has.
 #[must_use]
 pub fn version_of_all(endpoints: &[String], machine: &str, timeout: Duration) -> u32 {
-    let patience = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);
-    try_version_of_all(endpoints, machine, Deadline::after(patience)).unwrap_or(1)
+    let versions_timeout = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);
+    try_version_of_all(endpoints, machine, Deadline::after(versions_timeout)).unwrap_or(1)
 }
 
 /// The nodes have a quarter of the timeout to say which versions they have, and at least this long.
@@ -135,9 +135,9 @@ pub fn try_version_of_all(
     let mut versions = Vec::new();
     let map = ask_cluster(endpoints, &MapRequest, deadline)?;
     for address in locate(endpoints, &map.nodes, deadline).values() {
-        let told = ask(address, &UpgradeRequest::default(), deadline)?;
-        let offer = told.machines.iter().find(|it| it.name == machine);
-        match offer.filter(|it| it.in_force.is_none() && told.rules_in_force != Rules::FIRST) {
+        let response = ask(address, &UpgradeRequest::default(), deadline)?;
+        let offer = response.machines.iter().find(|it| it.name == machine);
+        match offer.filter(|it| it.in_force.is_none() && response.rules_in_force != Rules::FIRST) {
             Some(offer) => versions.push(offer.newest),
             None => return Ok(1),
         }
@@ -200,16 +200,16 @@ pub fn keyspace_delete(
 /// See [`OperatorError`]. Nothing is changed.
 pub fn slot_map(endpoints: &[String], timeout: Duration) -> Result<SlotMap, OperatorError> {
     let deadline = Deadline::after(timeout);
-    let told = ask_cluster(endpoints, &SlotMapRequest::All, deadline);
-    if is_not_understood(&told) {
+    let response = ask_cluster(endpoints, &SlotMapRequest::All, deadline);
+    if is_not_understood(&response) {
         return ask_cluster(endpoints, &MapRequest, deadline).map(SlotMap::from);
     }
-    told
+    response
 }
 
 /// An older server refuses a request that it does not know as a bad request.
-fn is_not_understood<T>(told: &Result<T, OperatorError>) -> bool {
-    let refusal = told.as_ref().err().and_then(OperatorError::refusal);
+fn is_not_understood<T>(response: &Result<T, OperatorError>) -> bool {
+    let refusal = response.as_ref().err().and_then(OperatorError::refusal);
     refusal == Some(&Refusal::BadRequest)
 }
 

@@ -128,7 +128,7 @@ questions! {
     OptionsRequest: TRUST, Changes if |it| it.change.as_ref().is_some_and(|it| !it.is_plan);
     RecoveryPromise: MEMBERS, Changes if |it| it.0.ballot != Ballot::default();
     RecoveryRestart: MEMBERS, Changes;
-    RecoveryStep: MEMBERS, Changes if |it| !is_look(it.action);
+    RecoveryStep: MEMBERS, Changes if |it| !is_read_only(it.action);
     ReplicaRecover: HEALING, Changes if |it| it.step != RecoverStep::Look;
     ReplicaReplace: HEALING, Changes if |it| it.intent == Intent::Begin;
     RestoreStep: RESTORING, Changes if |it| !matches!(it.action, RestoreAction::Look);
@@ -137,7 +137,7 @@ questions! {
     UpgradeRequest: FIRST, Changes if |it| it.raise.is_some();
 }
 
-const fn is_look(action: RecoveryAction) -> bool {
+const fn is_read_only(action: RecoveryAction) -> bool {
     matches!(
         action,
         RecoveryAction::Step(RecoverStep::Look) | RecoveryAction::StepWithout(_, RecoverStep::Look)

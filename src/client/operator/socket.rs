@@ -24,7 +24,7 @@ impl Socket {
     /// # Errors
     /// Those of the socket, or why one side refuses the other. The node may also say so at the first read.
     pub fn new(stream: TcpStream, address: &str, deadline: Deadline) -> io::Result<Self> {
-        let place = stream.peer_addr()?;
+        let peer_address = stream.peer_addr()?;
         let channel = Tls::default_of_process().map(|tls| tls.channel(address));
         let mut socket = Self::of(stream, channel.transpose().map_err(io::Error::other)?)?;
         match socket.shake_hands(deadline) {
@@ -32,7 +32,7 @@ impl Socket {
             Err(error) => {
                 let may_fall_back = socket.channel.as_ref().is_some_and(Channel::may_fall_back);
                 let left = deadline.left().filter(|_| may_fall_back).ok_or(error)?;
-                Self::of(TcpStream::connect_timeout(&place, left)?, None)
+                Self::of(TcpStream::connect_timeout(&peer_address, left)?, None)
             }
         }
     }

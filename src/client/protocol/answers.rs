@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | not the leader, leadership lost | find the leader, attach there, resend everything unanswered |
 //! | not ready | wait, then resend from this command on |
-//! | overloaded, no space, window full, stopped | the same, with fewer at a time: see `allowance`, `overload` |
+//! | overloaded, no space, window full, stopped | the same, with fewer at a time: see `congestion`, `overload` |
 //! | no space for a while, and later commands wait | the command is skipped, because those may free space |
 //! | next is n | resend from n on |
 //! | too large, bad operation, denied | the command completes with this refusal, and its number is skipped |
@@ -15,11 +15,11 @@
 
 use super::Protocol;
 use super::completion::Completion;
-use super::number::{GENERATION_MASK, Kind, Number, SEQUENCE_MASK};
 use super::reaction::Reaction;
+use super::request_number::{GENERATION_MASK, RequestKind, RequestNumber, SEQUENCE_MASK};
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
-use crate::protocol::events::Stream;
+use crate::protocol::events::StreamState;
 use crate::protocol::state::session::Binding;
 use margay_types::SequenceNumber;
 use margay_wire::client::{self, Answer, Attachment, Response, ResponseHead};
@@ -39,42 +39,44 @@ impl Protocol {
         body: &[u8],
     ) -> Result<(), WireError> {
         let response = client::response(body)?;
-        let Some(number) = Number::unpack(number) else {
+        let Some(number) = RequestNumber::unpack(number) else {
             return Err(WireError::BadNumber {
                 what: "request number",
                 number,
             });
         };
         match number.kind {
-            Kind::Command => {
+            RequestKind::Command => {
                 if client::is_unreceived(body) {
                     self.note_unreceived(number);
                 }
                 self.on_command_answer(number, response);
             }
-            Kind::Listen => self.on_listen_refused(connection, number, response),
-            Kind::Query => self.on_query_answer(connection, number, response),
-            Kind::Bind if number.sequence > 0 => {
+            RequestKind::Listen => self.on_listen_refused(connection, number, response),
+            RequestKind::Query => self.on_query_answer(connection, number, response),
+            RequestKind::Bind if number.sequence > 0 => {
                 self.on_reader_answer(connection, number, response)?
             }
-            Kind::KeepAlive if number.sequence > 0 => {
+            RequestKind::KeepAlive if number.sequence > 0 => {
                 self.on_renewal_answer(connection, number, response)?
             }
-            Kind::Bind => self.on_bind_answer(connection, number, response)?,
-            Kind::Close => self.on_close_answer(number, response),
-            Kind::KeepAlive => self.on_keep_alive_answer(connection, response)?,
-            Kind::Map if number.is_probe() => self.on_probe_answer(connection, number, response),
-            Kind::Map => self.on_map_answer(connection, number, response)?,
+            RequestKind::Bind => self.on_bind_answer(connection, number, response)?,
+            RequestKind::Close => self.on_close_answer(number, response),
+            RequestKind::KeepAlive => self.on_keep_alive_answer(connection, response)?,
+            RequestKind::Map if number.is_probe() => {
+                self.on_probe_answer(connection, number, response)
+            }
+            RequestKind::Map => self.on_map_answer(connection, number, response)?,
         }
         Ok(())
     }
 
-    pub(super) fn session_of(&self, number: Number) -> Option<SessionKey> {
+    pub(super) fn session_of(&self, number: RequestNumber) -> Option<SessionKey> {
         self.sessions
             .key(number.slot, number.generation, GENERATION_MASK)
     }
 
-    fn note_unreceived(&mut self, number: Number) {
+    fn note_unreceived(&mut self, number: RequestNumber) {
         let command = self.session_of(number).and_then(|key| {
             let sequencer = &self.sessions.get(key)?.sequencer;
             Some((
@@ -85,7 +87,7 @@ impl Protocol {
         self.unreceived.extend(command);
     }
 
-    fn on_command_answer(&mut self, number: Number, mut response: Response<'_>) {
+    fn on_command_answer(&mut self, number: RequestNumber, mut response: Response<'_>) {
         let Some(key) = self.session_of(number) else {
             return;
         };
@@ -105,9 +107,9 @@ impl Protocol {
         match response.answer {
             Answer::Done(output) => {
                 session.on_progress();
-                session.allowance.on_answered(session.window);
+                session.congestion.on_answered(session.window);
                 self.on_applied(key, sequence, response.head, output);
-                self.on_place_freed(group);
+                self.on_leader_capacity_freed(group);
             }
             Answer::Refused(refusal) => {
                 self.refused_count += 1;
@@ -119,11 +121,11 @@ impl Protocol {
                 }
                 // A decided outcome is final, whatever the epoch. Any other refusal applies only to the sending that it
                 // answers.
-                let is_decided = Reaction::to(&refusal) == Reaction::Complete;
+                let is_decided = Reaction::to_refusal(&refusal) == Reaction::Complete;
                 if is_decided {
                     session
                         .sequencer
-                        .place_behind(sequence, response.head.events);
+                        .order_after_events(sequence, response.head.events);
                 }
                 if is_decided || session.sequencer.sent_in(sequence) == Some(number.epoch) {
                     self.on_command_refused(key, sequence, refusal);
@@ -154,7 +156,7 @@ impl Protocol {
         session.seen = session.seen.max(head.index);
         if !session.sequencer.is_oldest(sequence) || head.events > session.events_passed() {
             session.sequencer.on_done(sequence, head.index, output);
-            session.sequencer.place_behind(sequence, head.events);
+            session.sequencer.order_after_events(sequence, head.events);
             self.expect_events(key, head.events);
             return self.complete_due(key);
         }
@@ -166,7 +168,7 @@ impl Protocol {
 
     /// Completes the answered commands at the front, which no longer wait for an earlier one or for an event.
     pub(super) fn complete_due(&mut self, key: SessionKey) {
-        self.deliver(key, Stream::Open);
+        self.deliver(key, StreamState::Open);
         let Some(session) = self.sessions.get(key) else {
             return;
         };
@@ -189,23 +191,23 @@ impl Protocol {
         if lacks_space {
             session.shortage.on_refused(self.now_ns);
         }
-        let is_in_the_way = lacks_space
+        let blocks_later = lacks_space
             && session.shortage.is_lasting(self.now_ns)
-            && session.sequencer.is_in_the_way(sequence);
+            && session.sequencer.blocks_later(sequence);
         // Nothing can take the place of a skip, so it is sent until it is accepted.
         let is_skip = !session.is_keyed() && session.sequencer.is_skipping(sequence);
-        let reaction = Reaction::to(&refusal);
+        let reaction = Reaction::to_refusal(&refusal);
         let must_repeat = is_skip && reaction == Reaction::Skip;
         match if must_repeat {
             Reaction::Wait
         } else {
             reaction
         } {
-            Reaction::Wait if is_in_the_way && !is_skip => self.skip(key, sequence, refusal),
+            Reaction::Wait if blocks_later && !is_skip => self.skip(key, sequence, refusal),
             Reaction::Wait => {
                 session.sequencer.rewind(sequence);
                 if refusal.code() != Code::NotReady {
-                    session.allowance.on_refused(session.sequencer.on_wire());
+                    session.congestion.on_refused(session.sequencer.on_wire());
                 }
                 let group = session.group;
                 self.pause(key, least_ns);
@@ -213,22 +215,22 @@ impl Protocol {
                     self.on_overloaded(group);
                 }
             }
-            Reaction::Repeat(next) => self.on_next_is(key, next),
+            Reaction::Repeat(next) => self.on_expected_sequence(key, next),
             Reaction::Skip => self.skip(key, sequence, refusal),
             Reaction::Complete => {
                 session.on_progress();
-                session.allowance.on_answered(session.window);
+                session.congestion.on_answered(session.window);
                 session.sequencer.on_decided(sequence, refusal);
                 let group = session.group;
                 self.complete_due(key);
-                self.on_place_freed(group);
+                self.on_leader_capacity_freed(group);
             }
             Reaction::Move => self.on_session_refused(key, refusal),
         }
     }
 
     /// The leader expects this number next, so it lacks the commands from there on.
-    fn on_next_is(&mut self, key: SessionKey, next: SequenceNumber) {
+    fn on_expected_sequence(&mut self, key: SessionKey, next: SequenceNumber) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
@@ -238,12 +240,12 @@ impl Protocol {
             return;
         }
         if next > session.sequencer.next() {
-            self.lose(key, Refusal::UnknownSession);
+            self.end_session(key, Refusal::UnknownSession);
             return;
         }
         session.sequencer.rewind(next);
-        session.hops += 1;
-        if session.hops > REPEATS_AT_ONCE {
+        session.redirects += 1;
+        if session.redirects > REPEATS_AT_ONCE {
             self.pause(key, 0);
         } else {
             session.begin_epoch();
@@ -278,7 +280,7 @@ impl Protocol {
         let (group, asked) = (session.group, session.connection());
         let node = asked.and_then(|connection| self.node_of(connection));
         if refusal.ends_session() {
-            self.lose(key, refusal);
+            self.end_session(key, refusal);
             return;
         }
         if let Some(hint) = refusal.leader_hint() {
@@ -296,7 +298,7 @@ impl Protocol {
     fn on_bind_answer(
         &mut self,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         response: Response<'_>,
     ) -> Result<(), WireError> {
         let Some(key) = self.session_of(number) else {
@@ -334,7 +336,7 @@ impl Protocol {
         let known = session.sequencer.acknowledged_below()..=session.sequencer.next();
         // Another client may have sent the command of a key.
         if !known.contains(&attached.next) && !session.is_keyed() {
-            self.lose(key, Refusal::UnknownSession);
+            self.end_session(key, Refusal::UnknownSession);
             return Ok(());
         }
         if let Some(node) = node {
@@ -371,13 +373,13 @@ impl Protocol {
             if refusal.code() == Code::NotFound {
                 self.router.on_deleted(session.group);
             }
-            self.lose(key, refusal);
+            self.end_session(key, refusal);
         } else {
             self.on_session_refused(key, refusal);
         }
     }
 
-    fn on_close_answer(&mut self, number: Number, response: Response<'_>) {
+    fn on_close_answer(&mut self, number: RequestNumber, response: Response<'_>) {
         let Some(key) = self.session_of(number) else {
             return;
         };
@@ -387,8 +389,8 @@ impl Protocol {
         let group = session.group;
         match response.answer {
             Answer::Done(_) => {
-                self.lose(key, Refusal::SessionClosed);
-                self.on_place_freed(group);
+                self.end_session(key, Refusal::SessionClosed);
+                self.on_leader_capacity_freed(group);
             }
             Answer::Refused(_) if session.epoch != number.epoch => {}
             Answer::Refused(Refusal::Overloaded { retry_after_ms }) => {

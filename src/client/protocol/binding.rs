@@ -2,24 +2,24 @@
 //! change.
 
 use super::completion::{Completion, Outcome};
-use super::number::{Kind, Number};
+use super::request_number::{RequestKind, RequestNumber};
 use super::{Protocol, Timer};
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
-use crate::protocol::events::Stream;
+use crate::protocol::events::StreamState;
 use crate::protocol::state::link::{Link, Target};
-use crate::protocol::state::sequencer::Trace;
-use crate::protocol::state::session::{Binding, Closing};
+use crate::protocol::state::sequencer::Delivery;
+use crate::protocol::state::session::{Binding, CloseStage};
 use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber, ShardId, Term};
 use margay_wire::Refusal;
 use margay_wire::client::{Attach, Attached, Close, Command};
 
 /// Number of redirects in a row that are followed at once. Further ones are delayed.
-const HOPS_AT_ONCE: u32 = 2;
+const REDIRECTS_AT_ONCE: u32 = 2;
 
 /// A binding or a connection that lasted this long was a success, and the next failure counts as the first one. Without
 /// this limit, a connection that breaks as soon as it is used would be retried without growing delays.
-pub(super) const LASTING_NS: u64 = 1_000_000_000;
+pub(super) const STABLE_AFTER_NS: u64 = 1_000_000_000;
 
 /// Shortest interval between keep-alives, even if the session timeout is shorter.
 const KEEP_ALIVE_NS_MIN: u64 = 500_000;
@@ -32,14 +32,14 @@ impl Protocol {
         };
         session.binding = Binding::Unbound;
         session.paused_until_ns = None;
-        if session.closing == Closing::Wanted && session.identity.is_none() {
+        if session.closing == CloseStage::Wanted && session.identity.is_none() {
             // The caller no longer wants this session.
             self.close_unopened(key);
             return;
         }
-        let (group, moves) = (session.group, session.moves);
+        let (group, moves) = (session.group, session.lane_offset);
         if self.router.is_deleted(group) {
-            self.lose(key, Refusal::NotFound);
+            self.end_session(key, Refusal::NotFound);
             return;
         }
         let Some(node) = self.router.target(group) else {
@@ -67,17 +67,19 @@ impl Protocol {
     }
 
     fn ask_to_bind(&mut self, key: SessionKey, connection: ConnectionId) {
-        let knows_keys = self.speaks(connection, Rules::TRUST);
+        let knows_keys = self.supports(connection, Rules::TRUST);
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         if session.is_keyed() && !knows_keys {
             // An older node would let another command with the same key replace the session.
-            return self.lose(key, Refusal::BadRequest);
+            return self.end_session(key, Refusal::BadRequest);
         }
         session.begin_epoch();
         session.binding = Binding::Asked(connection);
-        let number = Number::of_session(key, session, Kind::Bind, SequenceNumber::new(0)).pack();
+        let number =
+            RequestNumber::of_session(key, session, RequestKind::Bind, SequenceNumber::new(0))
+                .pack();
         let (open, events_received) = (session.open(), session.events_received);
         let (client, group) = (session.client, session.group);
         let (identity, overflow) = (session.identity, session.overflow);
@@ -104,7 +106,7 @@ impl Protocol {
             return;
         };
         if let Binding::Bound(connection, attachment) = session.binding {
-            if self.now_ns - session.bound_ns > LASTING_NS {
+            if self.now_ns - session.bound_ns > STABLE_AFTER_NS {
                 session.on_progress();
             }
             if let Some(link) = self.links.get_mut(connection.link as usize) {
@@ -115,8 +117,8 @@ impl Protocol {
         session.begin_epoch();
         // Binding resends everything. Until then nothing is on the wire, so no refusal can apply.
         session.sequencer.rewind_all();
-        session.hops += 1;
-        if session.hops <= HOPS_AT_ONCE && least_ns == 0 && self.router.map().is_some() {
+        session.redirects += 1;
+        if session.redirects <= REDIRECTS_AT_ONCE && least_ns == 0 && self.router.map().is_some() {
             self.bind(key);
             return;
         }
@@ -125,13 +127,13 @@ impl Protocol {
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
         // If nobody leads for long, the leader may have taken the place of a node that still answers here.
-        if session.hops > HOPS_AT_ONCE && session.hops.is_power_of_two() {
+        if session.redirects > REDIRECTS_AT_ONCE && session.redirects.is_power_of_two() {
             self.want_map();
         }
     }
 
     /// Resends everything in flight. If there are several connections to the shard, uses the next one.
-    pub(super) fn send_twice(&mut self, key: SessionKey) {
+    pub(super) fn resend_in_flight(&mut self, key: SessionKey) {
         let has_one_lane = self.options.connections_per_shard <= 1;
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -145,8 +147,8 @@ impl Protocol {
             session.sequencer.rewind_all();
             self.transmit(key);
         } else {
-            session.moves = session.moves.wrapping_add(1);
-            session.hops = 0;
+            session.lane_offset = session.lane_offset.wrapping_add(1);
+            session.redirects = 0;
             self.rebind_later(key, 0);
         }
     }
@@ -185,12 +187,12 @@ impl Protocol {
     }
 
     /// Whether a link to this group on this node meets the condition.
-    fn has_link(&self, node: NodeId, group: GroupId, is_such: impl Fn(&Link) -> bool) -> bool {
+    fn has_link(&self, node: NodeId, group: GroupId, predicate: impl Fn(&Link) -> bool) -> bool {
         let shard = self.router.shard(node, group);
         (0..self.options.connections_per_shard.max(1)).any(|lane| {
             let number = self.link_of.get(&Target::Shard { node, shard, lane });
             let link = number.and_then(|number| self.links.get(*number as usize));
-            link.is_some_and(&is_such)
+            link.is_some_and(&predicate)
         })
     }
 
@@ -236,16 +238,17 @@ impl Protocol {
         if session.is_paused(self.now_ns) {
             return 0;
         }
-        let template = Number::of_session(key, session, Kind::Command, SequenceNumber::new(0));
+        let template =
+            RequestNumber::of_session(key, session, RequestKind::Command, SequenceNumber::new(0));
         // Borrows the two fields separately, so that commands go directly from the session to the link.
         let Some(link) = self.links.get_mut(connection.link as usize) else {
             return 0;
         };
         let (before_bytes, mut sent) = (link.out.len(), 0);
-        while session.allowance.has_place(session.sequencer.on_wire())
+        while session.congestion.has_capacity(session.sequencer.on_wire())
             && let Some((sequence, payload)) = session.sequencer.take_unsent(template.epoch)
         {
-            let number = Number {
+            let number = RequestNumber {
                 sequence: sequence.number(),
                 ..template
             }
@@ -258,9 +261,9 @@ impl Protocol {
             sent += 1;
         }
         if session.can_close() {
-            session.closing = Closing::Asked;
-            let number = Number {
-                kind: Kind::Close,
+            session.closing = CloseStage::Asked;
+            let number = RequestNumber {
+                kind: RequestKind::Close,
                 ..template
             }
             .pack();
@@ -279,7 +282,7 @@ impl Protocol {
             return;
         };
         let is_unknown = session.identity.is_none() && session.connection().is_none();
-        if session.closing == Closing::Wanted && is_unknown {
+        if session.closing == CloseStage::Wanted && is_unknown {
             self.sessions.remove(key);
             self.completions.push(Completion::Closed { session: key });
         }
@@ -302,7 +305,7 @@ impl Protocol {
         session.sequencer.rewind_all();
         session
             .sequencer
-            .mistake_next(attached.session, attached.next);
+            .apply_bind_mutants(attached.session, attached.next);
         if let Some(link) = self.link_mut(connection) {
             link.attachments.insert(attachment.0, key);
         }
@@ -318,8 +321,8 @@ impl Protocol {
     }
 
     /// The session is lost. Commands that were sent complete with an unknown outcome.
-    pub(super) fn lose(&mut self, key: SessionKey, refusal: Refusal) {
-        self.deliver(key, Stream::Ended);
+    pub(super) fn end_session(&mut self, key: SessionKey, refusal: Refusal) {
+        self.deliver(key, StreamState::Ended);
         let Some(mut session) = self.sessions.remove(key) else {
             return;
         };
@@ -335,10 +338,10 @@ impl Protocol {
         }
         self.keep_position(&session);
         self.changed.remove(&key);
-        while let Some((sequence, trace)) = session.sequencer.abandon_oldest() {
-            let outcome = match trace {
-                Trace::None => Outcome::Refused(refusal),
-                Trace::Sent => Outcome::Unknown,
+        while let Some((sequence, delivery)) = session.sequencer.abandon_oldest() {
+            let outcome = match delivery {
+                Delivery::NotApplied => Outcome::Refused(refusal),
+                Delivery::MaybeApplied => Outcome::Unknown,
             };
             self.completions.push(Completion::Command {
                 session: key,
@@ -349,12 +352,12 @@ impl Protocol {
         }
         self.completions
             .push(match (session.identity, session.closing) {
-                (_, Closing::Asked | Closing::Wanted) => Completion::Closed { session: key },
-                (None, Closing::No) => Completion::NotOpened {
+                (_, CloseStage::Asked | CloseStage::Wanted) => Completion::Closed { session: key },
+                (None, CloseStage::No) => Completion::NotOpened {
                     session: key,
                     refusal,
                 },
-                (Some(_), Closing::No) => Completion::Lost {
+                (Some(_), CloseStage::No) => Completion::Lost {
                     session: key,
                     refusal,
                 },

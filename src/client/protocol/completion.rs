@@ -99,29 +99,29 @@ pub enum Completion<'a> {
 /// A completion. Its bytes, if any, are in the buffer.
 #[derive(Clone, Copy, Debug)]
 enum Record {
-    Whole(Completion<'static>),
+    Inline(Completion<'static>),
     Output {
         session: SessionKey,
         sequence: SequenceNumber,
         index: Index,
-        bytes: Bytes,
+        bytes: BufferRange,
     },
     Answer {
         query: QueryKey,
         index: Index,
-        bytes: Bytes,
+        bytes: BufferRange,
     },
     Event {
         session: SessionKey,
         number: u64,
         index: Index,
-        bytes: Bytes,
+        bytes: BufferRange,
     },
 }
 
 /// The position of an output in the shared buffer.
 #[derive(Clone, Copy, Debug)]
-struct Bytes {
+struct BufferRange {
     start: usize,
     end: usize,
 }
@@ -135,7 +135,7 @@ pub(crate) struct Completions {
 
 impl Completions {
     pub(crate) fn push(&mut self, completion: Completion<'static>) {
-        self.records.push_back(Record::Whole(completion));
+        self.records.push_back(Record::Inline(completion));
     }
 
     pub(crate) fn push_output(
@@ -184,9 +184,9 @@ impl Completions {
             self.buffer.clear();
             return None;
         };
-        let lent = |bytes: Bytes| &self.buffer[bytes.start..bytes.end];
+        let lent = |bytes: BufferRange| &self.buffer[bytes.start..bytes.end];
         Some(match record {
-            Record::Whole(completion) => completion,
+            Record::Inline(completion) => completion,
             Record::Output {
                 session,
                 sequence,
@@ -224,13 +224,13 @@ impl Completions {
         })
     }
 
-    fn keep(&mut self, bytes: &[u8]) -> Bytes {
+    fn keep(&mut self, bytes: &[u8]) -> BufferRange {
         if self.records.is_empty() {
             self.buffer.clear();
         }
         let start = self.buffer.len();
         self.buffer.extend_from_slice(bytes);
-        Bytes {
+        BufferRange {
             start,
             end: self.buffer.len(),
         }

@@ -61,13 +61,13 @@ impl Protocol {
         if self.is_connected() {
             return None;
         }
-        let has_left = |link: &Link| link.is_of_endpoint() && link.was_left;
+        let has_left = |link: &Link| link.is_of_endpoint() && link.has_node_left;
         let refusing = self.nodes_with(|link| link.refused.is_some());
         if self.links.iter().any(has_left) && refusing.len() < self.router.nodes().len() {
             return None;
         }
-        let refused = |place| {
-            let link = self.link_of.get(&Target::Endpoint(place))?;
+        let refused = |position| {
+            let link = self.link_of.get(&Target::Endpoint(position))?;
             self.links.get(*link as usize)?.refused
         };
         let refusals = (0..self.endpoints.len()).map(refused);
@@ -91,7 +91,7 @@ impl Protocol {
     }
 
     /// The map names no member that a session could read at. Nothing else tells a client that a group has a new one.
-    pub(super) fn doubt_members(&mut self) {
+    pub(super) fn refresh_stale_members(&mut self) {
         if self.now_ns - self.maps.received_ns >= DOUBTED_MAP_AGE_NS_MAX {
             self.want_map();
         }
@@ -101,20 +101,20 @@ impl Protocol {
     pub(super) fn want_another_node(&mut self) {
         let busy = self.nodes_with(|link| link.state != LinkState::Idle);
         let nodes = self.router.nodes();
-        let places = (1..=nodes.len()).map(|step| (self.maps.node_cursor + step) % nodes.len());
-        let mut others = places.map(|place| (place, nodes[place].node));
-        let Some((place, node)) = others.find(|(_, node)| !busy.contains(node)) else {
+        let positions = (1..=nodes.len()).map(|step| (self.maps.node_cursor + step) % nodes.len());
+        let mut others = positions.map(|position| (position, nodes[position].node));
+        let Some((position, node)) = others.find(|(_, node)| !busy.contains(node)) else {
             return;
         };
-        self.maps.node_cursor = place;
+        self.maps.node_cursor = position;
         let shard = self.router.shard(node, GroupId::SYSTEM);
         let link = self.shard_link(node, shard, 0);
         self.want_link(link);
     }
 
     /// The nodes of the map to which there is such a link.
-    fn nodes_with(&self, is_such: impl Fn(&Link) -> bool) -> BTreeSet<NodeId> {
-        let links = self.links.iter().filter(|link| is_such(link));
+    fn nodes_with(&self, predicate: impl Fn(&Link) -> bool) -> BTreeSet<NodeId> {
+        let links = self.links.iter().filter(|link| predicate(link));
         links.filter_map(|link| self.node_behind(link)).collect()
     }
 
@@ -126,7 +126,7 @@ impl Protocol {
 
     /// Follows the changes from these nodes to those of the present map. A node that is gone or replaced may still run,
     /// and knows no leader, so it is left. A node that only has a new address keeps the connections that work.
-    pub(super) fn follow_nodes(&mut self, known: &[MapNode]) {
+    pub(super) fn on_nodes_changed(&mut self, known: &[MapNode]) {
         for old in known {
             let new = self.router.map().and_then(|map| map.node(old.node));
             if new == Some(old) {
@@ -136,19 +136,22 @@ impl Protocol {
             let links = (0..).zip(&self.links);
             let links = links.filter(|(_, it)| it.leads_to(old) && !(is_same && it.is_ready()));
             for number in links.map(|(number, _)| number).collect::<Vec<u32>>() {
-                self.renew_link(number);
+                self.reset_link(number);
             }
         }
     }
 
     /// Ends what a link was doing, and forgets its failures: they were those of another address or data directory.
-    fn renew_link(&mut self, number: u32) {
-        let life = self.links[number as usize].life;
-        let connection = ConnectionId { link: number, life };
+    fn reset_link(&mut self, number: u32) {
+        let generation = self.links[number as usize].generation;
+        let connection = ConnectionId {
+            link: number,
+            life: generation,
+        };
         self.hang_up(connection, "the node has left this address");
         let link = &mut self.links[number as usize];
         link.forget_failures();
-        link.was_left = true;
+        link.has_node_left = true;
         let waiting = core::mem::take(&mut link.waiting);
         self.rebind_waiting(waiting);
     }

@@ -11,10 +11,10 @@
 use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
 use crate::protocol::keys::{ConnectionId, SessionKey};
-use crate::protocol::number::{Kind, Number, SEQUENCE_MASK};
+use crate::protocol::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
 use crate::protocol::state::inbox::{HeldEvent, copy_in};
-use crate::protocol::state::reading::Reader;
-use crate::protocol::state::sequencer::Due;
+use crate::protocol::state::read_binding::ReadReplica;
+use crate::protocol::state::sequencer::DueOutcome;
 use crate::protocol::state::session::{Binding, Session};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, NodeId, Rules, SequenceNumber};
@@ -23,14 +23,14 @@ use margay_wire::{AnyFrame, Refusal, WireError};
 
 /// Whether more can arrive for a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stream {
+pub(super) enum StreamState {
     Open,
     /// Nothing waits any more for what is missing.
     Ended,
 }
 
 /// What a session passes to its program next.
-enum Next {
+enum NextDelivery {
     Query,
     Command,
     Event,
@@ -56,19 +56,19 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let (listen, number) = listen_of(key, session);
+        let (listen, number) = listen_request(key, session);
         let (binding, reader, lost) = (session.binding, session.reader(), session.lost);
         if let Some(reader) = reader {
             let listen = listen(reader.attachment);
-            self.tell(reader.connection, |out| listen.write_as_reader(out, number));
+            self.write_one_way(reader.connection, |out| listen.write_as_reader(out, number));
         }
         if let Binding::Bound(connection, attachment) = binding {
             let listen = listen(attachment);
             // A new leader knows of losses only from the client.
-            let has_loss = lost > Index::ZERO && self.speaks(connection, Rules::READERS);
+            let has_loss = lost > Index::ZERO && self.supports(connection, Rules::READERS);
             let own = || self.node_of(connection).filter(|_| has_loss);
             let node = reader.map(|it| it.node).or_else(own);
-            self.tell(connection, |out| match node {
+            self.write_one_way(connection, |out| match node {
                 Some(node) => Receipt::new(listen, lost, node).write(out, number),
                 None => listen.write(out, number),
             });
@@ -76,20 +76,20 @@ impl Protocol {
     }
 
     /// Tells a replica that a session has left it, so that it sends no more events.
-    pub(super) fn stop_listening(&mut self, key: SessionKey, left: Reader) {
+    pub(super) fn stop_listening(&mut self, key: SessionKey, left: ReadReplica) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
         // On the connection to the leader, the new binding has replaced the old one.
         if session.connection() != Some(left.connection) {
-            let (listen, number) = listen_of(key, session);
+            let (listen, number) = listen_request(key, session);
             let receipt = Receipt::new(listen(left.attachment), session.lost, NodeId::new(0));
-            self.tell(left.connection, |out| receipt.write(out, number));
+            self.write_one_way(left.connection, |out| receipt.write(out, number));
         }
     }
 
     /// Writes a frame that has no answer, so silence proves nothing.
-    fn tell(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
+    fn write_one_way(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
         let link = self.link_mut(connection);
         let Some(link) = link.filter(|link| link.protocol >= Rules::EVENTS.number()) else {
             return;
@@ -104,9 +104,9 @@ impl Protocol {
 
     /// Acknowledges the events that have arrived together.
     pub(super) fn acknowledge_events(&mut self) {
-        self.receivers.sort_unstable();
-        self.receivers.dedup();
-        while let Some(key) = self.receivers.pop() {
+        self.unacknowledged.sort_unstable();
+        self.unacknowledged.dedup();
+        while let Some(key) = self.unacknowledged.pop() {
             self.listen(key);
         }
     }
@@ -115,7 +115,7 @@ impl Protocol {
     pub(super) fn on_listen_refused(
         &mut self,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         response: Response<'_>,
     ) {
         let (Some(key), Answer::Refused(refusal)) = (self.session_of(number), response.answer)
@@ -168,8 +168,8 @@ impl Protocol {
         }
         session.events_received = event.number;
         session.seen = session.seen.max(event.index);
-        if self.receivers.last() != Some(&key) {
-            self.receivers.push(key);
+        if self.unacknowledged.last() != Some(&key) {
+            self.unacknowledged.push(key);
         }
         session.inbox.push(HeldEvent {
             number: event.number,
@@ -183,29 +183,31 @@ impl Protocol {
     }
 
     /// Passes on the answers and events of a session whose turn has come.
-    pub(super) fn deliver(&mut self, key: SessionKey, stream: Stream) {
+    pub(super) fn deliver(&mut self, key: SessionKey, stream: StreamState) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let completions = &mut self.completions;
-        while let Some(next) = next_of(session, stream) {
+        while let Some(next) = next_delivery(session, stream) {
             match next {
-                Next::Query => {
+                NextDelivery::Query => {
                     let answer = session.inbox.answers.pop_front().expect("it is next");
                     if self.queries.get_mut(answer.query).is_some() {
                         completions.push_answer(answer.query, answer.index, &answer.output);
                         self.queries.remove(answer.query);
                     }
                 }
-                Next::Command => {
+                NextDelivery::Command => {
                     session.sequencer.take_due(|sequence, due| match due {
-                        Due::Done { index, output } => {
+                        DueOutcome::Done { index, output } => {
                             completions.push_output(key, sequence, index, output)
                         }
-                        Due::Refused(refusal) => completions.push(refused(key, sequence, refusal)),
+                        DueOutcome::Refused(refusal) => {
+                            completions.push(refused(key, sequence, refusal))
+                        }
                     });
                 }
-                Next::Event => {
+                NextDelivery::Event => {
                     let event = session.inbox.pop().expect("it is next");
                     completions.push_event(key, event.number, event.index, &event.payload);
                     self.spare_payload = event.payload;
@@ -216,11 +218,14 @@ impl Protocol {
 }
 
 /// What a session says when it listens through some attachment, and the number of that request.
-fn listen_of(key: SessionKey, session: &Session) -> (impl Fn(Attachment) -> Listen + use<>, u64) {
+fn listen_request(
+    key: SessionKey,
+    session: &Session,
+) -> (impl Fn(Attachment) -> Listen + use<>, u64) {
     let (binding, received) = (session.bindings, session.events_received);
     let received = received.saturating_sub(mutant::is(Mutant::EventsTwice).into());
     let count = SequenceNumber::new(binding.into());
-    let number = Number::of_session(key, session, Kind::Listen, count).pack();
+    let number = RequestNumber::of_session(key, session, RequestKind::Listen, count).pack();
     let listen = move |attachment| Listen {
         attachment,
         binding,
@@ -229,8 +234,8 @@ fn listen_of(key: SessionKey, session: &Session) -> (impl Fn(Attachment) -> List
     (listen, number)
 }
 
-fn next_of(session: &Session, stream: Stream) -> Option<Next> {
-    let (passed, has_ended) = (session.events_passed(), stream == Stream::Ended);
+fn next_delivery(session: &Session, stream: StreamState) -> Option<NextDelivery> {
+    let (passed, has_ended) = (session.events_passed(), stream == StreamState::Ended);
     let answered = session.sequencer.events_before_oldest();
     let query = session
         .inbox
@@ -240,17 +245,17 @@ fn next_of(session: &Session, stream: Stream) -> Option<Next> {
         .filter(|it| it.behind < session.sequencer.acknowledged_below());
     let is_before_query = || query.is_none_or(|it| session.sequencer.index_of_oldest() <= it.index);
     if answered.is_some_and(|events| events <= passed) && is_before_query() {
-        return Some(Next::Command);
+        return Some(NextDelivery::Command);
     }
     if query.is_some() {
-        return Some(Next::Query);
+        return Some(NextDelivery::Query);
     }
     let Some(event) = session.inbox.oldest() else {
-        return (has_ended && answered.is_some()).then_some(Next::Command);
+        return (has_ended && answered.is_some()).then_some(NextDelivery::Command);
     };
     let is_free = answered.is_some() || event.before <= session.sequencer.acknowledged_below();
     let is_free = is_free || mutant::is(Mutant::EventBeforeAnswer);
-    (is_free || has_ended).then_some(Next::Event)
+    (is_free || has_ended).then_some(NextDelivery::Event)
 }
 
 /// The completion of a command that is decided without an output.

@@ -8,7 +8,7 @@
 //! * The client only leaves it. The group lets it expire.
 
 use super::Protocol;
-use super::number::{Kind, Number};
+use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::session::{Binding, Session};
 use crate::strategy::IdempotencyKey;
@@ -37,11 +37,12 @@ impl Protocol {
             && let Binding::Bound(connection, attachment) = session.binding
         {
             // For such a session, this ends only the attachment.
-            let number = Number::of_session(key, session, Kind::Close, SequenceNumber::new(0));
+            let number =
+                RequestNumber::of_session(key, session, RequestKind::Close, SequenceNumber::new(0));
             self.write(connection, |out| {
                 Close { attachment }.write(out, number.pack());
             });
         }
-        self.lose(key, why);
+        self.end_session(key, why);
     }
 }

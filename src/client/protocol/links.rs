@@ -1,11 +1,11 @@
 //! Manages the connections: dials, hellos, and bytes in both directions.
 
-use super::binding::LASTING_NS;
+use super::binding::STABLE_AFTER_NS;
 use super::probes::PROBE_AFTER_NS;
 use super::{Dial, Protocol, Timer};
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
-use crate::protocol::state::link::{Link, LinkState, Target, Way};
+use crate::protocol::state::link::{AddressKind, Link, LinkState, Target};
 use crate::protocol::state::session::Binding;
 use margay_types::{ClusterId, Incarnation, NodeId, Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
@@ -45,7 +45,7 @@ impl Protocol {
     pub fn on_sent(&mut self, connection: ConnectionId, bytes: usize) {
         if let Some(link) = self.link_mut(connection) {
             link.on_sent(bytes);
-            if link.secure.is_some() {
+            if link.tls.is_some() {
                 self.end_if_alerted(connection);
             }
         }
@@ -61,8 +61,8 @@ impl Protocol {
         };
         if let Target::Shard { node, shard, .. } = target {
             hello.to_shard = shard;
-            let place = self.router.map().and_then(|map| map.node(node));
-            hello.receiver = place.map_or(Incarnation::ZERO, |place| place.incarnation);
+            let map_node = self.router.map().and_then(|map| map.node(node));
+            hello.receiver = map_node.map_or(Incarnation::ZERO, |map_node| map_node.incarnation);
         }
         let (now_ns, goes_on) = (self.now_ns, self.begin_tls(connection));
         let Some(link) = self.link_mut(connection).filter(|_| goes_on) else {
@@ -88,7 +88,7 @@ impl Protocol {
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        if link.secure.is_none() {
+        if link.tls.is_none() {
             link.asked_at_ns = None;
             return self.on_plain(connection, bytes);
         }
@@ -173,7 +173,7 @@ impl Protocol {
         link.become_ready(&hello, now_ns);
         let waiting = core::mem::take(&mut link.waiting);
         self.last_failure = None;
-        self.strange_since_ns = None;
+        self.other_cluster_since_ns = None;
         for key in waiting {
             if self.is_waiting(key) {
                 self.bind(key);
@@ -195,22 +195,22 @@ impl Protocol {
         if let Some(link) = self.links.get_mut(connection.link as usize) {
             link.refused = refusal;
         }
-        self.look_for_cluster();
+        self.end_sessions_if_cluster_gone();
     }
 
     /// Loses all sessions when every address has belonged to another cluster for longer than the session timeout. By
     /// then the sessions have expired, and their callers must learn it.
-    fn look_for_cluster(&mut self) {
+    fn end_sessions_if_cluster_gone(&mut self) {
         let Some(refusal) = self.stranger() else {
-            self.strange_since_ns = None;
+            self.other_cluster_since_ns = None;
             return;
         };
-        let since_ns = *self.strange_since_ns.get_or_insert(self.now_ns);
+        let since_ns = *self.other_cluster_since_ns.get_or_insert(self.now_ns);
         let timeout_ns = u64::from(self.options.session_timeout_ms) * 1_000_000;
         if self.now_ns - since_ns > timeout_ns {
             let keys: Vec<SessionKey> = self.sessions.keys().collect();
             for key in keys {
-                self.lose(key, refusal);
+                self.end_session(key, refusal);
             }
         }
     }
@@ -244,25 +244,25 @@ impl Protocol {
             self.timers.insert((link.retry_at_ns, Timer::Dial(number)));
             return;
         }
-        let Some((address, way)) = self.address_for(link.target, link.way) else {
+        let Some((address, address_kind)) = self.address_for(link.target, link.address_kind) else {
             return;
         };
         let Some(link) = self.links.get_mut(number as usize) else {
             return;
         };
-        link.become_dialing(address.clone(), way);
+        link.become_dialing(address.clone(), address_kind);
         let connection = ConnectionId {
             link: number,
-            life: link.life,
+            life: link.generation,
         };
         self.dials.push_back(Dial {
             connection,
             address,
         });
-        if way == Way::Own {
+        if address_kind == AddressKind::OwnSessionGuard {
             self.watch_dial(connection);
         }
-        self.expect_something(connection);
+        self.arm_silence_timer(connection);
     }
 
     /// Closes a connection from this side.
@@ -283,17 +283,17 @@ impl Protocol {
         self.last_failure = Some(format!("{}: {reason}", link.address));
         link.failure = Some(reason.to_owned());
         let was_ready = link.is_ready();
-        if was_ready && now_ns - link.ready_ns > LASTING_NS {
+        if was_ready && now_ns - link.ready_ns > STABLE_AFTER_NS {
             link.backoff.reset();
         }
         link.refused = None;
         link.become_idle();
         link.retry_at_ns = now_ns + link.backoff.delay_ns(&mut self.random, bounds, 0);
-        let (target, way) = (link.target, link.way);
+        let (target, address_kind) = (link.target, link.address_kind);
         if !was_ready {
-            link.way = match way {
-                Way::Own => Way::Endpoint,
-                Way::Endpoint => Way::Own,
+            link.address_kind = match address_kind {
+                AddressKind::OwnSessionGuard => AddressKind::Endpoint,
+                AddressKind::Endpoint => AddressKind::OwnSessionGuard,
             };
         }
         // The node may have left, or have a new address, which the map would show. Asking for the map after each
@@ -304,7 +304,7 @@ impl Protocol {
             Target::Endpoint(_) => self.endpoint_cursor += 1,
             Target::Shard { node, .. } => self.router.on_unreachable(node),
         }
-        if way == Way::Own && !was_ready {
+        if address_kind == AddressKind::OwnSessionGuard && !was_ready {
             self.explore_endpoints();
         }
         let is_contact = was_ready || matches!(target, Target::Shard { .. });
@@ -331,7 +331,7 @@ impl Protocol {
     }
 
     /// Whether the server on a connection has the protocol of these rules.
-    pub(super) fn speaks(&self, connection: ConnectionId, rules: Rules) -> bool {
+    pub(super) fn supports(&self, connection: ConnectionId, rules: Rules) -> bool {
         let link = self.link(connection);
         link.is_some_and(|link| link.protocol >= rules.number())
     }
@@ -362,12 +362,12 @@ impl Protocol {
 
     pub(super) fn link(&self, connection: ConnectionId) -> Option<&Link> {
         let link = self.links.get(connection.link as usize)?;
-        (link.life == connection.life && link.state != LinkState::Idle).then_some(link)
+        (link.generation == connection.life && link.state != LinkState::Idle).then_some(link)
     }
 
     pub(super) fn link_mut(&mut self, connection: ConnectionId) -> Option<&mut Link> {
         let link = self.links.get_mut(connection.link as usize)?;
-        (link.life == connection.life && link.state != LinkState::Idle).then_some(link)
+        (link.generation == connection.life && link.state != LinkState::Idle).then_some(link)
     }
 
     /// The id of a link's present connection, if it is ready.
@@ -375,7 +375,7 @@ impl Protocol {
         let link = self.links.get(number as usize)?;
         link.is_ready().then_some(ConnectionId {
             link: number,
-            life: link.life,
+            life: link.generation,
         })
     }
 
@@ -398,11 +398,11 @@ impl Protocol {
         if before_bytes == 0 {
             self.unsent.push_back(connection);
         }
-        self.expect_something(connection);
+        self.arm_silence_timer(connection);
     }
 
     /// Starts to watch a connection for silence.
-    fn expect_something(&mut self, connection: ConnectionId) {
+    fn arm_silence_timer(&mut self, connection: ConnectionId) {
         let now_ns = self.now_ns;
         let Some(link) = self.link_mut(connection) else {
             return;

@@ -10,7 +10,7 @@
 
 use super::Protocol;
 use super::contacts::CHECK_NS;
-use super::number::{Kind, Number};
+use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::link::{LinkState, Target};
 use crate::protocol::state::timer::Timer;
@@ -23,15 +23,15 @@ const NEXT_ADDRESS_NS: u64 = 200_000_000;
 
 /// How long callers wait for a confirmed map when there is an unconfirmed one. Not for ever: the other groups go on
 /// serving while group 0 has no quorum.
-const CONFIRMED_PATIENCE_NS: u64 = 800_000_000;
+const CONFIRMED_MAP_TIMEOUT_NS: u64 = 800_000_000;
 
 /// How long a client that starts waits for silent endpoints, if the node that has answered misses others.
 const CROSS_CHECK_NS: u64 = 250_000_000;
 
 /// The number of a request for the name of the cluster.
-const NAME_REQUEST: Number = Number {
+const NAME_REQUEST: RequestNumber = RequestNumber {
     sequence: 1,
-    ..Number::plain(Kind::Map)
+    ..RequestNumber::plain(RequestKind::Map)
 };
 
 impl Protocol {
@@ -106,12 +106,12 @@ impl Protocol {
             self.want_another_node();
         }
         let Some(connection) = ready else {
-            self.look_at_map_in(NEXT_ADDRESS_NS);
+            self.arm_map_timer(NEXT_ADDRESS_NS);
             return;
         };
         self.maps.asked = Some(connection);
         self.maps.asked_count += 1;
-        self.look_at_map_in(self.options.silence_ns);
+        self.arm_map_timer(self.options.silence_ns);
         if self.router.map().is_some() || self.maps.expected_name.is_none() {
             return self.send_map_request(connection);
         }
@@ -122,7 +122,7 @@ impl Protocol {
     }
 
     fn send_map_request(&mut self, connection: ConnectionId) {
-        let number = Number::plain(Kind::Map).pack();
+        let number = RequestNumber::plain(RequestKind::Map).pack();
         let fields = self.map_fields(connection);
         self.write(connection, |out| fields.write_request(out, number));
     }
@@ -132,7 +132,7 @@ impl Protocol {
         MapFields::of_protocol(self.link(connection).map_or(0, |link| link.protocol))
     }
 
-    fn look_at_map_in(&mut self, time_ns: u64) {
+    fn arm_map_timer(&mut self, time_ns: u64) {
         self.maps.late_ns = self.now_ns + time_ns;
         self.timers.insert((self.maps.late_ns, Timer::Map));
     }
@@ -151,8 +151,8 @@ impl Protocol {
 
     /// Dials the address whose turn it is, unless it is connected.
     fn want_next_endpoint(&mut self) {
-        let place = self.endpoint_cursor % self.endpoints.len();
-        let link = self.link_to(Target::Endpoint(place));
+        let position = self.endpoint_cursor % self.endpoints.len();
+        let link = self.link_to(Target::Endpoint(position));
         self.want_link(link);
     }
 
@@ -184,7 +184,7 @@ impl Protocol {
     pub(super) fn on_map_answer(
         &mut self,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         response: Response<'_>,
     ) -> Result<(), WireError> {
         match response.answer {
@@ -218,23 +218,23 @@ impl Protocol {
         }
     }
 
-    fn on_map_received(&mut self, connection: ConnectionId, whole: ClusterMap) {
+    fn on_map_received(&mut self, connection: ConnectionId, received: ClusterMap) {
         match self.router.map().map(|known| known.cluster) {
             None => {
                 self.timers
                     .insert((self.now_ns + CHECK_NS, Timer::Contacts));
             }
             // A connection from before the first map was not checked by its hello.
-            Some(cluster) if cluster != whole.map.cluster => {
+            Some(cluster) if cluster != received.map.cluster => {
                 let refusal = Refusal::OtherCluster;
                 return self.hang_up_refused(connection, Some(refusal), &refusal.to_string());
             }
             Some(_) => {}
         }
-        let (known, is_unconfirmed) = (self.router.nodes().to_vec(), whole.is_unconfirmed);
+        let (known, is_unconfirmed) = (self.router.nodes().to_vec(), received.is_unconfirmed);
         let (now_ns, number) = (self.now_ns, self.maps.asked_count);
-        let is_doubted = whole.misses_nodes && self.maps.answered == 0;
-        if !self.router.install(whole) {
+        let is_doubted = received.misses_nodes && self.maps.answered == 0;
+        if !self.router.install(received) {
             // The node may be cut off from the others, so the next request goes elsewhere.
             self.endpoint_cursor += 1;
         }
@@ -249,11 +249,11 @@ impl Protocol {
         let since_ns = self.maps.unconfirmed_since_ns.or(Some(now_ns));
         self.maps.unconfirmed_since_ns = since_ns.filter(|_| is_unconfirmed);
         match self.maps.unconfirmed_since_ns {
-            Some(since_ns) if now_ns - since_ns < CONFIRMED_PATIENCE_NS => self.pause_map(),
+            Some(since_ns) if now_ns - since_ns < CONFIRMED_MAP_TIMEOUT_NS => self.pause_map(),
             Some(_) | None if is_doubted => self.cross_check(),
             Some(_) | None => self.end_search(),
         }
-        self.follow_nodes(&known);
+        self.on_nodes_changed(&known);
         if is_unconfirmed {
             self.want_next_endpoint();
             self.want_another_node();
@@ -273,9 +273,9 @@ impl Protocol {
             return self.end_search();
         }
         let mut pauses_ns = Vec::new();
-        for place in 0..self.endpoints.len() {
-            let number = self.link_to(Target::Endpoint(place));
-            if self.links[number as usize].life == 0 {
+        for position in 0..self.endpoints.len() {
+            let number = self.link_to(Target::Endpoint(position));
+            if self.links[number as usize].generation == 0 {
                 self.want_link(number);
             }
             let link = &self.links[number as usize];

@@ -12,13 +12,13 @@
 //!   due_ns()                                the latest time for the next on_time
 //! ```
 //!
-//! Files in this folder: `links` (connections) and `securing` (their TLS),
+//! Files in this folder: `links` (connections) and `link_tls` (their TLS),
 //! `binding` (sessions find their leader), `answers` and `reaction` (what
-//! a response means), `overload`, `events`, `asking`, `queries` and `replies`, `readers` (sessions at followers),
-//! `renewing` (whether a session lives), `positions` (for tokens), `maps`, `contacts` (nodes come and go), `detours`
-//! (forwarded ports), `keyed` (sessions of idempotency keys), `probes` (silent leaders) and `timers`. `number` packs
-//! into a request number what is needed to find the request of an answer. These files make the decisions; their data is
-//! in `state`.
+//! a response means), `overload`, `events`, `query_submission`, `queries` and `replies`, `readers` (sessions at
+//! followers), `renewal` (whether a session lives), `positions` (for tokens), `maps`, `contacts` (nodes come and go),
+//! `endpoint_fallback` (forwarded ports), `keyed` (sessions of idempotency keys), `probes` (silent leaders) and
+//! `timers`. `request_number` packs into a request number what is needed to find the request of an answer. These files
+//! make the decisions; their data is in `state`.
 //!
 //! Invariants:
 //! * Commands of a session are sent and complete in the order of their numbers.
@@ -26,26 +26,26 @@
 //! * Each retry waits longer than the one before. Only the first redirects to a known leader do not wait.
 
 mod answers;
-mod asking;
 mod binding;
 mod completion;
 mod contacts;
-mod detours;
+mod endpoint_fallback;
 mod events;
 mod keyed;
 pub mod keys;
+mod link_tls;
 mod links;
 mod maps;
-mod number;
 mod overload;
 mod positions;
 mod probes;
 mod queries;
+mod query_submission;
 mod reaction;
 mod readers;
-mod renewing;
+mod renewal;
 mod replies;
-mod securing;
+mod request_number;
 mod state;
 mod timers;
 
@@ -69,13 +69,13 @@ use margay_wire::admin::{Map, SlotMap};
 use margay_wire::client::Attach;
 use state::link::{Link, Target};
 use state::map_search::MapSearch;
+use state::overload_queue::OverloadQueue;
 use state::query::Queries;
-use state::reading::Reading;
+use state::read_binding::ReadBinding;
 use state::renewals::Renewals;
 use state::router::Router;
-use state::session::{Binding, Closing, Session, Sessions};
+use state::session::{Binding, CloseStage, Session, Sessions};
 use state::timer::Timer;
-use state::waiting_room::WaitingRoom;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A connection that the driver should open.
@@ -107,7 +107,7 @@ pub struct Protocol {
     link_of: BTreeMap<Target, u32>,
     sessions: Sessions,
     /// One for each group whose leader is overloaded.
-    waiting_rooms: BTreeMap<GroupId, WaitingRoom>,
+    overload_queues: BTreeMap<GroupId, OverloadQueue>,
     queries: Queries,
     asked_count: usize,
     timers: BTreeSet<(u64, Timer)>,
@@ -119,7 +119,7 @@ pub struct Protocol {
     unsent: VecDeque<ConnectionId>,
     completions: Completions,
     /// Sessions that have received events, and not acknowledged them yet.
-    receivers: Vec<SessionKey>,
+    unacknowledged: Vec<SessionKey>,
     /// Memory of an event that was passed on, for the next one that arrives.
     spare_payload: Vec<u8>,
     /// Commands of level `Linearizable` whose events were not received by all.
@@ -129,11 +129,11 @@ pub struct Protocol {
     /// Why the last failed connection failed; `None` again once a connection is ready.
     last_failure: Option<String>,
     /// Since when every address has belonged to another cluster.
-    strange_since_ns: Option<u64>,
+    other_cluster_since_ns: Option<u64>,
     /// Sessions that were confirmed or suspended.
     changed: BTreeSet<SessionKey>,
     /// What the tokens demand that this client was given.
-    floors: BTreeMap<GroupId, (u32, Index)>,
+    token_floors: BTreeMap<GroupId, (u32, Index)>,
     /// What sessions had seen that have ended, and requests without a session.
     seen_elsewhere: BTreeMap<GroupId, (u32, Index)>,
 }
@@ -171,7 +171,7 @@ impl Protocol {
             links: Vec::new(),
             link_of: BTreeMap::new(),
             sessions: Sessions::default(),
-            waiting_rooms: BTreeMap::new(),
+            overload_queues: BTreeMap::new(),
             queries: Queries::new(),
             asked_count: start,
             timers: BTreeSet::new(),
@@ -180,14 +180,14 @@ impl Protocol {
             hangups: VecDeque::new(),
             unsent: VecDeque::new(),
             completions: Completions::default(),
-            receivers: Vec::new(),
+            unacknowledged: Vec::new(),
             spare_payload: Vec::new(),
             unreceived: BTreeSet::new(),
             refused_count: 0,
             last_failure: None,
-            strange_since_ns: None,
+            other_cluster_since_ns: None,
             changed: BTreeSet::new(),
-            floors: BTreeMap::new(),
+            token_floors: BTreeMap::new(),
             seen_elsewhere: BTreeMap::new(),
         }
     }
@@ -279,7 +279,7 @@ impl Protocol {
         let renewal = strategy.renewal.or(read_at.map(|_| Renewal::Steady));
         let key = self.sessions.insert(Session {
             overflow: strategy.overflow,
-            reading: read_at.map(|at| Box::new(Reading::new(at, self.asked_count))),
+            reading: read_at.map(|at| Box::new(ReadBinding::new(at, self.asked_count))),
             renewals: renewal.map(|pace| Box::new(Renewals::new(pace))),
             ..session
         });
@@ -292,8 +292,8 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        if session.closing == Closing::No {
-            session.closing = Closing::Wanted;
+        if session.closing == CloseStage::No {
+            session.closing = CloseStage::Wanted;
         }
         if session.is_keyed() {
             return self.leave_keyed(key, Refusal::SessionClosed);
@@ -306,8 +306,8 @@ impl Protocol {
     pub fn has_room(&self, key: SessionKey) -> bool {
         self.sessions.get(key).is_some_and(|session| {
             session.identity.is_some()
-                && session.closing == Closing::No
-                && session.has_room(self.options.session_bytes_max)
+                && session.closing == CloseStage::No
+                && session.has_capacity(self.options.session_bytes_max)
         })
     }
 
@@ -386,10 +386,10 @@ impl Protocol {
     ) -> Result<SequenceNumber, SubmitError> {
         let session = self.sessions.get_mut(key).ok_or(SubmitError::NotOpen)?;
         let identity = session.identity.ok_or(SubmitError::NotOpen)?;
-        if session.closing != Closing::No {
+        if session.closing != CloseStage::No {
             return Err(SubmitError::NotOpen);
         }
-        if !session.has_room(self.options.session_bytes_max) {
+        if !session.has_capacity(self.options.session_bytes_max) {
             return Err(SubmitError::WindowFull);
         }
         let received = Some(session.events_received).filter(|it| *it > session.events_logged);
@@ -410,7 +410,7 @@ impl Protocol {
             return Err(SubmitError::TooLarge { bytes, bytes_max });
         }
         if session.is_paused(self.now_ns) {
-            self.make_way_for(key, operation);
+            self.skip_blocker_of(key, operation);
         }
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
         self.transmit(key);
@@ -426,7 +426,7 @@ impl Protocol {
     /// Resends everything in flight, on another connection if there are several to the shard. Test programs use it to
     /// create duplicates. Nothing is applied twice, and each command completes once.
     pub fn repeat_in_flight(&mut self, key: SessionKey) {
-        self.send_twice(key);
+        self.resend_in_flight(key);
     }
 
     /// The next event for the application.

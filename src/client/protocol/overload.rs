@@ -1,9 +1,9 @@
-//! Lets the sessions of a group send in turns while its leader is overloaded. See `waiting_room` for the reason.
+//! Lets the sessions of a group send in turns while its leader is overloaded. See `overload_queue` for the reason.
 
 use super::Protocol;
 use crate::protocol::keys::SessionKey;
+use crate::protocol::state::overload_queue::{OverloadQueue, TOP_UP_NS};
 use crate::protocol::state::timer::Timer;
-use crate::protocol::state::waiting_room::{TOP_UP_NS, WaitingRoom};
 use margay_types::{GroupId, OperationId, SequenceNumber};
 use margay_wire::{Code, Refusal};
 
@@ -35,7 +35,7 @@ impl Protocol {
     /// A command was submitted behind one that waits for space. If it is of another kind it may free some, so the first
     /// is skipped now. Others wait for the next refusal, or two producers would fill the log with skips.
     #[cold]
-    pub(super) fn make_way_for(&mut self, key: SessionKey, operation: OperationId) {
+    pub(super) fn skip_blocker_of(&mut self, key: SessionKey, operation: OperationId) {
         let Some(session) = self
             .sessions
             .get_mut(key)
@@ -74,66 +74,67 @@ impl Protocol {
 
     /// The leader of a group has refused a request because it has too many.
     pub(super) fn on_overloaded(&mut self, group: GroupId) {
-        let room = self.waiting_rooms.entry(group).or_insert_with(|| {
+        let queue = self.overload_queues.entry(group).or_insert_with(|| {
             let due_ns = self.now_ns + TOP_UP_NS;
             self.timers.insert((due_ns, Timer::TopUp(group)));
-            WaitingRoom::new()
+            OverloadQueue::new()
         });
-        room.on_refused(self.now_ns);
+        queue.on_refused(self.now_ns);
     }
 
     /// Sends what a session has to send, at once or in its turn.
     pub(super) fn transmit(&mut self, key: SessionKey) {
-        if self.waiting_rooms.is_empty() {
+        if self.overload_queues.is_empty() {
             self.transmit_now(key);
             return;
         }
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        let room = self.waiting_rooms.get_mut(&session.group);
-        let (Some(room), Some(identity)) = (room.filter(|it| !it.is_free()), session.identity)
+        let queue = self.overload_queues.get_mut(&session.group);
+        let (Some(queue), Some(identity)) = (queue.filter(|it| !it.is_free()), session.identity)
         else {
             return self.take_turn(key);
         };
         if session.can_send(self.now_ns) {
-            room.push(identity.session, key);
+            queue.push(identity.session, key);
         }
     }
 
     /// Whether the session is in the waiting room of its group.
     pub(super) fn awaits_turn(&self, key: SessionKey) -> bool {
         self.sessions.get(key).is_some_and(|session| {
-            let room = self.waiting_rooms.get(&session.group);
-            room.zip(session.identity)
-                .is_some_and(|(room, identity)| room.has(identity.session, key))
+            let queue = self.overload_queues.get(&session.group);
+            queue
+                .zip(session.identity)
+                .is_some_and(|(queue, identity)| queue.has(identity.session, key))
         })
     }
 
     /// The leader has answered a request, so it has room for another one.
-    pub(super) fn on_place_freed(&mut self, group: GroupId) {
-        if let Some(room) = self.waiting_rooms.get_mut(&group) {
-            room.on_answered();
+    pub(super) fn on_leader_capacity_freed(&mut self, group: GroupId) {
+        if let Some(queue) = self.overload_queues.get_mut(&group) {
+            queue.on_answered();
             self.give_turns(group);
         }
     }
 
     pub(super) fn on_top_up_timer(&mut self, group: GroupId) {
-        let room = self.waiting_rooms.get_mut(&group);
-        let room = room.expect("only its timer closes a waiting room");
-        if room.is_over(self.now_ns) {
-            self.waiting_rooms.remove(&group);
+        let queue = self.overload_queues.get_mut(&group);
+        let queue = queue.expect("only its timer closes a waiting room");
+        if queue.is_over(self.now_ns) {
+            self.overload_queues.remove(&group);
             return;
         }
-        room.top_up(self.now_ns);
+        queue.top_up(self.now_ns);
         let due_ns = self.now_ns + TOP_UP_NS;
         self.timers.insert((due_ns, Timer::TopUp(group)));
         self.give_turns(group);
     }
 
     fn give_turns(&mut self, group: GroupId) {
-        while let Some(room) = self.waiting_rooms.get_mut(&group)
-            && let Some(key) = room.pop_due()
+        while let Some(queue) = self.overload_queues.get_mut(&group)
+            && let Some(key) = queue.pop_due()
         {
             self.take_turn(key);
             self.send_queries_of(key);
@@ -143,8 +144,8 @@ impl Protocol {
     fn take_turn(&mut self, key: SessionKey) {
         let sent = self.transmit_now(key);
         let group = self.sessions.get(key).map(|session| session.group);
-        if let Some(room) = group.and_then(|group| self.waiting_rooms.get_mut(&group)) {
-            room.on_sent(sent);
+        if let Some(queue) = group.and_then(|group| self.overload_queues.get_mut(&group)) {
+            queue.on_sent(sent);
         }
     }
 }

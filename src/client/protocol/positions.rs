@@ -28,14 +28,14 @@ impl Protocol {
     /// Queries of this group that are sent from now on are answered from a state at or after this index, until the
     /// group is recovered. The index must exist in that history, or they are never answered: see [`Self::identify`].
     pub fn at_least(&mut self, group: GroupId, recovery: u32, index: Index) {
-        raise(&mut self.floors, group, (recovery, index));
+        raise(&mut self.token_floors, group, (recovery, index));
     }
 
     /// The recovery number and the greatest index that this client has seen or was given, for each group that exists.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
         let mut positions = self.seen_elsewhere.clone();
-        for (group, floor) in &self.floors {
+        for (group, floor) in &self.token_floors {
             raise(&mut positions, *group, *floor);
         }
         for session in self.sessions.keys().filter_map(|it| self.sessions.get(it)) {
@@ -75,7 +75,7 @@ impl Protocol {
             return Index::ZERO;
         }
         let now = || recovery.unwrap_or_else(|| self.recovery_in_map(group));
-        let floor = self.floors.get(&group).filter(|(of, _)| *of >= now());
+        let floor = self.token_floors.get(&group).filter(|(of, _)| *of >= now());
         floor.map_or(Index::ZERO, |(_, index)| *index)
     }
 

@@ -9,7 +9,7 @@
 //! node that is only slow keeps its connection while it leads all groups that wait for it.
 
 use super::Protocol;
-use super::number::{Kind, Number};
+use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::link::Target;
 use margay_types::{ClientId, GroupId, NodeId, SessionId, ShardId};
@@ -20,17 +20,17 @@ pub(super) const PROBE_AFTER_NS: u64 = 250_000_000;
 /// The pause between two probes, as a share of the silence so far.
 pub(super) const PROBE_PAUSE_SHARE: u64 = 8;
 
-impl Number {
+impl RequestNumber {
     /// It names the silent link and the group, as a query names its slot and its generation.
     const fn of_probe(link: u32, group: GroupId) -> Self {
         Self {
-            kind: Kind::Map,
+            kind: RequestKind::Map,
             ..Self::of_query(link + 1, group.number())
         }
     }
 
     pub(super) const fn is_probe(self) -> bool {
-        matches!(self.kind, Kind::Map) && self.slot > 0
+        matches!(self.kind, RequestKind::Map) && self.slot > 0
     }
 }
 
@@ -65,7 +65,7 @@ impl Protocol {
             group,
             incarnation: 0,
         };
-        let number = Number::of_probe(silent.link, group).pack();
+        let number = RequestNumber::of_probe(silent.link, group).pack();
         self.write(connection, |out| probe.write(out, number));
     }
 
@@ -96,7 +96,7 @@ impl Protocol {
     pub(super) fn on_probe_answer(
         &mut self,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         response: Response<'_>,
     ) {
         let (Answer::Refused(refusal), Some(member)) = (response.answer, self.node_of(connection))
@@ -120,7 +120,7 @@ impl Protocol {
         };
         let silent = ConnectionId {
             link,
-            life: state.life,
+            life: state.generation,
         };
         let is_silent = state
             .asked_at_ns

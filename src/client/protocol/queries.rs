@@ -1,12 +1,12 @@
 //! Sends each query to a node that can answer it: over a connection of its session, to the leader of its group, or to
 //! another member.
 
-use super::number::Number;
-use super::readers::Choice;
+use super::readers::ReplicaChoice;
+use super::request_number::RequestNumber;
 use super::{Protocol, Timer};
 use crate::options::ReadFrom;
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
-use crate::protocol::state::query::Form;
+use crate::protocol::state::query::QueryKind;
 use crate::protocol::state::session::Binding;
 use crate::strategy::ReadAt;
 use margay_types::mutant::{self, Mutant};
@@ -27,7 +27,7 @@ enum Route {
 
 impl Route {
     /// The route of a query without a session.
-    const fn alone(connection: ConnectionId) -> Self {
+    const fn sessionless(connection: ConnectionId) -> Self {
         Self::On(connection, Attachment::NONE, Index::ZERO)
     }
 }
@@ -45,8 +45,8 @@ impl Protocol {
         let (passed_over, turn) = (query.passed_over, query.turn);
         let tried = query.backoff.failures() as usize;
         let (level, issued, read_at) = (query.level, query.behind, query.read_at);
-        let read_from = match (query.form, read_at) {
-            (Form::Loose, _) => ReadFrom::Leader,
+        let read_from = match (query.kind, read_at) {
+            (QueryKind::Loose, _) => ReadFrom::Leader,
             (_, ReadAt::Leader) => self.options.read_from,
             // Only the leader has a lease.
             _ if level == QueryLevel::BoundedLinearizable => ReadFrom::Leader,
@@ -54,19 +54,21 @@ impl Protocol {
             (_, ReadAt::Nearest | ReadAt::Node(_)) => ReadFrom::Any,
         };
         let choice = match (session, read_from) {
-            (None, ReadFrom::Any) => self.choose(read_at, group, key.slot, 0, [passed_over, None]),
-            (Some(_), _) | (None, ReadFrom::Leader | ReadFrom::Followers) => Choice::None,
+            (None, ReadFrom::Any) => {
+                self.choose_replica(read_at, group, key.slot, 0, [passed_over, None])
+            }
+            (Some(_), _) | (None, ReadFrom::Leader | ReadFrom::Followers) => ReplicaChoice::None,
         };
         let route = match (session, choice) {
             (Some(session), _) => self.route_in_session(session, level, issued),
-            (None, Choice::Node(_, connection)) => Route::alone(connection),
-            (None, Choice::Dialing) => Route::Wait,
-            (None, Choice::None) if read_from == ReadFrom::Leader => {
-                self.route_alone(group, key.slot)
+            (None, ReplicaChoice::Node(_, connection)) => Route::sessionless(connection),
+            (None, ReplicaChoice::Dialing) => Route::Wait,
+            (None, ReplicaChoice::None) if read_from == ReadFrom::Leader => {
+                self.route_sessionless(group, key.slot)
             }
-            (None, Choice::None) => {
-                let spared = self.spared_leader(group, read_from, tried);
-                self.route_to_member(group, [passed_over, spared], turn, key.slot, tried)
+            (None, ReplicaChoice::None) => {
+                let excluded = self.excluded_leader(group, read_from, tried);
+                self.route_to_member(group, [passed_over, excluded], turn, key.slot, tried)
             }
         };
         match route {
@@ -91,21 +93,23 @@ impl Protocol {
         attachment: Attachment,
         seen: Index,
     ) {
-        let has_readers = self.speaks(connection, Rules::READERS);
-        let can_wait = self.speaks(connection, Rules::TRUST);
-        let has_events = has_readers || self.speaks(connection, Rules::EVENTS);
+        let has_readers = self.supports(connection, Rules::READERS);
+        let can_wait = self.supports(connection, Rules::TRUST);
+        let has_events = has_readers || self.supports(connection, Rules::EVENTS);
         let Some(query) = self.queries.get_mut(key) else {
             return;
         };
-        let (form, group, session) = (query.form, query.group, query.session);
+        let (kind, group, session) = (query.kind, query.group, query.session);
         // A server that does not know a frame would close the connection.
-        let level = match form {
-            Form::Loose if !has_events => None,
-            Form::Identify(_) if !has_readers => None,
-            Form::Recent(_) if !has_readers => Some(QueryLevel::Linearizable),
-            Form::Query | Form::Recent(_) | Form::Later(_) | Form::Loose | Form::Identify(_) => {
-                Some(query.level)
-            }
+        let level = match kind {
+            QueryKind::Loose if !has_events => None,
+            QueryKind::Identify(_) if !has_readers => None,
+            QueryKind::Recent(_) if !has_readers => Some(QueryLevel::Linearizable),
+            QueryKind::Query
+            | QueryKind::Recent(_)
+            | QueryKind::Later(_)
+            | QueryKind::Loose
+            | QueryKind::Identify(_) => Some(query.level),
         };
         let Some(level) = level else {
             return self.finish_query_refused(key, Refusal::VersionRefused);
@@ -123,19 +127,21 @@ impl Protocol {
             issued,
             payload: &payload,
         };
-        let number = Number::of_query(key.slot, key.generation).pack();
-        self.write(connection, |out| match form {
-            Form::Recent(age_ms) if has_readers => {
+        let number = RequestNumber::of_query(key.slot, key.generation).pack();
+        self.write(connection, |out| match kind {
+            QueryKind::Recent(age_ms) if has_readers => {
                 RecentQuery::new(asked, age_ms).write(out, number)
             }
-            Form::Later(index) if can_wait => LaterQuery::new(asked, index).write(out, number),
-            Form::Query | Form::Recent(_) | Form::Later(_) => asked.write(out, number),
-            Form::Loose => LooseCommand {
+            QueryKind::Later(index) if can_wait => LaterQuery::new(asked, index).write(out, number),
+            QueryKind::Query | QueryKind::Recent(_) | QueryKind::Later(_) => {
+                asked.write(out, number)
+            }
+            QueryKind::Loose => LooseCommand {
                 group,
                 payload: &payload,
             }
             .write(out, number),
-            Form::Identify(index) => Identify::new(group, index).write(out, number),
+            QueryKind::Identify(index) => Identify::new(group, index).write(out, number),
         });
         if let Some(query) = self.queries.get_mut(key) {
             query.payload = payload;
@@ -188,12 +194,12 @@ impl Protocol {
         }
     }
 
-    fn route_alone(&mut self, group: GroupId, slot: u32) -> Route {
+    fn route_sessionless(&mut self, group: GroupId, slot: u32) -> Route {
         let Some(node) = self.router.target(group) else {
             return Route::NoGroup;
         };
         self.connected_to(node, group, slot)
-            .map_or(Route::Wait, Route::alone)
+            .map_or(Route::Wait, Route::sessionless)
     }
 
     /// A newer map may have the group. The client asks for one at intervals, and not again as soon as one has arrived.
@@ -227,20 +233,20 @@ impl Protocol {
         // Only the last node that refused is passed over. Without this shift, two nodes could refuse in turns.
         let turn = turn.wrapping_add(tried / others.max(1));
         for at in 0..others {
-            let place = turn.wrapping_add(at) % others;
+            let position = turn.wrapping_add(at) % others;
             let mut nodes = self.router.members(group).iter().filter(is_other);
-            let node = nodes.nth(place).copied();
+            let node = nodes.nth(position).copied();
             if let Some(connection) = node.and_then(|node| self.connected_to(node, group, slot)) {
-                return Route::alone(connection);
+                return Route::sessionless(connection);
             }
         }
         passed_over
             .and_then(|node| self.connected_to(node, group, slot))
-            .map_or(Route::Wait, Route::alone)
+            .map_or(Route::Wait, Route::sessionless)
     }
 
     /// The leader, if it should not answer. `None` when all other members refused or cannot be reached.
-    fn spared_leader(&self, group: GroupId, read_from: ReadFrom, tried: usize) -> Option<NodeId> {
+    fn excluded_leader(&self, group: GroupId, read_from: ReadFrom, tried: usize) -> Option<NodeId> {
         let leader = match read_from {
             ReadFrom::Followers => self.router.leader(group)?,
             ReadFrom::Leader | ReadFrom::Any => return None,
@@ -270,7 +276,7 @@ impl Protocol {
     /// Sends the queries of a session that is now bound, or has had its turn.
     pub(super) fn send_queries_of(&mut self, session: SessionKey) {
         for key in self.queries.of_session(session) {
-            if !self.queries.is_resting(key) {
+            if !self.queries.is_paused(key) {
                 self.send_query(key);
             }
         }

@@ -19,7 +19,7 @@ pub(crate) enum Reaction {
 }
 
 impl Reaction {
-    pub(crate) const fn to(refusal: &Refusal) -> Self {
+    pub(crate) const fn to_refusal(refusal: &Refusal) -> Self {
         match refusal {
             Refusal::NotReady { .. }
             | Refusal::Overloaded { .. }

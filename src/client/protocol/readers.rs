@@ -3,10 +3,10 @@
 //! Whenever there is no such binding, the leader serves. So no call waits for a follower that is gone.
 
 use super::Protocol;
-use super::number::{Kind, Number, SEQUENCE_MASK};
+use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
 use crate::protocol::keys::{ConnectionId, SessionKey};
-use crate::protocol::state::reading::{Reader, Reading, Stage};
-use crate::protocol::state::session::{Binding, Closing};
+use crate::protocol::state::read_binding::{ReadBinding, ReadReplica, Stage};
+use crate::protocol::state::session::{Binding, CloseStage};
 use crate::protocol::state::timer::Timer;
 use crate::strategy::ReadAt;
 use margay_types::{GroupId, NodeId, Rules, SequenceNumber};
@@ -17,7 +17,7 @@ use margay_wire::{Code, WireError};
 const HOLD_NS: u64 = 500_000_000;
 
 /// How long a replica may take with events that the leader has named.
-const EVENT_PATIENCE_NS: u64 = 500_000_000;
+const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 
 /// How long a replica that has failed a session is left alone. Also the longest time between two attempts.
 const AVOID_NS: u64 = 1_000_000_000;
@@ -26,7 +26,7 @@ const AVOID_NS: u64 = 1_000_000_000;
 const NOT_READY_COUNT_MAX: u32 = 5;
 
 /// The result of looking for a replica.
-pub(super) enum Choice {
+pub(super) enum ReplicaChoice {
     Node(NodeId, ConnectionId),
     /// The connection to the best one is being made.
     Dialing,
@@ -40,7 +40,7 @@ impl Protocol {
         Some(self.sessions.get(key)?.reader()?.node)
     }
 
-    fn reading(&mut self, key: SessionKey) -> Option<&mut Reading> {
+    fn reading(&mut self, key: SessionKey) -> Option<&mut ReadBinding> {
         self.sessions.get_mut(key)?.reading.as_deref_mut()
     }
 
@@ -52,7 +52,7 @@ impl Protocol {
         };
         reading.holds_until_ns = reading.holds_until_ns.min(now_ns + HOLD_NS);
         if let Some(reader) = reading.connection()
-            && (self.node_of(reader) == node || !self.speaks(leader, Rules::READERS))
+            && (self.node_of(reader) == node || !self.supports(leader, Rules::READERS))
         {
             self.leave_reader(key);
         }
@@ -99,7 +99,7 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let (Binding::Bound(leader, _), Some(reading), Closing::No) =
+        let (Binding::Bound(leader, _), Some(reading), CloseStage::No) =
             (session.binding, &session.reading, session.closing)
         else {
             return;
@@ -116,21 +116,21 @@ impl Protocol {
             avoided.map(|(node, _)| node),
             own.filter(|_| at == ReadAt::Follower),
         ];
-        let choice = match self.speaks(leader, Rules::READERS) {
-            true => self.choose(at, group, key.slot, turn, passed),
-            false => Choice::None,
+        let choice = match self.supports(leader, Rules::READERS) {
+            true => self.choose_replica(at, group, key.slot, turn, passed),
+            false => ReplicaChoice::None,
         };
-        if matches!(choice, Choice::None) && self.speaks(leader, Rules::READERS) {
-            self.doubt_members();
+        if matches!(choice, ReplicaChoice::None) && self.supports(leader, Rules::READERS) {
+            self.refresh_stale_members();
         }
         match choice {
-            Choice::Node(node, connection)
-                if Some(node) != own && self.speaks(connection, Rules::READERS) =>
+            ReplicaChoice::Node(node, connection)
+                if Some(node) != own && self.supports(connection, Rules::READERS) =>
             {
                 self.ask_reader(key, connection);
             }
-            Choice::Dialing => self.seek_reader_later(key),
-            Choice::Node(..) | Choice::None => {
+            ReplicaChoice::Dialing => self.seek_reader_later(key),
+            ReplicaChoice::Node(..) | ReplicaChoice::None => {
                 self.end_hold(key);
                 self.seek_reader_later(key);
             }
@@ -155,18 +155,18 @@ impl Protocol {
     }
 
     /// Picks a member of a group that is not among `passed`, and dials the candidates. The slot determines the lane.
-    pub(super) fn choose(
+    pub(super) fn choose_replica(
         &mut self,
         at: ReadAt,
         group: GroupId,
         slot: u32,
         turn: usize,
         passed: [Option<NodeId>; 2],
-    ) -> Choice {
+    ) -> ReplicaChoice {
         let mut nodes = self.router.members(group).to_vec();
         nodes.retain(|node| !passed.contains(&Some(*node)));
         match at {
-            ReadAt::Leader => return Choice::None,
+            ReadAt::Leader => return ReplicaChoice::None,
             ReadAt::Node(wanted) => nodes.retain(|node| *node == wanted),
             ReadAt::Follower | ReadAt::Nearest => {}
         }
@@ -190,10 +190,10 @@ impl Protocol {
         let leader = self.router.leader(group);
         match best {
             // The connection to the leader is only the oldest, not the fastest.
-            Some((_, node, _)) if is_dialing && Some(node) == leader => Choice::Dialing,
-            Some((_, node, connection)) => Choice::Node(node, connection),
-            None if is_dialing => Choice::Dialing,
-            None => Choice::None,
+            Some((_, node, _)) if is_dialing && Some(node) == leader => ReplicaChoice::Dialing,
+            Some((_, node, connection)) => ReplicaChoice::Node(node, connection),
+            None if is_dialing => ReplicaChoice::Dialing,
+            None => ReplicaChoice::None,
         }
     }
 
@@ -208,7 +208,7 @@ impl Protocol {
         reading.stage = Stage::Asked(connection);
         reading.asked_count = reading.asked_count % SEQUENCE_MASK + 1;
         let count = SequenceNumber::new(reading.asked_count);
-        let number = Number::of_session(key, session, Kind::Bind, count).pack();
+        let number = RequestNumber::of_session(key, session, RequestKind::Bind, count).pack();
         self.write(connection, |out| attach.write_as_reader(out, number));
         self.check_reader_in(key, self.options.silence_ns);
     }
@@ -216,13 +216,13 @@ impl Protocol {
     pub(super) fn on_reader_answer(
         &mut self,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         response: Response<'_>,
     ) -> Result<(), WireError> {
         let (Some(key), Some(node)) = (self.session_of(number), self.node_of(connection)) else {
             return Ok(());
         };
-        let is_awaited = |it: &&mut Reading| {
+        let is_awaited = |it: &&mut ReadBinding| {
             it.stage == Stage::Asked(connection) && it.asked_count == number.sequence
         };
         let Some(reading) = self.reading(key).filter(is_awaited) else {
@@ -231,7 +231,7 @@ impl Protocol {
         match response.answer {
             Answer::Done(output) => {
                 let attachment = client::attached(output)?.attachment;
-                reading.stage = Stage::Bound(Reader {
+                reading.stage = Stage::Bound(ReadReplica {
                     connection,
                     attachment,
                     node,
@@ -273,10 +273,13 @@ impl Protocol {
         let Some(reading) = &mut session.reading else {
             return;
         };
-        reading.named = reading.named.max(number);
-        if is_bound && reading.named > session.events_received && reading.stalled_at.is_none() {
+        reading.announced_event = reading.announced_event.max(number);
+        if is_bound
+            && reading.announced_event > session.events_received
+            && reading.stalled_at.is_none()
+        {
             reading.stalled_at = Some(session.events_received);
-            self.check_reader_in(key, EVENT_PATIENCE_NS);
+            self.check_reader_in(key, EVENT_TIMEOUT_NS);
         }
     }
 

@@ -2,11 +2,11 @@
 
 use super::Protocol;
 use super::completion::{Completion, Outcome};
-use super::number::Number;
-use crate::protocol::events::Stream;
+use super::request_number::RequestNumber;
+use crate::protocol::events::StreamState;
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
 use crate::protocol::state::inbox::HeldAnswer;
-use crate::protocol::state::query::Form;
+use crate::protocol::state::query::QueryKind;
 use crate::strategy::ReadAt;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, SequenceNumber};
@@ -17,7 +17,7 @@ impl Protocol {
     pub(super) fn on_query_answer(
         &mut self,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         response: Response<'_>,
     ) {
         let key = QueryKey {
@@ -35,12 +35,13 @@ impl Protocol {
                 self.on_session_answer(key, owner, behind, response.head, output);
             }
             (Answer::Done(output), None) => {
-                let (group, form, read_at) = (query.group, query.form, query.read_at);
-                if !matches!(form, Form::Identify(_)) {
+                let (group, kind, read_at) = (query.group, query.kind, query.read_at);
+                if !matches!(kind, QueryKind::Identify(_)) {
                     self.keep_answered(group, response.head.index);
                 }
                 // Any member answers, so nothing else tells such a client which one to spare.
-                if read_at == ReadAt::Follower && self.router.take_doubt(group, response.head.term)
+                if read_at == ReadAt::Follower
+                    && self.router.claim_leader_lookup(group, response.head.term)
                 {
                     self.want_map();
                 }
@@ -81,7 +82,7 @@ impl Protocol {
             output: output.to_vec(),
         });
         self.expect_events(owner, events);
-        self.deliver(owner, Stream::Open);
+        self.deliver(owner, StreamState::Open);
     }
 
     fn finish_query(&mut self, key: QueryKey, index: Index, output: &[u8]) {
@@ -100,7 +101,7 @@ impl Protocol {
             true => self
                 .queries
                 .get_mut(key)
-                .is_some_and(|it| it.form != Form::Loose),
+                .is_some_and(|it| it.kind != QueryKind::Loose),
             false => refusal.is_transient(),
         };
         if !is_transient {
@@ -129,7 +130,7 @@ impl Protocol {
             self.on_group_absent(group, node);
         }
         // The index of a token is never reached if the group was recovered, which a newer map would show.
-        if refusal.code() == Code::NotReady && self.floors.contains_key(&group) {
+        if refusal.code() == Code::NotReady && self.token_floors.contains_key(&group) {
             self.want_map();
         }
         let moves = refusal.leader_hint().is_some()
@@ -166,12 +167,12 @@ impl Protocol {
             self.send_query(key);
             return;
         }
-        self.queries.rest(key, self.now_ns + delay_ns);
+        self.queries.pause(key, self.now_ns + delay_ns);
     }
 
     /// Sends the queries whose pause is over.
-    pub(super) fn send_rested_queries(&mut self) {
-        while let Some(key) = self.queries.take_rested(self.now_ns) {
+    pub(super) fn send_due_retries(&mut self) {
+        while let Some(key) = self.queries.take_due_retry(self.now_ns) {
             self.send_query(key);
         }
     }
@@ -227,7 +228,7 @@ impl Protocol {
             {
                 session.inbox.answers.retain(|held| held.query != key);
                 // Other answers may have waited only for this one.
-                self.deliver(owner, Stream::Open);
+                self.deliver(owner, StreamState::Open);
             }
         }
         earliest_ns

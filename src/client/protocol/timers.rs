@@ -5,8 +5,8 @@
 
 use super::Protocol;
 use super::completion::Completion;
-use super::number::{Kind, Number};
 use super::probes::{PROBE_AFTER_NS, PROBE_PAUSE_SHARE};
+use super::request_number::{RequestKind, RequestNumber};
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::session::Binding;
 use crate::protocol::state::timer::Timer;
@@ -17,7 +17,9 @@ impl Protocol {
     #[must_use]
     pub fn due_ns(&self) -> u64 {
         let timer_ns = self.timers.first().map_or(u64::MAX, |(due_ns, _)| *due_ns);
-        timer_ns.min(self.deadline_ns).min(self.queries.rested_ns())
+        timer_ns
+            .min(self.deadline_ns)
+            .min(self.queries.next_retry_ns())
     }
 
     /// Sets the clock, and does everything that is due.
@@ -44,7 +46,7 @@ impl Protocol {
                 Timer::TopUp(group) => self.on_top_up_timer(group),
             }
         }
-        self.send_rested_queries();
+        self.send_due_retries();
         if self.deadline_ns <= self.now_ns {
             self.report_overdue();
         }
@@ -84,12 +86,12 @@ impl Protocol {
         }
     }
 
-    fn on_silence_timer(&mut self, connection: ConnectionId, rings_ns: u64) {
+    fn on_silence_timer(&mut self, connection: ConnectionId, fires_ns: u64) {
         let (now_ns, silence_ns) = (self.now_ns, self.options.silence_ns);
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        if now_ns - rings_ns > silence_ns / 2 && link.asked_at_ns.is_some() {
+        if now_ns - fires_ns > silence_ns / 2 && link.asked_at_ns.is_some() {
             // This timer is late, for example because the process was stopped. Bytes that arrived meanwhile are not
             // read yet, so the silence is measured from now on.
             link.asked_at_ns = Some(now_ns);
@@ -170,7 +172,7 @@ impl Protocol {
             link.attachments = attachments;
         }
         self.timers.insert((due_ns, Timer::KeepAlive(connection)));
-        let number = Number::plain(Kind::KeepAlive).pack();
+        let number = RequestNumber::plain(RequestKind::KeepAlive).pack();
         self.write(connection, |out| {
             // Sessions that only listen here need to know that the node still answers.
             if items.is_empty() {

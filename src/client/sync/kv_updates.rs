@@ -14,7 +14,7 @@ impl KvWatcher {
     /// # Errors
     /// The watch has ended. The first error says why.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Update>, WatchError> {
-        next_within(timeout, poll_fn(|context| self.feed.poll_next(context)))
+        next_within(timeout, poll_fn(|context| self.updates.poll_next(context)))
     }
 }
 
@@ -22,6 +22,6 @@ impl Iterator for KvWatcher {
     type Item = Result<Update, WatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        wait(poll_fn(|context| self.feed.poll_next(context)))
+        wait(poll_fn(|context| self.updates.poll_next(context)))
     }
 }

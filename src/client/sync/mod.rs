@@ -19,11 +19,14 @@
 //!
 //! Handles can be cloned and used in any thread. The client has its own thread, which keeps the sessions alive.
 
+mod call_semaphore;
 #[path = "../handles/calls.rs"]
 mod calls;
 #[path = "../handles/client.rs"]
 mod client;
 mod encoded;
+#[path = "../handles/group_access.rs"]
+mod group_access;
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
 #[path = "../handles/kv_follower.rs"]
@@ -33,8 +36,6 @@ mod kv_updates;
 mod kv_watcher;
 #[path = "../handles/lease_guard.rs"]
 mod lease_guard;
-#[path = "../handles/line.rs"]
-mod line;
 #[path = "../handles/lock_guard.rs"]
 mod lock_guard;
 mod own;
@@ -49,7 +50,6 @@ mod sessions;
 mod states;
 #[path = "../handles/taker.rs"]
 mod taker;
-mod turns;
 mod waits;
 mod watcher;
 mod watching;

@@ -1,6 +1,6 @@
 //! The sessions of a client: one for each group, opened by the first call that needs it.
 
-use super::turns::Turns;
+use super::call_semaphore::CallSemaphore;
 use crate::calls::status::SessionStatus;
 use crate::drivers::blocking::Client;
 use crate::error::ClientError;
@@ -11,18 +11,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The place for a group's session, which is empty until the session is open.
 #[derive(Debug)]
-struct Place {
+struct SessionSlot {
     /// Only one thread at a time opens the session. The others wait here until it is open.
-    door: Turns,
+    open_lock: CallSemaphore,
     session: Mutex<Option<SessionKey>>,
 }
 
 /// The sessions of all groups.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    places: Mutex<BTreeMap<GroupId, Arc<Place>>>,
+    slots: Mutex<BTreeMap<GroupId, Arc<SessionSlot>>>,
     /// The room for the calls of all of them.
-    pub(super) turns: Turns,
+    pub(super) permits: CallSemaphore,
 }
 
 impl Sessions {
@@ -33,48 +33,48 @@ impl Sessions {
         group: GroupId,
         until_ns: u64,
     ) -> Result<SessionKey, ClientError> {
-        let place = self.place(group);
+        let slot = self.slot(group);
         // Most calls find the session open. They skip the door, where they would wait for each other.
-        if let Some(session) = *lock(&place.session) {
+        if let Some(session) = *lock(&slot.session) {
             return Ok(session);
         }
-        let inside = place.door.wait(0, until_ns);
-        let _inside = inside.ok_or(ClientError::TimedOut)?;
-        if let Some(session) = *lock(&place.session) {
+        let permit = slot.open_lock.acquire(0, until_ns);
+        let _permit = permit.ok_or(ClientError::TimedOut)?;
+        if let Some(session) = *lock(&slot.session) {
             return Ok(session);
         }
         // The wait at the door has taken some of the time.
         let session = client.until(until_ns).open(group)?;
-        *lock(&place.session) = Some(session);
+        *lock(&slot.session) = Some(session);
         Ok(session)
     }
 
     /// Forgets a session that has ended. The next call opens a new one.
-    pub(super) fn forget(&self, group: GroupId, ended: SessionKey) {
-        lock(&self.place(group).session).take_if(|session| *session == ended);
+    pub(super) fn forget_ended(&self, group: GroupId, ended: SessionKey) {
+        lock(&self.slot(group).session).take_if(|session| *session == ended);
     }
 
-    fn place(&self, group: GroupId) -> Arc<Place> {
-        let mut places = lock(&self.places);
-        let place = places.entry(group).or_insert_with(|| {
-            Arc::new(Place {
-                door: Turns::of(1),
+    fn slot(&self, group: GroupId) -> Arc<SessionSlot> {
+        let mut slots = lock(&self.slots);
+        let slot = slots.entry(group).or_insert_with(|| {
+            Arc::new(SessionSlot {
+                open_lock: CallSemaphore::with_permits(1),
                 session: Mutex::default(),
             })
         });
-        Arc::clone(place)
+        Arc::clone(slot)
     }
 }
 
 /// A session of the program's own. Dropping this closes it.
 #[derive(Debug)]
-pub(super) struct Own {
+pub(super) struct OwnSessionGuard {
     client: Client,
     pub(super) key: SessionKey,
     pub(super) status: SessionStatus,
 }
 
-impl Own {
+impl OwnSessionGuard {
     pub(super) fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {
         let hold = client.open_own(group)?;
         Ok(Self {
@@ -85,7 +85,7 @@ impl Own {
     }
 }
 
-impl Drop for Own {
+impl Drop for OwnSessionGuard {
     fn drop(&mut self) {
         self.client.release(self.key);
     }
@@ -110,8 +110,11 @@ mod tests {
         let until_ns = client.deadline_ns();
         let opened = sessions.open(&client, GROUP, until_ns);
         assert!(opened.is_ok(), "{opened:?}");
-        let place = sessions.place(GROUP);
-        let _inside = place.door.wait(0, until_ns).expect("nobody is inside");
+        let slot = sessions.slot(GROUP);
+        let _permit = slot
+            .open_lock
+            .acquire(0, until_ns)
+            .expect("nobody is inside");
         assert_eq!(sessions.open(&client, GROUP, 0), opened);
     }
 }

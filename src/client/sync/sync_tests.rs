@@ -5,7 +5,7 @@ use super::sessions::Sessions;
 use crate::clock::now_ns;
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
-    Add, Counter, GROUP, Get, Manner, Memory, SPREAD, TIMEOUT, dead_address, serve_from,
+    Add, Behavior, Counter, GROUP, Get, SPREAD, ServerState, TIMEOUT, dead_address, serve_from,
 };
 use crate::options::Options;
 use margay_types::GroupId;
@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-fn connected() -> (Client, Arc<Mutex<Memory>>) {
-    let (address, memory) = serve_from(Memory::default());
+fn connected() -> (Client, Arc<Mutex<ServerState>>) {
+    let (address, memory) = serve_from(ServerState::default());
     // One of the nodes may be down.
     let addresses = format!("{} , {address}", dead_address());
     let client = Client::connect_with(&addresses, Options::default(), TIMEOUT);
@@ -105,7 +105,7 @@ fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
     hits.of("a").call(&Add { by: 1 })?;
     let over = hits.within(Duration::ZERO).of("a").call(&Add { by: 1 });
     assert_eq!(over, Err(ClientError::TimedOut), "it is not sent");
-    memory.lock().expect("no panic").manner = Manner::Deaf;
+    memory.lock().expect("no panic").behavior = Behavior::IgnoresCalls;
     let short = Duration::from_secs(1);
     let late = hits.within(short).of("a").call(&Add { by: 1 });
     assert!(
@@ -114,7 +114,7 @@ fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
     );
     let late = hits.of("a").within(short).ask(&Get, QueryLevel::Causal);
     assert_eq!(late.err(), Some(ClientError::TimedOut));
-    memory.lock().expect("no panic").manner = Manner::Kind;
+    memory.lock().expect("no panic").behavior = Behavior::Normal;
     assert_eq!(hits.of("a").call(&Add { by: 1 })?, 3);
     Ok(())
 }
@@ -134,7 +134,7 @@ fn opening_a_session_ends_with_the_call_that_needs_it() {
 
 #[test]
 fn a_command_that_is_too_large_is_refused_here() -> Result<(), ClientError> {
-    let (address, _) = serve_from(Memory::default());
+    let (address, _) = serve_from(ServerState::default());
     let options = Options::builder().command_bytes_max(1).build();
     let options = options.expect("one byte is something");
     let client = Client::connect_with(&address, options, TIMEOUT)?;

@@ -2,7 +2,7 @@
 
 use crate::calls::answer::{wait, wait_within};
 use crate::error::ClientError;
-use crate::watch::{Feed, Position, Update, WatchError};
+use crate::watch::{Position, Update, UpdateReceiver, WatchError};
 use core::future::poll_fn;
 use core::time::Duration;
 use margay_wire::Refusal;
@@ -11,7 +11,7 @@ use margay_wire::Refusal;
 /// first error. Dropping it ends the watch and closes its sessions.
 #[derive(Debug)]
 pub struct Watcher {
-    pub(super) feed: Feed,
+    pub(super) updates: UpdateReceiver,
 }
 
 impl Watcher {
@@ -20,20 +20,20 @@ impl Watcher {
     /// # Errors
     /// The watch has ended. The first error says why.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Update>, WatchError> {
-        next_within(timeout, poll_fn(|context| self.feed.poll_next(context)))
+        next_within(timeout, poll_fn(|context| self.updates.poll_next(context)))
     }
 
     /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first
     /// instant after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        self.feed.is_current()
+        self.updates.is_current()
     }
 
     /// The position after the updates that were returned so far. A later watch can go on from it.
     #[must_use]
     pub fn position(&self) -> Position {
-        self.feed.position()
+        self.updates.position()
     }
 }
 
@@ -41,7 +41,7 @@ impl Iterator for Watcher {
     type Item = Result<Update, WatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        wait(poll_fn(|context| self.feed.poll_next(context)))
+        wait(poll_fn(|context| self.updates.poll_next(context)))
     }
 }
 

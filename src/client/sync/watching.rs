@@ -5,7 +5,7 @@ use super::session::Session;
 use super::waits::spawn;
 use super::watcher::Watcher;
 use crate::calls::answer::wait;
-use crate::watch::{Feed, Follower, WatchError, WatchOptions};
+use crate::watch::{Follower, UpdateReceiver, WatchError, WatchOptions};
 use core::future::poll_fn;
 use margay_resources::map::Map;
 
@@ -17,14 +17,14 @@ impl Keyspace<Map> {
     /// See [`WatchError`]. From then on the watch waits through outages.
     pub fn watch(&self, options: WatchOptions) -> Result<Watcher, WatchError> {
         let groups = options.groups(&self.slots);
-        let feed = Feed::new(&options, &groups)?;
+        let updates = UpdateReceiver::new(&options, &groups)?;
         for group in groups {
-            let line = Session::<Map>::new(self.client.clone(), group);
-            let follower = Follower::new(line, &options, &feed);
+            let access = Session::<Map>::new(self.client.clone(), group);
+            let follower = Follower::new(access, &options, &updates);
             // It ends when the feed is dropped, or after the call in which it is then.
             spawn("margay-watch", group, follower.run())?;
         }
-        wait(poll_fn(|context| feed.poll_begun(context)))?;
-        Ok(Watcher { feed })
+        wait(poll_fn(|context| updates.poll_begun(context)))?;
+        Ok(Watcher { updates })
     }
 }

@@ -8,13 +8,13 @@
 //! Changes are sent in the order of their versions. So the version of the last one is safe to go on from: each key that
 //! was not sent yet has a later one. A version that a query finds beyond the start of the events is left to its event.
 
-use super::feed::{Feed, Item, RoundOver, Sender};
-use super::line::{History, Line};
-use super::missed::Missed;
+use super::group_access::{GroupAccess, History};
+use super::missed_changes::MissedChanges;
 use super::options::{Start, WatchOptions};
 use super::position::Mark;
 use super::update::{Interruption, ResetReason, Update, WatchError};
-use crate::calls::mailbox::Reader;
+use super::update_channel::{Item, RoundEnd, UpdateReceiver, UpdateSender};
+use crate::calls::mailbox::EventReader;
 use crate::error::{ClientError, EventError, SubmitError};
 use core::convert::Infallible;
 use core::task::{Context, Poll};
@@ -26,28 +26,28 @@ use std::collections::BTreeMap;
 
 /// After this time without a change, a follower asks how far the group has come. The map forgets old deletions, so the
 /// watch could not go on from a version of long ago.
-pub(crate) const QUIET: Duration = Duration::from_secs(10);
+pub(crate) const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The pause before the next session.
-pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 
 /// Large values that were fetched before their events came, with their versions, by key.
-type Ahead = BTreeMap<Vec<u8>, (u64, Vec<u8>)>;
+type PrefetchedValues = BTreeMap<Vec<u8>, (u64, Vec<u8>)>;
 
 /// Why a follower gives up its session.
-enum Stop {
+enum StopReason {
     RoundOver,
     Interrupted(Interruption),
     Failed(WatchError),
 }
 
-impl From<RoundOver> for Stop {
-    fn from(_: RoundOver) -> Self {
+impl From<RoundEnd> for StopReason {
+    fn from(_: RoundEnd) -> Self {
         Self::RoundOver
     }
 }
 
-impl From<ClientError> for Stop {
+impl From<ClientError> for StopReason {
     fn from(error: ClientError) -> Self {
         Self::Failed(error.into())
     }
@@ -55,9 +55,9 @@ impl From<ClientError> for Stop {
 
 /// The watch of one group.
 pub(crate) struct Follower<L> {
-    line: L,
+    access: L,
     options: WatchOptions,
-    sender: Sender,
+    sender: UpdateSender,
     /// The changes up to this version are sent, or not wanted. `None` stands for now.
     known: Option<u64>,
     /// The history to which `known` belongs, if that is known.
@@ -65,9 +65,9 @@ pub(crate) struct Follower<L> {
     has_begun: bool,
 }
 
-impl<L: Line> Follower<L> {
-    pub(crate) fn new(line: L, options: &WatchOptions, feed: &Feed) -> Self {
-        let group = line.group();
+impl<L: GroupAccess> Follower<L> {
+    pub(crate) fn new(access: L, options: &WatchOptions, updates: &UpdateReceiver) -> Self {
+        let group = access.group();
         let (known, history) = match &options.start {
             Start::Now => (None, None),
             Start::AfterVersion(version) => (Some(*version), None),
@@ -77,9 +77,9 @@ impl<L: Line> Follower<L> {
             }
         };
         Self {
-            line,
+            access,
             options: options.without_position(),
-            sender: feed.sender(group),
+            sender: updates.sender(group),
             known,
             history,
             has_begun: false,
@@ -91,18 +91,19 @@ impl<L: Line> Follower<L> {
         loop {
             let Err(stop) = self.follow().await;
             let why = match stop {
-                Stop::RoundOver => None,
-                Stop::Interrupted(why) => Some(why),
-                Stop::Failed(error) => match judge(error, self.has_begun && !self.line.is_closed())
-                {
-                    Ok(why) => Some(why),
-                    Err(error) => return self.sender.fail(error),
-                },
+                StopReason::RoundOver => None,
+                StopReason::Interrupted(why) => Some(why),
+                StopReason::Failed(error) => {
+                    match classify_error(error, self.has_begun && !self.access.is_closed()) {
+                        Ok(why) => Some(why),
+                        Err(error) => return self.sender.fail(error),
+                    }
+                }
             };
             if let Some(why) = why
                 && self.send(Item::Interrupted(why)).await.is_ok()
             {
-                L::wait(PAUSE, |context| self.sender.poll_over(context)).await;
+                L::wait(REOPEN_DELAY, |context| self.sender.poll_over(context)).await;
             }
             match self.sender.join() {
                 Some(true) => self.known = Some(0),
@@ -113,12 +114,12 @@ impl<L: Line> Follower<L> {
     }
 
     /// Follows in one session, until that cannot go on.
-    async fn follow(&mut self) -> Result<Infallible, Stop> {
-        let (session, events) = self.line.open().await?;
+    async fn follow(&mut self) -> Result<Infallible, StopReason> {
+        let (session, events) = self.access.open().await?;
         self.sender.on_opened(events.status.clone());
         let set = L::set(&session, self.options.keys()).await?;
-        let now = set.map_err(|why| Stop::Failed(why.into()))?;
-        let history = self.line.history(&session).await?;
+        let now = set.map_err(|why| StopReason::Failed(why.into()))?;
+        let history = self.access.history(&session).await?;
         let known = *self.known.get_or_insert(now);
         if !core::mem::replace(&mut self.has_begun, true) {
             let is_given = self.history.is_some() || known == 0;
@@ -130,7 +131,7 @@ impl<L: Line> Follower<L> {
         }
         let mut reached = now;
         if known < now {
-            let missed = Missed::fetch::<L>(&session, &self.options, known).await?;
+            let missed = MissedChanges::fetch::<L>(&session, &self.options, known).await?;
             let missed =
                 missed.ok_or_else(|| self.reset(ResetReason::Forgotten { version: known }))?;
             reached = serial_at(now, missed.read_at()).max(now);
@@ -139,7 +140,8 @@ impl<L: Line> Follower<L> {
             }
         }
         self.known = Some(now);
-        self.pass_on(&session, events, history, reached).await
+        self.forward_events(&session, events, history, reached)
+            .await
     }
 
     /// Why the versions that were sent say nothing about the group as it is now.
@@ -150,7 +152,7 @@ impl<L: Line> Follower<L> {
         version: u64,
         newest: u64,
     ) -> Option<ResetReason> {
-        let group = self.line.group();
+        let group = self.access.group();
         if version == 0 {
             None
         } else if !before.has_group_of(history) {
@@ -165,24 +167,25 @@ impl<L: Line> Follower<L> {
         }
     }
 
-    fn reset(&self, why: ResetReason) -> Stop {
+    fn reset(&self, why: ResetReason) -> StopReason {
         // If the round is over already, another follower has done the same.
         let _ = self.sender.send(Item::Reset(why));
-        Stop::RoundOver
+        StopReason::RoundOver
     }
 
     /// Passes events on. Those up to the version `reached` have arrived: they precede the answer that named it.
-    async fn pass_on(
+    async fn forward_events(
         &mut self,
         session: &L::Session,
-        mut events: Reader,
+        mut events: EventReader,
         history: History,
         reached: u64,
-    ) -> Result<Infallible, Stop> {
-        let (mut ahead, mut reached, mut is_suspended) = (Ahead::new(), Some(reached), false);
+    ) -> Result<Infallible, StopReason> {
+        let (mut prefetched, mut reached, mut is_suspended) =
+            (PrefetchedValues::new(), Some(reached), false);
         loop {
-            let patience = reached.map_or(QUIET, |_| Duration::ZERO);
-            let next = L::wait(patience, |context| self.poll_event(&mut events, context)).await;
+            let timeout = reached.map_or(IDLE_PROBE_INTERVAL, |_| Duration::ZERO);
+            let next = L::wait(timeout, |context| self.poll_event(&mut events, context)).await;
             let next = next.unwrap_or(Ok(Err(EventError::TimedOut)))?;
             let is_beyond = |version: &mut u64| match &next {
                 Ok(change) => change.version() > *version,
@@ -199,7 +202,7 @@ impl<L: Line> Follower<L> {
             match next {
                 Ok(change) => {
                     let version = change.version();
-                    let update = self.update_of(session, change, &mut ahead).await?;
+                    let update = self.update_of(session, change, &mut prefetched).await?;
                     self.deliver(update, Mark { history, version }).await?;
                 }
                 Err(EventError::TimedOut) if is_suspended => {}
@@ -213,13 +216,13 @@ impl<L: Line> Follower<L> {
                         .await?;
                 }
                 Err(EventError::Lost(_) | EventError::Undecodable(_)) => {
-                    return Err(Stop::Interrupted(Interruption::EventsLost));
+                    return Err(StopReason::Interrupted(Interruption::EventsLost));
                 }
                 Err(EventError::SessionEnded(Refusal::NotFound)) => {
-                    return Err(Stop::Failed(WatchError::KeyspaceDeleted));
+                    return Err(StopReason::Failed(WatchError::KeyspaceDeleted));
                 }
                 Err(EventError::SessionEnded(why)) => {
-                    return Err(Stop::Interrupted(Interruption::SessionEnded(why)));
+                    return Err(StopReason::Interrupted(Interruption::SessionEnded(why)));
                 }
                 Err(EventError::Call(error)) => return Err(error.into()),
             }
@@ -228,9 +231,9 @@ impl<L: Line> Follower<L> {
 
     fn poll_event(
         &self,
-        events: &mut Reader,
+        events: &mut EventReader,
         context: &Context<'_>,
-    ) -> Poll<Result<Result<Change, EventError>, RoundOver>> {
+    ) -> Poll<Result<Result<Change, EventError>, RoundEnd>> {
         let ended = Err(EventError::SessionEnded(Refusal::SessionClosed));
         match events.poll_next(context) {
             Poll::Ready(next) => Poll::Ready(Ok(next.unwrap_or(ended))),
@@ -256,8 +259,8 @@ impl<L: Line> Follower<L> {
         &self,
         session: &L::Session,
         change: Change,
-        ahead: &mut Ahead,
-    ) -> Result<Update, Stop> {
+        prefetched: &mut PrefetchedValues,
+    ) -> Result<Update, StopReason> {
         let (key, version, value) = match change {
             Change::Put {
                 key,
@@ -265,9 +268,9 @@ impl<L: Line> Follower<L> {
                 value,
             } => (key, version, value),
             Change::Deleted { key, version } => return Ok(Update::Deleted { key, version }),
-            Change::Untold { .. } => return Err(Stop::Interrupted(Interruption::LongKey)),
+            Change::Untold { .. } => return Err(StopReason::Interrupted(Interruption::LongKey)),
         };
-        let mut fetched = ahead.remove(&key);
+        let mut fetched = prefetched.remove(&key);
         if value.is_none() && fetched.is_none() {
             let get = Get { key: &key };
             let answer = L::ask(&L::until_suspended(session), &get, self.options.level).await?;
@@ -276,7 +279,7 @@ impl<L: Line> Follower<L> {
                 .map(|found| (found.version, found.value.to_vec()));
         }
         let own = fetched.take_if(|(of, _)| *of == version);
-        ahead.extend(fetched.map(|later| (key.clone(), later)));
+        prefetched.extend(fetched.map(|later| (key.clone(), later)));
         Ok(match value.or(own.map(|(_, value)| value)) {
             Some(value) => Update::Put {
                 key,
@@ -287,23 +290,30 @@ impl<L: Line> Follower<L> {
         })
     }
 
-    async fn deliver(&mut self, update: Update, mark: Mark) -> Result<(), RoundOver> {
+    async fn deliver(&mut self, update: Update, mark: Mark) -> Result<(), RoundEnd> {
         self.send(Item::Change(update, mark)).await?;
         self.known = Some(mark.version);
         Ok(())
     }
 
-    async fn send(&self, item: Item) -> Result<(), RoundOver> {
+    async fn send(&self, item: Item) -> Result<(), RoundEnd> {
         loop {
-            if let Some(room) = L::wait(QUIET, |context| self.sender.poll_room(context)).await {
-                return room.and_then(|()| self.sender.send(item));
+            if let Some(capacity) = L::wait(IDLE_PROBE_INTERVAL, |context| {
+                self.sender.poll_capacity(context)
+            })
+            .await
+            {
+                return capacity.and_then(|()| self.sender.send(item));
             }
         }
     }
 }
 
 /// Whether waiting may mend an error. Only a watch that has begun, in a client that is not closed, `may_wait`.
-pub(crate) fn judge(error: WatchError, may_wait: bool) -> Result<Interruption, WatchError> {
+pub(crate) fn classify_error(
+    error: WatchError,
+    may_wait: bool,
+) -> Result<Interruption, WatchError> {
     let call = match error {
         WatchError::Call(ClientError::NoGroup(_) | ClientError::Refused(Refusal::NotFound)) => {
             return Err(WatchError::KeyspaceDeleted);

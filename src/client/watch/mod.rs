@@ -11,17 +11,17 @@
 //!    with its own session)┘
 //! ```
 
-mod feed;
 mod follower;
-mod line;
-mod missed;
+mod group_access;
+mod missed_changes;
 mod options;
 mod position;
 mod update;
+mod update_channel;
 
-pub(crate) use feed::Feed;
-pub(crate) use follower::{Follower, PAUSE, QUIET, judge};
-pub(crate) use line::{History, Line, until_suspension};
+pub(crate) use follower::{Follower, IDLE_PROBE_INTERVAL, REOPEN_DELAY, classify_error};
+pub(crate) use group_access::{GroupAccess, History, until_suspension};
 pub use options::WatchOptions;
 pub use position::{MalformedPosition, Position};
 pub use update::{Interruption, ResetReason, Update, WatchError};
+pub(crate) use update_channel::UpdateReceiver;

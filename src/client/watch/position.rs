@@ -3,7 +3,7 @@
 //! Its text is the fingerprint of the keys, a dash, and a token with a version for each group. The token has a
 //! checksum; a damaged fingerprint belongs to other keys. So no damaged text leads to a wrong place.
 
-use super::line::History;
+use super::group_access::History;
 use core::fmt;
 use core::str::FromStr;
 use margay_types::{ClusterId, GroupId, Index};

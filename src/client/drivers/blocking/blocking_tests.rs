@@ -3,7 +3,7 @@
 use super::Client;
 use crate::error::{ClientError, SubmitError};
 use crate::fake_server::{
-    Add, Counter, GROUP, Manner, Memory, TIMEOUT, dead_address, hang, serve, serve_from,
+    Add, Behavior, Counter, GROUP, ServerState, TIMEOUT, dead_address, hang, serve, serve_from,
 };
 use crate::options::Options;
 use crate::typed::Session;
@@ -25,7 +25,7 @@ fn connect(address: &str) -> Client {
 }
 
 /// Waits until the server's memory meets the condition.
-fn until(memory: &Mutex<Memory>, is_so: impl Fn(&Memory) -> bool) {
+fn until(memory: &Mutex<ServerState>, is_so: impl Fn(&ServerState) -> bool) {
     while !is_so(&memory.lock().expect("no server thread panics")) {
         thread::yield_now();
     }
@@ -34,7 +34,7 @@ fn until(memory: &Mutex<Memory>, is_so: impl Fn(&Memory) -> bool) {
 /// There are no calls in the meantime.
 #[test]
 fn a_session_is_kept_alive_while_its_program_does_something_else() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let mut client = connect(&address);
     let session = Session::<Counter>::open(&mut client, "hits").expect("a session");
     let before = memory.lock().expect("no server thread panics").kept_alive;
@@ -44,7 +44,7 @@ fn a_session_is_kept_alive_while_its_program_does_something_else() {
 
 #[test]
 fn clones_are_used_in_many_threads() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let mut client = connect(&address);
     let key = client.open(GROUP).expect("a session");
     thread::scope(|scope| {
@@ -62,7 +62,7 @@ fn clones_are_used_in_many_threads() {
 
 #[test]
 fn the_last_handle_closes_what_is_open_and_an_end_is_waited_for() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let mut client = connect(&address);
     client.open(GROUP).expect("a session");
     drop(client.clone());
@@ -73,7 +73,7 @@ fn the_last_handle_closes_what_is_open_and_an_end_is_waited_for() {
     );
     drop(client);
     until(&memory, |memory| memory.closed == 2);
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let mut client = connect(&address);
     client.open(GROUP).expect("a session");
     let mut other = client.clone();
@@ -148,20 +148,20 @@ fn a_node_is_reached_by_its_name() {
 /// Closing the client waits for a command that is never answered. A call from another thread does not wait for that.
 #[test]
 fn whoever_calls_while_the_client_ends_is_answered_in_time() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let mut client = connect(&address);
     let key = client.open(GROUP).expect("a session");
-    let set = |manner| memory.lock().expect("no server thread panics").manner = manner;
-    set(Manner::Deaf);
+    let set = |manner| memory.lock().expect("no server thread panics").behavior = manner;
+    set(Behavior::IgnoresCalls);
     thread::scope(|scope| {
         let mut early = client.within(Duration::from_secs(600));
         let command = scope.spawn(move || early.command(key, ADD, &[2]));
         until(&memory, |memory| memory.received > 0);
-        let ending = client.within(Duration::from_secs(600));
-        let end = scope.spawn(move || ending.end());
+        let end_reason = client.within(Duration::from_secs(600));
+        let end = scope.spawn(move || end_reason.end());
         let mut late = client.within(Duration::from_millis(20));
         late.command(key, ADD, &[2]).expect_err("nobody answers");
-        set(Manner::Kind);
+        set(Behavior::Normal);
         command.join().expect("no panic").expect("an output");
         assert_eq!(end.join().expect("no panic"), Ok(()));
     });
@@ -179,9 +179,9 @@ fn a_node_that_hangs_keeps_no_program_from_the_next_one() {
 /// The client would look for a confirmed map for longer than this call may take.
 #[test]
 fn a_call_with_little_time_gets_an_unconfirmed_map() {
-    let cut_off = Memory {
+    let cut_off = ServerState {
         is_cut_off: true,
-        ..Memory::default()
+        ..ServerState::default()
     };
     let endpoints = [serve_from(cut_off).0];
     // On a busy machine no map may come in a short time.
@@ -193,15 +193,15 @@ fn a_call_with_little_time_gets_an_unconfirmed_map() {
 
 #[test]
 fn a_loose_command_has_an_unknown_outcome_when_its_client_ends() {
-    use super::{Fate, Request, Wish};
-    let (address, memory) = serve_from(Memory::default());
+    use super::{ExtraAnswer, Fate, Request};
+    let (address, memory) = serve_from(ServerState::default());
     let client = connect(&address);
-    memory.lock().expect("no server thread panics").manner = Manner::Deaf;
+    memory.lock().expect("no server thread panics").behavior = Behavior::IgnoresCalls;
     let loose = |command| Request::Loose {
         group: GROUP,
         command,
     };
-    let call = client.post_command(ADD, vec![2], Wish::Nothing, loose);
+    let call = client.post_command(ADD, vec![2], ExtraAnswer::Nothing, loose);
     let _ = client.within(Duration::ZERO).end();
     let fate = call.expect("it is queued").wait(TIMEOUT);
     assert!(matches!(fate, Fate::Unknown(_)), "{fate:?}");

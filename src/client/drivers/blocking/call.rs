@@ -1,7 +1,7 @@
 //! A command in flight, while its thread does something else.
 
-use super::line::Ending;
-use crate::calls::answer::{Awaited, Ticket};
+use super::driver_thread::EndReason;
+use crate::calls::answer::{AnswerReceiver, Ticket};
 use crate::calls::fate::Fate;
 use crate::error::ClientError;
 use core::task::Poll;
@@ -12,18 +12,18 @@ use std::time::Duration;
 #[derive(Debug)]
 #[must_use = "the command is under way in any case, but only this says what became of it"]
 pub struct Call {
-    answered: Awaited<Fate>,
+    receiver: AnswerReceiver<Fate>,
     /// The final outcome, once it is known.
     decided: Option<Fate>,
-    ending: Arc<Ending>,
+    end_reason: Arc<EndReason>,
 }
 
 impl Call {
-    pub(super) const fn new(answered: Awaited<Fate>, ending: Arc<Ending>) -> Self {
+    pub(super) const fn new(receiver: AnswerReceiver<Fate>, end_reason: Arc<EndReason>) -> Self {
         Self {
-            answered,
+            receiver,
             decided: None,
-            ending,
+            end_reason,
         }
     }
 
@@ -33,10 +33,10 @@ impl Call {
         if let Some(decided) = &self.decided {
             return decided.clone();
         }
-        let fate = match self.answered.wait_for(timeout) {
+        let fate = match self.receiver.wait_for(timeout) {
             Poll::Ready(Some(fate)) => fate,
             // The client reports an outcome for each command that it sent, so this one was not sent.
-            Poll::Ready(None) => Fate::NotSent(self.ending.error()),
+            Poll::Ready(None) => Fate::NotSent(self.end_reason.error()),
             Poll::Pending => {
                 let why = "not answered in time".to_owned();
                 Fate::UnderWay(ClientError::OutcomeUnknown(why))
@@ -49,6 +49,6 @@ impl Call {
     }
 
     pub(super) fn ticket(&self) -> Ticket<Fate> {
-        self.answered.ticket()
+        self.receiver.ticket()
     }
 }

@@ -1,7 +1,7 @@
 //! The events of a session, for a thread that blocks.
 
 use crate::calls::answer::block_on;
-use crate::calls::mailbox::Reader;
+use crate::calls::mailbox::EventReader;
 use crate::error::EventError;
 use core::marker::PhantomData;
 use core::task::Poll;
@@ -15,19 +15,19 @@ use margay_types::SessionId;
 /// It ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
 #[derive(Debug)]
 pub struct Events<E> {
-    reader: Reader,
+    reader: EventReader,
     event: PhantomData<fn() -> E>,
 }
 
 impl<E: DecodeOwned> Events<E> {
-    pub(crate) fn new(reader: Reader) -> Self {
+    pub(crate) fn new(reader: EventReader) -> Self {
         Self {
             reader,
             event: PhantomData,
         }
     }
 
-    pub(crate) fn into_reader(self) -> Reader {
+    pub(crate) fn into_reader(self) -> EventReader {
         self.reader
     }
 

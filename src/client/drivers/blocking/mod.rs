@@ -20,8 +20,8 @@
 //! [`Client::submit`]: you can wait for that call again, or cancel it.
 
 mod call;
+mod driver_thread;
 mod events;
-mod line;
 pub mod typed;
 
 pub use crate::calls::fate::Reply;
@@ -29,13 +29,13 @@ pub use crate::calls::limits;
 pub use call::Call;
 pub use events::Events;
 
-use crate::calls::answer::{Answer, pair};
+use crate::calls::answer::{AnswerSender, answer_channel};
 use crate::calls::fate::Fate;
-use crate::calls::inquiries::Post;
-use crate::calls::request::Wish;
-use crate::calls::request::{Command, Hold, Release, Request};
+use crate::calls::lookups::RequestQueue;
+use crate::calls::request::ExtraAnswer;
+use crate::calls::request::{Command, ReleaseHook, Request, SessionGuard};
 use crate::calls::status::ClientState;
-use crate::calls::watched::Watched;
+use crate::calls::watch_cell::WatchCell;
 use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::start;
 use crate::error::{ClientError, SubmitError};
@@ -43,7 +43,7 @@ use crate::options::Options;
 use crate::protocol::SessionKey;
 use crate::protocol::{Contact, Question};
 use crate::strategy::{ReadAt, Renewal, Strategy};
-use line::Line;
+use driver_thread::DriverThread;
 use margay_machine::DecodeOwned;
 use margay_types::Overflow;
 use margay_types::{GroupId, OperationId};
@@ -58,7 +58,7 @@ use std::time::Duration;
 /// Its calls block. Clones are handles to the same driver, for use in other threads.
 #[derive(Clone, Debug)]
 pub struct Client {
-    line: Arc<Line>,
+    thread: Arc<DriverThread>,
     /// The newest map that this handle has seen.
     map: Arc<SlotMap>,
     timeout_ns: u64,
@@ -101,10 +101,10 @@ impl Client {
     ) -> Result<Self, ClientError> {
         let protocol = start(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
-        let line = Line::open(protocol, endpoints.join(","), timeout_ns)?;
-        let map = ask_map(&line, timeout_ns, None)?;
+        let thread = DriverThread::spawn(protocol, endpoints.join(","), timeout_ns)?;
+        let map = ask_map(&thread, timeout_ns, None)?;
         Ok(Self {
-            line: Arc::new(line),
+            thread: Arc::new(thread),
             map: Arc::new(map),
             timeout_ns,
             strategy: Strategy::default(),
@@ -144,7 +144,7 @@ impl Client {
     /// # Errors
     /// `NotReached` when no node sent a map in time.
     pub fn refresh_map(&mut self) -> Result<(), ClientError> {
-        self.map = Arc::new(ask_map(&self.line, self.timeout_ns, None)?);
+        self.map = Arc::new(ask_map(&self.thread, self.timeout_ns, None)?);
         Ok(())
     }
 
@@ -153,9 +153,9 @@ impl Client {
     /// # Errors
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
     pub fn contact(&self) -> Result<Contact, ClientError> {
-        let (answer, answered) = pair();
-        self.line.post(Request::Contact(answer))?;
-        answered.wait().ok_or_else(|| self.ended())
+        let (answer, receiver) = answer_channel();
+        self.thread.post(Request::Contact(answer))?;
+        receiver.wait().ok_or_else(|| self.ended())
     }
 
     /// The groups of a keyspace, in the order to which keys are mapped. Gets a new map when the present one lacks the
@@ -179,7 +179,7 @@ impl Client {
     /// `NotReached` when no node sent a map in time.
     pub fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
         let keyspace = Some(keyspace.to_owned());
-        ask_map(&self.line, self.timeout_ns, keyspace)
+        ask_map(&self.thread, self.timeout_ns, keyspace)
     }
 
     /// Opens a session in a group.
@@ -191,11 +191,15 @@ impl Client {
     }
 
     /// Opens a session that has a status. It stays open until [`Self::release`].
-    pub(crate) fn open_own(&self, group: GroupId) -> Result<Hold, ClientError> {
+    pub(crate) fn open_own(&self, group: GroupId) -> Result<SessionGuard, ClientError> {
         self.open_with(group, Some(self.strategy.renewal.unwrap_or_default()))
     }
 
-    fn open_with(&self, group: GroupId, renewal: Option<Renewal>) -> Result<Hold, ClientError> {
+    fn open_with(
+        &self,
+        group: GroupId,
+        renewal: Option<Renewal>,
+    ) -> Result<SessionGuard, ClientError> {
         self.ask(|answer| Request::Open {
             strategy: Strategy {
                 renewal,
@@ -203,20 +207,20 @@ impl Client {
             },
             group,
             deadline_ns: self.deadline_ns(),
-            release: Release::with_client(),
+            release: ReleaseHook::none(),
             answer,
         })
     }
 
     /// Closes a session without waiting for its end. A full queue delays this, but must not keep the session open.
     pub(crate) fn release(&self, session: SessionKey) {
-        while self.line.post(Request::Release(session)) == Err(SubmitError::QueueFull.into()) {
+        while self.thread.post(Request::Release(session)) == Err(SubmitError::QueueFull.into()) {
             std::thread::yield_now();
         }
     }
 
-    pub(crate) fn state(&self) -> &Watched<ClientState> {
-        &self.line.state
+    pub(crate) fn state(&self) -> &WatchCell<ClientState> {
+        &self.thread.state
     }
 
     /// Runs a command and returns its output.
@@ -250,7 +254,7 @@ impl Client {
         operation: OperationId,
         bytes: &[u8],
     ) -> Result<Call, ClientError> {
-        self.post_command(operation, bytes.to_vec(), Wish::Nothing, |command| {
+        self.post_command(operation, bytes.to_vec(), ExtraAnswer::Nothing, |command| {
             Request::Submit { session, command }
         })
     }
@@ -270,19 +274,19 @@ impl Client {
         &self,
         operation: OperationId,
         bytes: Vec<u8>,
-        wish: Wish,
+        extra: ExtraAnswer,
         request: impl FnOnce(Command) -> Request,
     ) -> Result<Call, ClientError> {
-        let (answer, answered) = pair();
+        let (answer, receiver) = answer_channel();
         let command = Command {
             operation,
             bytes,
             deadline_ns: self.deadline_ns(),
             answer,
-            wish,
+            extra,
         };
-        self.line.post(request(command))?;
-        Ok(Call::new(answered, Arc::clone(&self.line.ending)))
+        self.thread.post(request(command))?;
+        Ok(Call::new(receiver, Arc::clone(&self.thread.end_reason)))
     }
 
     /// Cancels a command of this session. Wait for the call again to learn the outcome: `Refused` with `Skipped` means
@@ -292,7 +296,7 @@ impl Client {
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
     pub fn give_up(&mut self, session: SessionKey, call: &Call) -> Result<(), ClientError> {
         let call = call.ticket();
-        self.line.post(Request::GiveUp { session, call })
+        self.thread.post(Request::GiveUp { session, call })
     }
 
     /// Asks a query, in a session or without one.
@@ -301,12 +305,12 @@ impl Client {
     /// `TimedOut`, or the refusal.
     pub fn query(
         &mut self,
-        place: (GroupId, Option<SessionKey>),
+        target: (GroupId, Option<SessionKey>),
         operation: OperationId,
         level: QueryLevel,
         bytes: &[u8],
     ) -> Result<Reply, ClientError> {
-        let ((group, session), deadline_ns) = (place, self.deadline_ns());
+        let ((group, session), deadline_ns) = (target, self.deadline_ns());
         self.query_fate(
             group,
             session,
@@ -335,15 +339,15 @@ impl Client {
             level,
             deadline_ns,
         };
-        let (answer, answered) = pair();
-        let posted = self.line.post(Request::Ask {
+        let (answer, receiver) = answer_channel();
+        let posted = self.thread.post(Request::Ask {
             question,
             strategy: self.strategy,
             bytes,
             answer,
         });
         match posted {
-            Ok(()) => answered
+            Ok(()) => receiver
                 .wait()
                 .unwrap_or_else(|| Fate::NotSent(self.ended())),
             Err(error) => Fate::NotSent(error),
@@ -368,9 +372,9 @@ impl Client {
     /// # Errors
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
     pub fn why_lost(&mut self, session: SessionKey) -> Result<Option<Refusal>, ClientError> {
-        let (answer, answered) = pair();
-        self.line.post(Request::Ended { session, answer })?;
-        answered.wait().ok_or_else(|| self.ended())
+        let (answer, receiver) = answer_channel();
+        self.thread.post(Request::Ended { session, answer })?;
+        receiver.wait().ok_or_else(|| self.ended())
     }
 
     /// How often an operator has recovered the group of a session; `None` if the session is not open. A recovery may
@@ -379,9 +383,9 @@ impl Client {
     /// # Errors
     /// See [`Self::why_lost`].
     pub fn recoveries(&mut self, session: SessionKey) -> Result<Option<u32>, ClientError> {
-        let (answer, answered) = pair();
-        self.line.post(Request::Recoveries { session, answer })?;
-        answered.wait().ok_or_else(|| self.ended())
+        let (answer, receiver) = answer_channel();
+        self.thread.post(Request::Recoveries { session, answer })?;
+        receiver.wait().ok_or_else(|| self.ended())
     }
 
     /// Closes all sessions and waits until they are closed. Other handles of this client cannot be used afterwards.
@@ -390,29 +394,29 @@ impl Client {
     /// `TimedOut` when the end of a session was not confirmed. The session then ends by its timeout.
     pub fn end(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
-        let (answer, answered) = pair();
+        let (answer, receiver) = answer_channel();
         let end = Request::End {
             deadline_ns,
             answer,
         };
         // If the thread is gone, there is nothing left to close.
-        if self.line.post(end).is_err() {
+        if self.thread.post(end).is_err() {
             return Ok(());
         }
-        answered.wait().unwrap_or(Ok(()))
+        receiver.wait().unwrap_or(Ok(()))
     }
 
     fn ask<T>(
         &self,
-        make: impl FnOnce(Answer<Result<T, ClientError>>) -> Request,
+        make: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
     ) -> Result<T, ClientError> {
-        let (answer, answered) = pair();
-        self.line.post(make(answer))?;
-        answered.wait().unwrap_or_else(|| Err(self.ended()))
+        let (answer, receiver) = answer_channel();
+        self.thread.post(make(answer))?;
+        receiver.wait().unwrap_or_else(|| Err(self.ended()))
     }
 
     fn ended(&self) -> ClientError {
-        self.line.ending.error()
+        self.thread.end_reason.error()
     }
 
     /// A handle to the same client whose calls wait until `until_ns` at most.
@@ -425,29 +429,33 @@ impl Client {
     }
 }
 
-impl Post for Client {
+impl RequestQueue for Client {
     async fn put(&self, request: Request) -> Result<(), ClientError> {
-        self.line.post(request)
+        self.thread.post(request)
     }
 
-    fn closed(&self) -> ClientError {
+    fn closed_error(&self) -> ClientError {
         self.ended()
     }
 
-    fn wishes(&self) -> (ReadAt, u64) {
+    fn read_at_and_deadline(&self) -> (ReadAt, u64) {
         (self.strategy.read_at, self.deadline_ns())
     }
 }
 
-fn ask_map(line: &Line, timeout_ns: u64, keyspace: Option<String>) -> Result<SlotMap, ClientError> {
-    let (answer, answered) = pair();
-    line.post(Request::Map {
+fn ask_map(
+    thread: &DriverThread,
+    timeout_ns: u64,
+    keyspace: Option<String>,
+) -> Result<SlotMap, ClientError> {
+    let (answer, receiver) = answer_channel();
+    thread.post(Request::Map {
         keyspace,
         deadline_ns: now_ns().saturating_add(timeout_ns),
         answer,
     })?;
-    let ended = || Err(line.ending.error());
-    answered.wait().unwrap_or_else(ended)
+    let ended = || Err(thread.end_reason.error());
+    receiver.wait().unwrap_or_else(ended)
 }
 
 #[cfg(test)]

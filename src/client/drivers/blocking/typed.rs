@@ -50,7 +50,7 @@ impl<M: Machine> Session<M> {
                 client.refresh_map()?;
                 Self::open_first(client, keyspace)
             }
-            told => told,
+            response => response,
         }
     }
 
@@ -139,8 +139,8 @@ impl<M: Machine> Session<M> {
         level: QueryLevel,
     ) -> Result<Answered<M, Q>, ClientError> {
         let bytes = encoded(query)?;
-        let place = (self.group, Some(self.key));
-        let reply = client.query(place, Q::OPERATION, level, &bytes)?;
+        let target = (self.group, Some(self.key));
+        let reply = client.query(target, Q::OPERATION, level, &bytes)?;
         Ok(Answered::new(reply))
     }
 

@@ -1,6 +1,6 @@
 //! A command or a query in flight.
 
-use crate::calls::answer::{Answer, Awaited, Ticket, pair};
+use crate::calls::answer::{AnswerReceiver, AnswerSender, Ticket, answer_channel};
 use crate::calls::fate::{Fate, Reply};
 use crate::error::ClientError;
 use core::future::Future;
@@ -18,18 +18,24 @@ use std::sync::Arc;
 #[derive(Debug)]
 #[must_use = "the call is under way in any case, but only this says what became of it"]
 pub struct Call {
-    answered: Awaited<Fate>,
+    receiver: AnswerReceiver<Fate>,
     /// The error if the task ends without an answer, which means that the call was not sent. `None` once the final
     /// result was returned.
-    orphaned: Option<Arc<ClientError>>,
+    closed_error: Option<Arc<ClientError>>,
 }
 
 impl Call {
-    /// Creates a call and the sender of its result. `orphaned` is the error when the task ends without an answer.
-    pub(super) fn new(orphaned: Arc<ClientError>) -> (Answer<Fate>, Self) {
-        let (answer, answered) = pair();
-        let orphaned = Some(orphaned);
-        (answer, Self { answered, orphaned })
+    /// Creates a call and the sender of its result. `closed_error` is the error when the task ends without an answer.
+    pub(super) fn new(closed_error: Arc<ClientError>) -> (AnswerSender<Fate>, Self) {
+        let (answer, receiver) = answer_channel();
+        let closed_error = Some(closed_error);
+        (
+            answer,
+            Self {
+                receiver,
+                closed_error,
+            },
+        )
     }
 
     /// A call that was refused before it reached the task.
@@ -53,18 +59,18 @@ impl Call {
     }
 
     pub(super) fn ticket(&self) -> Ticket<Fate> {
-        self.answered.ticket()
+        self.receiver.ticket()
     }
 
     /// # Panics
     /// When the last result was already returned.
     pub(super) fn poll_fate(&mut self, context: &mut Context<'_>) -> Poll<Fate> {
-        let answered = ready!(Pin::new(&mut self.answered).poll(context));
-        if let Some(fate @ Fate::UnderWay(_)) = answered {
+        let received = ready!(Pin::new(&mut self.receiver).poll(context));
+        if let Some(fate @ Fate::UnderWay(_)) = received {
             return Poll::Ready(fate);
         }
-        let orphaned = self.orphaned.take().expect("a call has one end");
-        Poll::Ready(answered.unwrap_or_else(|| Fate::NotSent(Arc::unwrap_or_clone(orphaned))))
+        let closed_error = self.closed_error.take().expect("a call has one end");
+        Poll::Ready(received.unwrap_or_else(|| Fate::NotSent(Arc::unwrap_or_clone(closed_error))))
     }
 }
 

@@ -1,18 +1,18 @@
 //! A client of a cluster. It opens sessions, and asks queries without a session.
 
 use super::call::Call;
+use super::call_semaphore::CallSemaphore;
 use super::driver::Driver;
 use super::session::Session;
-use super::turns::Turns;
-use crate::calls::Desk;
-use crate::calls::answer::{Answer, Awaited, Room, pair};
+use crate::calls::Dispatcher;
+use crate::calls::answer::{AnswerReceiver, AnswerSender, Permit, answer_channel};
 use crate::calls::fate::Fate;
-use crate::calls::inquiries::Post;
-use crate::calls::limits::{QUEUE_PLACES, SESSIONS_MAX};
-use crate::calls::request::{Command, Wish};
-use crate::calls::request::{Hold, Release, Request};
+use crate::calls::limits::{QUEUE_CAPACITY, SESSIONS_MAX};
+use crate::calls::lookups::RequestQueue;
+use crate::calls::request::{Command, ExtraAnswer};
+use crate::calls::request::{ReleaseHook, Request, SessionGuard};
 use crate::calls::status::ClientState;
-use crate::calls::watched::Watched;
+use crate::calls::watch_cell::WatchCell;
 use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::start;
 use crate::error::{ClientError, SubmitError, not_reached};
@@ -42,10 +42,10 @@ pub struct Client {
     /// Its renewal applies only to sessions that the program has as its own.
     strategy: Strategy,
     /// The places for concurrent queries.
-    asks: Turns,
+    query_permits: CallSemaphore,
     /// Those for sessions. They are fewer than the places of the queue, of which each session reserves one.
-    sessions: Turns,
-    state: Watched<ClientState>,
+    session_permits: CallSemaphore,
+    state: WatchCell<ClientState>,
 }
 
 impl Client {
@@ -90,18 +90,18 @@ impl Client {
     ) -> Result<Self, ClientError> {
         let protocol = start(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
-        let (requests, queue) = mpsc::channel(QUEUE_PLACES);
-        let desk = Desk::new(endpoints.join(","));
-        let state = desk.state();
-        tokio::spawn(Driver::new(protocol, queue, desk, timeout_ns).run());
+        let (requests, queue) = mpsc::channel(QUEUE_CAPACITY);
+        let dispatcher = Dispatcher::new(endpoints.join(","));
+        let state = dispatcher.state();
+        tokio::spawn(Driver::new(protocol, queue, dispatcher, timeout_ns).run());
         let client = Self {
             requests,
             ended: Arc::new(not_reached(endpoints, "the client was closed")),
             options,
             timeout_ns,
             strategy: Strategy::default(),
-            asks: Turns::new(),
-            sessions: Turns::of(SESSIONS_MAX),
+            query_permits: CallSemaphore::new(),
+            session_permits: CallSemaphore::with_permits(SESSIONS_MAX),
             state,
         };
         client.refresh_map().await?;
@@ -131,22 +131,22 @@ impl Client {
     }
 
     /// Runs a command of level `None` when it is its turn.
-    pub(crate) async fn loose(
+    pub(crate) async fn submit_loose(
         &self,
         group: GroupId,
         operation: OperationId,
         bytes: Vec<u8>,
     ) -> Result<Fate, ClientError> {
         let deadline_ns = self.deadline_ns();
-        let turn = self.asks.wait(bytes.len(), deadline_ns).await;
-        let turn = turn.ok_or(ClientError::TimedOut)?;
+        let permit = self.query_permits.acquire(bytes.len(), deadline_ns).await;
+        let permit = permit.ok_or(ClientError::TimedOut)?;
         let (answer, call) = self.new_call();
         let command = Command {
             operation,
             bytes,
             deadline_ns,
-            answer: answer.taking(turn),
-            wish: Wish::Nothing,
+            answer: answer.with_permit(permit),
+            extra: ExtraAnswer::Nothing,
         };
         self.post_in_turn(Request::Loose { group, command }).await?;
         Ok(call.fate().await)
@@ -165,9 +165,9 @@ impl Client {
     /// # Errors
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
     pub async fn contact(&self) -> Result<Contact, ClientError> {
-        let (answer, answered) = pair();
+        let (answer, receiver) = answer_channel();
         self.post(Request::Contact(answer))?;
-        answered.await.ok_or_else(|| self.ended())
+        receiver.await.ok_or_else(|| self.ended())
     }
 
     /// The groups of a keyspace, in the order to which keys are mapped. Gets a new map when the present one lacks the
@@ -188,14 +188,18 @@ impl Client {
     /// # Errors
     /// `Refused`, or `TimedOut`. A session that opens after the timeout is closed.
     pub async fn open(&self, group: GroupId) -> Result<Session, ClientError> {
-        let room = self.sessions.try_take().ok_or(SubmitError::QueueFull)?;
+        let permit = self
+            .session_permits
+            .try_acquire()
+            .ok_or(SubmitError::QueueFull)?;
         // Reserves a place in the queue for the end of the session, so that a handle can always be dropped.
-        let place = self.requests.clone().try_reserve_owned();
-        let place = place.map_err(|error| self.not_taken(&error))?;
-        let (request, answered) = self.opening(group, None, self.deadline_ns(), room, place);
+        let queue_slot = self.requests.clone().try_reserve_owned();
+        let queue_slot = queue_slot.map_err(|error| self.send_error(&error))?;
+        let (request, receiver) =
+            self.open_request(group, None, self.deadline_ns(), permit, queue_slot);
         self.post(request)?;
-        let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
-        Ok(Session::new(self.clone(), group, hold))
+        let guard = receiver.await.unwrap_or_else(|| Err(self.ended()))?;
+        Ok(Session::new(self.clone(), group, guard))
     }
 
     /// Opens a session in a group as soon as there is room in the queue.
@@ -215,35 +219,35 @@ impl Client {
         renewal: Option<Renewal>,
     ) -> Result<Session, ClientError> {
         let deadline_ns = self.deadline_ns();
-        let room = self
-            .sessions
-            .wait(0, deadline_ns)
+        let permit = self
+            .session_permits
+            .acquire(0, deadline_ns)
             .await
             .ok_or(ClientError::TimedOut)?;
-        let place = self.requests.clone().reserve_owned().await;
-        let (request, answered) = self.opening(
+        let queue_slot = self.requests.clone().reserve_owned().await;
+        let (request, receiver) = self.open_request(
             group,
             renewal,
             deadline_ns,
-            room,
-            place.map_err(|_| self.ended())?,
+            permit,
+            queue_slot.map_err(|_| self.ended())?,
         );
         self.post_in_turn(request).await?;
-        let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
-        Ok(Session::new(self.clone(), group, hold))
+        let guard = receiver.await.unwrap_or_else(|| Err(self.ended()))?;
+        Ok(Session::new(self.clone(), group, guard))
     }
 
-    fn opening(
+    fn open_request(
         &self,
         group: GroupId,
         renewal: Option<Renewal>,
         deadline_ns: u64,
-        room: Room,
-        place: mpsc::OwnedPermit<Request>,
-    ) -> (Request, Awaited<Result<Hold, ClientError>>) {
-        let (answer, answered) = pair();
-        let release = Release::by(room, |session| {
-            place.send(Request::Release(session));
+        permit: Permit,
+        queue_slot: mpsc::OwnedPermit<Request>,
+    ) -> (Request, AnswerReceiver<Result<SessionGuard, ClientError>>) {
+        let (answer, receiver) = answer_channel();
+        let release = ReleaseHook::new(permit, |session| {
+            queue_slot.send(Request::Release(session));
         });
         let request = Request::Open {
             strategy: Strategy {
@@ -255,12 +259,12 @@ impl Client {
             release,
             answer,
         };
-        (request, answered)
+        (request, receiver)
     }
 
     /// Opens a session in the first group of a keyspace, even if it has other groups. The first group has all keys,
-    /// unless the keyspace was created to spread them. In that case use [`crate::Keyspace::of`], which finds the group
-    /// of a key.
+    /// unless the keyspace was created to spread them. In that case use [`crate::Keyspace::with_permits`], which finds
+    /// the group of a key.
     ///
     /// # Errors
     /// See [`Self::groups`] and [`Self::open`].
@@ -268,7 +272,7 @@ impl Client {
         match self.open_first(keyspace).await {
             // The map was older than the deletion of the keyspace. A newer one may have another keyspace by this name.
             Err(ClientError::Refused(Refusal::NotFound)) => self.open_first(keyspace).await,
-            told => told,
+            response => response,
         }
     }
 
@@ -306,7 +310,7 @@ impl Client {
     /// `TimedOut` when the end of a session was not confirmed. The session then ends by its timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
-        let (answer, answered) = pair();
+        let (answer, receiver) = answer_channel();
         let end = Request::End {
             deadline_ns,
             answer,
@@ -315,20 +319,20 @@ impl Client {
         if self.requests.send(end).await.is_err() {
             return Ok(());
         }
-        answered.await.unwrap_or(Ok(()))
+        receiver.await.unwrap_or(Ok(()))
     }
 
     /// The map with the slots of this keyspace. Waits for room in the queue. Gets a new map when the present one lacks
     /// the keyspace.
     pub(crate) async fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
-        let (answer, answered) = pair();
+        let (answer, receiver) = answer_channel();
         let request = Request::Map {
             keyspace: Some(keyspace.to_owned()),
             deadline_ns: self.deadline_ns(),
             answer,
         };
         self.post_in_turn(request).await?;
-        answered.await.unwrap_or_else(|| Err(self.ended()))
+        receiver.await.unwrap_or_else(|| Err(self.ended()))
     }
 
     async fn map(&self, keyspace: Option<String>) -> Result<SlotMap, ClientError> {
@@ -344,11 +348,11 @@ impl Client {
     /// Puts a request into the queue and waits for its result.
     pub(super) async fn request<T>(
         &self,
-        make: impl FnOnce(Answer<Result<T, ClientError>>) -> Request,
+        make: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
     ) -> Result<T, ClientError> {
-        let (answer, answered) = pair();
+        let (answer, receiver) = answer_channel();
         self.post(make(answer))?;
-        answered.await.unwrap_or_else(|| Err(self.ended()))
+        receiver.await.unwrap_or_else(|| Err(self.ended()))
     }
 
     /// Asks a query. It is in the queue when this returns.
@@ -376,7 +380,7 @@ impl Client {
         bytes: Vec<u8>,
         deadline_ns: u64,
     ) -> Fate {
-        let Some(turn) = self.asks.wait(bytes.len(), deadline_ns).await else {
+        let Some(permit) = self.query_permits.acquire(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
         let question = Question {
@@ -391,7 +395,7 @@ impl Client {
             question,
             strategy: self.strategy,
             bytes,
-            answer: answer.taking(turn),
+            answer: answer.with_permit(permit),
         };
         match self.post_in_turn(request).await {
             Ok(()) => call.fate().await,
@@ -403,7 +407,7 @@ impl Client {
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
         self.requests
             .try_send(request)
-            .map_err(|error| self.not_taken(&error))
+            .map_err(|error| self.send_error(&error))
     }
 
     /// Puts a request into the queue, and waits for room if necessary.
@@ -422,7 +426,7 @@ impl Client {
         }
     }
 
-    fn not_taken<T>(&self, error: &TrySendError<T>) -> ClientError {
+    fn send_error<T>(&self, error: &TrySendError<T>) -> ClientError {
         match error {
             TrySendError::Full(_) => SubmitError::QueueFull.into(),
             TrySendError::Closed(_) => self.ended(),
@@ -433,7 +437,7 @@ impl Client {
         ClientError::clone(&self.ended)
     }
 
-    pub(super) fn new_call(&self) -> (Answer<Fate>, Call) {
+    pub(super) fn new_call(&self) -> (AnswerSender<Fate>, Call) {
         Call::new(Arc::clone(&self.ended))
     }
 
@@ -441,7 +445,7 @@ impl Client {
         self.options.command_bytes_max
     }
 
-    pub(crate) const fn state(&self) -> &Watched<ClientState> {
+    pub(crate) const fn state(&self) -> &WatchCell<ClientState> {
         &self.state
     }
 
@@ -455,16 +459,16 @@ impl Client {
     }
 }
 
-impl Post for Client {
+impl RequestQueue for Client {
     async fn put(&self, request: Request) -> Result<(), ClientError> {
         self.post_in_turn(request).await
     }
 
-    fn closed(&self) -> ClientError {
+    fn closed_error(&self) -> ClientError {
         self.ended()
     }
 
-    fn wishes(&self) -> (ReadAt, u64) {
+    fn read_at_and_deadline(&self) -> (ReadAt, u64) {
         (self.strategy.read_at, self.deadline_ns())
     }
 }

@@ -6,7 +6,7 @@
 use super::sockets::Sockets;
 use crate::calls::limits::REQUESTS_PER_TURN;
 use crate::calls::request::Request;
-use crate::calls::{Desk, Turn};
+use crate::calls::{Dispatcher, Progress};
 use crate::clock::now_ns;
 use crate::protocol::Protocol;
 use core::future::{Future, poll_fn};
@@ -30,7 +30,7 @@ pub(super) struct Driver {
     /// Requests taken from the queue. Empty between turns.
     taken: Vec<Request>,
     sockets: Sockets,
-    desk: Desk,
+    dispatcher: Dispatcher,
     alarm: Alarm,
     timeout_ns: u64,
 }
@@ -40,7 +40,7 @@ impl Driver {
     pub(super) fn new(
         mut protocol: Protocol,
         queue: mpsc::Receiver<Request>,
-        desk: Desk,
+        dispatcher: Dispatcher,
         timeout_ns: u64,
     ) -> Self {
         protocol.on_time(now_ns());
@@ -49,7 +49,7 @@ impl Driver {
             queue,
             taken: Vec::with_capacity(REQUESTS_PER_TURN),
             sockets: Sockets::new(),
-            desk,
+            dispatcher,
             alarm: Alarm {
                 sleep: Box::pin(sleep(Duration::ZERO)),
                 due_ns: None,
@@ -60,51 +60,51 @@ impl Driver {
 
     /// Runs until the client is closed or its last handle is dropped, and then until its sessions are closed.
     pub(super) async fn run(mut self) {
-        while !self.desk.is_over(now_ns()) {
+        while !self.dispatcher.is_over(now_ns()) {
             poll_fn(|context| self.poll_turn(context)).await;
         }
         let queue = &mut self.queue;
         let late = core::iter::from_fn(|| queue.try_recv().ok());
-        self.desk.finish(&mut self.protocol, late);
+        self.dispatcher.finish(&mut self.protocol, late);
     }
 
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.desk.on_time(&mut self.protocol, now_ns());
-        let turn = self
+        self.dispatcher.on_time(&mut self.protocol, now_ns());
+        let progress = self
             .poll_queue(context)
             .and(self.sockets.poll(&mut self.protocol, context))
-            .and(self.desk.deliver(&mut self.protocol));
-        match turn {
-            Turn::Moved => Poll::Ready(()),
-            Turn::Idle => self.poll_alarm(context),
+            .and(self.dispatcher.deliver(&mut self.protocol));
+        match progress {
+            Progress::Made => Poll::Ready(()),
+            Progress::Idle => self.poll_alarm(context),
         }
     }
 
-    fn poll_queue(&mut self, context: &mut Context<'_>) -> Turn {
+    fn poll_queue(&mut self, context: &mut Context<'_>) -> Progress {
         let polled = self
             .queue
             .poll_recv_many(context, &mut self.taken, REQUESTS_PER_TURN);
         match polled {
-            Poll::Pending => Turn::Idle,
+            Poll::Pending => Progress::Idle,
             // The last handle was dropped.
             Poll::Ready(0) => {
                 let deadline_ns = now_ns().saturating_add(self.timeout_ns);
-                self.desk.begin_end(&mut self.protocol, deadline_ns)
+                self.dispatcher.begin_end(&mut self.protocol, deadline_ns)
             }
             Poll::Ready(_) => {
                 for request in self.taken.drain(..) {
-                    self.desk.on_request(&mut self.protocol, request);
+                    self.dispatcher.on_request(&mut self.protocol, request);
                 }
-                if self.desk.is_ending() {
+                if self.dispatcher.is_ending() {
                     self.queue.close();
                 }
-                Turn::Moved
+                Progress::Made
             }
         }
     }
 
     fn poll_alarm(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let due_ns = self.desk.due_ns(&self.protocol);
+        let due_ns = self.dispatcher.due_ns(&self.protocol);
         let alarm = &mut self.alarm;
         if alarm.due_ns != Some(due_ns) {
             let wait = Duration::from_nanos(due_ns.saturating_sub(now_ns()));
@@ -121,7 +121,7 @@ impl Driver {
 /// closes the sessions, so that their locks are free before they expire.
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.desk.begin_end(&mut self.protocol, 0);
+        self.dispatcher.begin_end(&mut self.protocol, 0);
         self.sockets.flush(&mut self.protocol);
     }
 }

@@ -3,12 +3,13 @@
 use super::typed;
 use super::{Call, Client};
 use crate::calls::limits::{
-    MAP_CALLS_MAX, QUERIES_MAX, QUEUE_PLACES, REQUESTS_PER_TURN, SESSIONS_MAX, WAITING_BYTES_MAX,
+    MAP_CALLS_MAX, QUERIES_MAX, QUEUE_CAPACITY, REQUESTS_PER_TURN, SESSIONS_MAX, WAITING_BYTES_MAX,
     WAITING_COMMANDS_MAX,
 };
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
-    Add, Counter, GROUP, Get, Manner, Memory, TIMEOUT, WINDOW, dead_address, serve, serve_from,
+    Add, Behavior, Counter, GROUP, Get, ServerState, TIMEOUT, WINDOW, dead_address, serve,
+    serve_from,
 };
 use crate::options::Options;
 use core::future::{Future, poll_fn};
@@ -44,15 +45,15 @@ async fn open(address: &str) -> (Client, Counting) {
 }
 
 /// A server that never answers a command.
-fn serve_deaf() -> (String, std::sync::Arc<Mutex<Memory>>) {
-    serve_from(Memory {
-        manner: Manner::Deaf,
-        ..Memory::default()
+fn serve_deaf() -> (String, std::sync::Arc<Mutex<ServerState>>) {
+    serve_from(ServerState {
+        behavior: Behavior::IgnoresCalls,
+        ..ServerState::default()
     })
 }
 
 /// Lets other tasks run until the server's memory meets the condition.
-async fn until(memory: &Mutex<Memory>, is_so: impl Fn(&Memory) -> bool) {
+async fn until(memory: &Mutex<ServerState>, is_so: impl Fn(&ServerState) -> bool) {
     let waited = tokio::time::timeout(TIMEOUT, async {
         while !is_so(&memory.lock().expect("no server thread panics")) {
             tokio::task::yield_now().await;
@@ -71,12 +72,12 @@ async fn a_typed_call_gives_the_output_of_its_command() {
     let (client, session) = open(&serve(None)).await;
     assert_eq!(session.call(&Add { by: 3 }).await, Ok(3));
     assert_eq!(session.call(&Add { by: 4 }).await, Ok(7));
-    let answered = session
+    let receiver = session
         .ask(&Get, QueryLevel::Linearizable)
         .await
         .expect("an answer");
-    assert_eq!(answered.value(), Ok(7));
-    assert_eq!(answered.index(), Index::new(9));
+    assert_eq!(receiver.value(), Ok(7));
+    assert_eq!(receiver.index(), Index::new(9));
     let alone = client.query(GROUP, ADD, QueryLevel::Sequential, []).await;
     assert_eq!(alone.map(|reply| reply.index), Ok(Index::new(9)));
     assert_eq!(session.close().await, Ok(()));
@@ -86,7 +87,7 @@ async fn a_typed_call_gives_the_output_of_its_command() {
 /// More commands than fit in the server's window, awaited from the last to the first.
 #[tokio::test]
 async fn a_hundred_commands_are_applied_in_the_order_in_which_they_were_submitted() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let (_client, session) = open(&address).await;
     let calls: Vec<_> = (1..=100)
         .map(|by| (by, session.call(&Add { by })))
@@ -101,7 +102,7 @@ async fn a_hundred_commands_are_applied_in_the_order_in_which_they_were_submitte
 /// Tasks share a session. Each receives its own outputs, and the sum includes all of them.
 #[tokio::test]
 async fn clones_of_a_session_are_used_in_many_tasks() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let (_client, session) = open(&address).await;
     let tasks: Vec<_> = (0..10)
         .map(|_| {
@@ -125,9 +126,9 @@ async fn clones_of_a_session_are_used_in_many_tasks() {
 /// The server applies fifty commands and cuts the connection before it answers the last of them.
 #[tokio::test]
 async fn a_connection_cut_under_many_commands_costs_no_second_execution() {
-    let (address, memory) = serve_from(Memory {
+    let (address, memory) = serve_from(ServerState {
         cut_after: Some(50),
-        ..Memory::default()
+        ..ServerState::default()
     });
     let (_client, session) = open(&address).await;
     let calls: Vec<_> = (0..100).map(|_| session.call(&Add { by: 1 })).collect();
@@ -186,7 +187,7 @@ async fn a_late_command_is_carried_out_all_the_same() {
     let hasty = Counting::of(session.untyped().within(SHORT));
     let error = hasty.call(&Add { by: 5 }).await.expect_err("no answer");
     assert_eq!(error.conclusion(), Conclusion::Unknown, "{error:?}");
-    memory.lock().expect("no server thread panics").manner = Manner::Kind;
+    memory.lock().expect("no server thread panics").behavior = Behavior::Normal;
     assert_eq!(session.call(&Add { by: 1 }).await, Ok(6));
     let memory = memory.lock().expect("no server thread panics");
     assert_eq!(memory.added, [5, 1]);
@@ -196,7 +197,7 @@ async fn a_late_command_is_carried_out_all_the_same() {
 async fn a_full_queue_refuses_at_once_and_nothing_of_it_is_sent() {
     let (_client, session) = open(&serve(None)).await;
     // Nothing is awaited here, so the task does not run. The session itself holds one place.
-    let mut calls: Vec<Call> = (0..QUEUE_PLACES)
+    let mut calls: Vec<Call> = (0..QUEUE_CAPACITY)
         .map(|_| session.untyped().submit(ADD, [2]))
         .collect();
     let last = calls.last_mut().expect("there are many");
@@ -220,7 +221,7 @@ async fn a_session_with_too_much_waiting_refuses_the_newest() {
         let full = Err(ClientError::Submit(SubmitError::QueueFull));
         assert_eq!(call.await, full);
     }
-    memory.lock().expect("no server thread panics").manner = Manner::Kind;
+    memory.lock().expect("no server thread panics").behavior = Behavior::Normal;
     // The server ends the connection on which it lost commands, and the client sends them again.
     for call in kept {
         assert!(call.await.is_ok());
@@ -232,9 +233,9 @@ async fn a_session_with_too_much_waiting_refuses_the_newest() {
 /// More calls than a session lets wait, and more than the queue has places. None is refused.
 #[tokio::test]
 async fn calls_in_turn_are_all_carried_out_however_many_there_are() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let (_client, session) = open(&address).await;
-    let calls = QUEUE_PLACES + WAITING_COMMANDS_MAX;
+    let calls = QUEUE_CAPACITY + WAITING_COMMANDS_MAX;
     let tasks: Vec<_> = (0..calls)
         .map(|_| {
             let session = session.clone();
@@ -326,9 +327,9 @@ async fn a_client_with_many_sessions_opens_no_more_until_one_has_ended() {
 
 #[tokio::test]
 async fn a_call_for_a_map_beside_too_many_that_wait_is_refused() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let client = connect(&address).await;
-    memory.lock().expect("no server thread panics").manner = Manner::Mute;
+    memory.lock().expect("no server thread panics").behavior = Behavior::IgnoresCallsAndMaps;
     let mut calls: Vec<_> = (0..=MAP_CALLS_MAX)
         .map(|_| Box::pin(client.refresh_map()))
         .collect();
@@ -338,7 +339,7 @@ async fn a_call_for_a_map_beside_too_many_that_wait_is_refused() {
     let beyond = calls.pop().expect("there are many");
     let full = ClientError::Submit(SubmitError::QueueFull);
     assert_eq!(beyond.await, Err(full));
-    memory.lock().expect("no server thread panics").manner = Manner::Kind;
+    memory.lock().expect("no server thread panics").behavior = Behavior::Normal;
     for call in calls {
         assert!(call.await.is_ok(), "it waited");
     }
@@ -346,7 +347,7 @@ async fn a_call_for_a_map_beside_too_many_that_wait_is_refused() {
 
 #[tokio::test]
 async fn a_command_whose_call_is_dropped_is_applied_once_and_in_its_place() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let (_client, session) = open(&address).await;
     drop(session.call(&Add { by: 1 }));
     let mut polled = session.call(&Add { by: 2 });
@@ -371,7 +372,7 @@ async fn a_call_is_awaited_again_after_a_timeout_of_the_application() {
 
 #[tokio::test]
 async fn a_session_whose_last_handle_is_dropped_is_closed_behind_its_last_command() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let (_client, session) = open(&address).await;
     let other = session.clone();
     drop(session);
@@ -383,7 +384,7 @@ async fn a_session_whose_last_handle_is_dropped_is_closed_behind_its_last_comman
 
 #[tokio::test]
 async fn a_session_that_nobody_waited_for_is_closed() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let client = connect(&address).await;
     let mut opening = Box::pin(client.open(GROUP));
     assert!(poll_once(&mut opening).await.is_pending());
@@ -393,7 +394,7 @@ async fn a_session_that_nobody_waited_for_is_closed() {
 
 #[tokio::test]
 async fn a_client_whose_last_handle_is_dropped_finishes_and_closes() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let (client, session) = open(&address).await;
     let call = session.call(&Add { by: 3 });
     drop(session);
@@ -404,7 +405,7 @@ async fn a_client_whose_last_handle_is_dropped_finishes_and_closes() {
 
 #[tokio::test]
 async fn a_closed_client_answers_what_its_other_handles_ask() {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let (client, session) = open(&address).await;
     let other = client.clone();
     let before = session.call(&Add { by: 3 });

@@ -1,6 +1,6 @@
 //! The events of a session, for a task.
 
-use crate::calls::mailbox::Reader;
+use crate::calls::mailbox::EventReader;
 use crate::error::EventError;
 use core::future::poll_fn;
 use core::marker::PhantomData;
@@ -19,19 +19,19 @@ use std::sync::atomic::AtomicUsize;
 /// It ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
 #[derive(Debug)]
 pub struct Events<E> {
-    reader: Reader,
+    reader: EventReader,
     event: PhantomData<fn() -> E>,
 }
 
 impl<E: DecodeOwned> Events<E> {
-    pub(crate) fn new(reader: Reader) -> Self {
+    pub(crate) fn new(reader: EventReader) -> Self {
         Self {
             reader,
             event: PhantomData,
         }
     }
 
-    pub(crate) fn into_reader(self) -> Reader {
+    pub(crate) fn into_reader(self) -> EventReader {
         self.reader
     }
 

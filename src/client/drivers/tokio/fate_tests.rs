@@ -5,7 +5,7 @@ use super::Client;
 use crate::blocking;
 use crate::calls::fate::Fate;
 use crate::error::{ClientError, SubmitError};
-use crate::fake_server::{GROUP, Manner, Memory, TIMEOUT, serve_from};
+use crate::fake_server::{Behavior, GROUP, ServerState, TIMEOUT, serve_from};
 use crate::options::Options;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
@@ -38,25 +38,25 @@ const OPTIONS: Options = Options {
 #[derive(Clone, Copy)]
 struct Way {
     /// The behaviour of the server during these steps.
-    manner: Manner,
+    manner: Behavior,
     /// The commands. The last one is the one to test. All have the same timeout.
     commands: &'static [(OperationId, &'static [u8])],
     timeout: Duration,
 }
 
 const KIND: Way = Way {
-    manner: Manner::Kind,
+    manner: Behavior::Normal,
     commands: &[(ADD, SMALL)],
     timeout: TIMEOUT,
 };
 
-fn change(memory: &Mutex<Memory>, manner: Manner) {
-    memory.lock().expect("no server thread panics").manner = manner;
+fn change(memory: &Mutex<ServerState>, manner: Behavior) {
+    memory.lock().expect("no server thread panics").behavior = manner;
 }
 
 /// The fate of the last command, and the reason why the session was lost, if it was.
 fn by_thread(way: Way) -> (Fate, Option<Refusal>) {
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let client = blocking::Client::connect(&[address], OPTIONS, TIMEOUT);
     let mut client = client.expect("a client");
     let session = client.open(GROUP).expect("a session");
@@ -70,7 +70,7 @@ fn by_thread(way: Way) -> (Fate, Option<Refusal>) {
 
 fn by_task(way: Way) -> (Fate, Option<Refusal>) {
     run(async {
-        let (address, memory) = serve_from(Memory::default());
+        let (address, memory) = serve_from(ServerState::default());
         let client = Client::connect(&[address], OPTIONS, TIMEOUT).await;
         let client = client.expect("a client");
         let session = client.open(GROUP).await.expect("a session");
@@ -135,7 +135,7 @@ fn what_is_too_large_is_not_sent() {
 #[test]
 fn what_waits_behind_others_until_its_time_is_over_is_not_sent() {
     let (fate, _) = both(Way {
-        manner: Manner::Deaf,
+        manner: Behavior::IgnoresCalls,
         commands: &[(ADD, SMALL), (ADD, SMALL)],
         timeout: SHORT,
     });
@@ -149,13 +149,13 @@ fn what_full_disks_refuse_until_its_time_is_over_is_never_applied() {
         retry_after_ms: 500,
     }));
     let attempt = |timeout| {
-        let (address, memory) = serve_from(Memory::default());
+        let (address, memory) = serve_from(ServerState::default());
         let client = blocking::Client::connect(&[address], OPTIONS, TIMEOUT);
         let mut client = client.expect("a client");
         let session = client.open(GROUP).expect("a session");
-        change(&memory, Manner::Full);
+        change(&memory, Behavior::Full);
         let fate = client.within(timeout).fate(session, ADD, SMALL);
-        change(&memory, Manner::Kind);
+        change(&memory, Behavior::Normal);
         assert!(matches!(client.fate(session, ADD, &[4]), Fate::Done(_)));
         let added = memory
             .lock()
@@ -191,7 +191,7 @@ fn what_was_applied_without_an_output_says_so() {
 #[test]
 fn what_was_sent_and_is_late_is_under_way() {
     let ends = |timeout| {
-        let manner = Manner::Deaf;
+        let manner = Behavior::IgnoresCalls;
         let way = Way {
             manner,
             timeout,
@@ -211,12 +211,12 @@ fn what_was_sent_and_is_late_is_under_way() {
 
 /// The final fate of a command that was late, with both drivers. `manner` is the behaviour of the server after the
 /// deadline. The client may cancel the command before that.
-fn after_all(manner: Manner, is_given_up: bool) -> [Fate; 2] {
-    let (address, memory) = serve_from(Memory::default());
+fn after_all(manner: Behavior, is_given_up: bool) -> [Fate; 2] {
+    let (address, memory) = serve_from(ServerState::default());
     let client = blocking::Client::connect(&[address], OPTIONS, TIMEOUT);
     let mut client = client.expect("a client");
     let session = client.open(GROUP).expect("a session");
-    change(&memory, Manner::Deaf);
+    change(&memory, Behavior::IgnoresCalls);
     let mut call = client.submit(session, ADD, SMALL).expect("it is taken");
     until_received(&memory);
     assert!(matches!(call.wait(SHORT), Fate::UnderWay(_)));
@@ -227,11 +227,11 @@ fn after_all(manner: Manner, is_given_up: bool) -> [Fate; 2] {
     let by_thread = call.wait(TIMEOUT);
     assert_eq!(call.wait(SHORT), by_thread, "it has one end");
     let by_task = run(async {
-        let (address, memory) = serve_from(Memory::default());
+        let (address, memory) = serve_from(ServerState::default());
         let client = Client::connect(&[address], OPTIONS, TIMEOUT).await;
         let session = client.expect("a client").open(GROUP).await;
         let session = session.expect("a session");
-        change(&memory, Manner::Deaf);
+        change(&memory, Behavior::IgnoresCalls);
         let mut call = session.within(SHORT * 10).submit(ADD, SMALL);
         let late = call.next_fate().await;
         assert!(matches!(late, Fate::UnderWay(_)), "{late:?}");
@@ -244,7 +244,7 @@ fn after_all(manner: Manner, is_given_up: bool) -> [Fate; 2] {
     [by_thread, by_task]
 }
 
-fn until_received(memory: &Mutex<Memory>) {
+fn until_received(memory: &Mutex<ServerState>) {
     while memory.lock().expect("no server thread panics").received == 0 {
         std::thread::yield_now();
     }
@@ -252,14 +252,14 @@ fn until_received(memory: &Mutex<Memory>) {
 
 #[test]
 fn what_was_late_is_answered_when_it_is_awaited_on() {
-    for fate in after_all(Manner::Kind, false) {
+    for fate in after_all(Behavior::Normal, false) {
         assert!(matches!(fate, Fate::Done(_)), "{fate:?}");
     }
 }
 
 #[test]
 fn what_is_given_up_before_it_is_applied_never_is() {
-    for fate in after_all(Manner::Kind, true) {
+    for fate in after_all(Behavior::Normal, true) {
         let given_up = ClientError::Refused(Refusal::Skipped);
         assert_eq!(fate, Fate::Refused(given_up));
     }
@@ -267,7 +267,7 @@ fn what_is_given_up_before_it_is_applied_never_is() {
 
 #[test]
 fn what_was_sent_before_its_session_was_lost_is_unknown() {
-    for fate in after_all(Manner::Forgetful, false) {
+    for fate in after_all(Behavior::ExpiresSessions, false) {
         let unknown = ClientError::OutcomeUnknown(Refusal::SessionExpired.to_string());
         assert_eq!(fate, Fate::Unknown(unknown));
     }
@@ -278,7 +278,7 @@ fn what_was_sent_before_its_session_was_lost_is_unknown() {
 fn what_was_refused_because_its_session_was_lost_is_not_sent_and_the_reason_is_told() {
     let lost = Refusal::SessionExpired;
     let way = Way {
-        manner: Manner::Forgetful,
+        manner: Behavior::ExpiresSessions,
         ..KIND
     };
     let (fate, ended) = both(way);
@@ -293,9 +293,9 @@ fn what_was_refused_because_its_session_was_lost_is_not_sent_and_the_reason_is_t
 }
 
 /// How a query in this group ends, with both drivers, for a given behaviour of the server and a timeout.
-fn query(manner: Manner, group: GroupId, timeout: Duration) -> [Option<ClientError>; 2] {
+fn query(manner: Behavior, group: GroupId, timeout: Duration) -> [Option<ClientError>; 2] {
     let level = QueryLevel::Linearizable;
-    let (address, memory) = serve_from(Memory::default());
+    let (address, memory) = serve_from(ServerState::default());
     let endpoints = [address];
     let client = blocking::Client::connect(&endpoints, OPTIONS, TIMEOUT);
     let task = async {
@@ -314,15 +314,18 @@ fn query(manner: Manner, group: GroupId, timeout: Duration) -> [Option<ClientErr
 fn a_query_that_is_late_says_what_it_waited_for() {
     let late = Some(ClientError::TimedOut);
     let twice = |end: Option<ClientError>| [end.clone(), end];
-    assert_eq!(query(Manner::Deaf, GROUP, SHORT), twice(late.clone()));
+    assert_eq!(
+        query(Behavior::IgnoresCalls, GROUP, SHORT),
+        twice(late.clone())
+    );
     let ends = |manner, group| {
         let attempt = |timeout| query(manner, group, timeout);
         patiently(attempt, |ends| ends.contains(&late))
     };
-    assert_eq!(ends(Manner::Kind, GROUP), twice(None));
+    assert_eq!(ends(Behavior::Normal, GROUP), twice(None));
     let nowhere = GroupId::new(77);
     let no_group = ClientError::NoGroup(nowhere);
-    assert_eq!(ends(Manner::Kind, nowhere), twice(Some(no_group)));
+    assert_eq!(ends(Behavior::Normal, nowhere), twice(Some(no_group)));
     let other = ClientError::Refused(Refusal::OtherCluster);
-    assert_eq!(ends(Manner::Renewed, GROUP), twice(Some(other)));
+    assert_eq!(ends(Behavior::OtherCluster, GROUP), twice(Some(other)));
 }

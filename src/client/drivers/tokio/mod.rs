@@ -49,12 +49,12 @@
 //! Not done: the time is always the machine's, even when a test pauses the clock of the runtime.
 
 mod call;
+mod call_semaphore;
 mod client;
 mod driver;
 mod events;
 mod session;
 mod sockets;
-mod turns;
 pub mod typed;
 
 pub use crate::calls::limits;

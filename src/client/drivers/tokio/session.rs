@@ -1,13 +1,13 @@
 //! A session, whose commands are applied in the order in which they are submitted, each once.
 
 use super::call::Call;
+use super::call_semaphore::CallSemaphore;
 use super::client::Client;
 use super::events::Events;
-use super::turns::Turns;
-use crate::calls::answer::{Room, pair};
+use crate::calls::answer::{Permit, answer_channel};
 use crate::calls::fate::{Fate, Reply};
-use crate::calls::request::Wish;
-use crate::calls::request::{Command, Hold, Request};
+use crate::calls::request::ExtraAnswer;
+use crate::calls::request::{Command, Request, SessionGuard};
 use crate::calls::status::SessionStatus;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Question;
@@ -26,22 +26,22 @@ use std::time::Duration;
 pub struct Session {
     client: Client,
     group: GroupId,
-    hold: Arc<Hold>,
-    turns: Turns,
+    guard: Arc<SessionGuard>,
+    permits: CallSemaphore,
 }
 
 impl Session {
-    pub(super) fn new(client: Client, group: GroupId, hold: Hold) -> Self {
+    pub(super) fn new(client: Client, group: GroupId, guard: SessionGuard) -> Self {
         Self {
             client,
             group,
-            hold: Arc::new(hold),
-            turns: Turns::new(),
+            guard: Arc::new(guard),
+            permits: CallSemaphore::new(),
         }
     }
 
     pub(crate) fn was_used(&self) -> bool {
-        self.hold.was_used
+        self.guard.was_used
     }
 
     /// A handle to the same session whose calls wait for at most `timeout`.
@@ -50,8 +50,8 @@ impl Session {
         Self {
             client: self.client.within(timeout),
             group: self.group,
-            hold: Arc::clone(&self.hold),
-            turns: self.turns.clone(),
+            guard: Arc::clone(&self.guard),
+            permits: self.permits.clone(),
         }
     }
 
@@ -64,7 +64,7 @@ impl Session {
     /// Identifies this session within its client.
     #[must_use]
     pub fn key(&self) -> SessionKey {
-        self.hold.key
+        self.guard.key
     }
 
     /// Submits a command. When this returns, the command has its place in the session's order. It is carried out
@@ -78,7 +78,7 @@ impl Session {
             self.client.deadline_ns(),
             operation,
             bytes.into(),
-            Wish::Nothing,
+            ExtraAnswer::Nothing,
             None,
         );
         let submitted = submitted.and_then(|(request, call)| {
@@ -99,7 +99,7 @@ impl Session {
         bytes: impl Into<Vec<u8>>,
     ) -> Result<Reply, ClientError> {
         let fate = self
-            .fate_in_turn(operation, bytes.into(), Wish::Nothing)
+            .fate_in_turn(operation, bytes.into(), ExtraAnswer::Nothing)
             .await;
         fate.into_result()
     }
@@ -109,14 +109,14 @@ impl Session {
         &self,
         operation: OperationId,
         bytes: Vec<u8>,
-        wish: Wish,
+        extra: ExtraAnswer,
     ) -> Fate {
         let deadline_ns = self.client.deadline_ns();
-        let Some(turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
+        let Some(permit) = self.permits.acquire(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
         match self
-            .post_in_turn(deadline_ns, operation, bytes, wish, turn)
+            .post_in_turn(deadline_ns, operation, bytes, extra, permit)
             .await
         {
             Ok(call) => call.fate().await,
@@ -129,17 +129,17 @@ impl Session {
         &self,
         operation: OperationId,
         bytes: Vec<u8>,
-        wish: Wish,
+        extra: ExtraAnswer,
     ) -> Fate {
         let deadline_ns = self.client.deadline_ns();
-        let Some(turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
+        let Some(permit) = self.permits.acquire(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
         let mut open = match self
-            .post_in_turn(deadline_ns, operation, bytes, wish, turn)
+            .post_in_turn(deadline_ns, operation, bytes, extra, permit)
             .await
         {
-            Ok(call) => OpenCall {
+            Ok(call) => CancelOnDrop {
                 session: self,
                 call,
                 is_open: true,
@@ -148,7 +148,7 @@ impl Session {
         };
         let fate = open.call.next_fate().await;
         if matches!(fate, Fate::UnderWay(_)) {
-            let (session, call) = (self.hold.key, open.call.ticket());
+            let (session, call) = (self.guard.key, open.call.ticket());
             let _ = self
                 .client
                 .post_in_turn(Request::GiveUp { session, call })
@@ -164,22 +164,22 @@ impl Session {
         deadline_ns: u64,
         operation: OperationId,
         bytes: Vec<u8>,
-        wish: Wish,
-        turn: Room,
+        extra: ExtraAnswer,
+        permit: Permit,
     ) -> Result<Call, ClientError> {
-        let (request, call) = self.command(deadline_ns, operation, bytes, wish, turn)?;
+        let (request, call) = self.command(deadline_ns, operation, bytes, extra, permit)?;
         self.client.post_in_turn(request).await?;
         Ok(call)
     }
 
     /// How the session stands, if the program has it as its own.
     pub(crate) fn status(&self) -> Option<&SessionStatus> {
-        self.hold.status.as_ref()
+        self.guard.status.as_ref()
     }
 
     fn question(&self, operation: OperationId, level: QueryLevel) -> Question {
         Question {
-            session: Some(self.hold.key),
+            session: Some(self.guard.key),
             group: self.group,
             operation,
             level,
@@ -192,8 +192,8 @@ impl Session {
         deadline_ns: u64,
         operation: OperationId,
         bytes: Vec<u8>,
-        wish: Wish,
-        turn: Room,
+        extra: ExtraAnswer,
+        permit: Permit,
     ) -> Result<(Request, Call), ClientError> {
         let bytes_max = self.client.command_bytes_max();
         if bytes.len() > bytes_max {
@@ -201,13 +201,13 @@ impl Session {
             return Err(SubmitError::TooLarge { bytes, bytes_max }.into());
         }
         let (answer, call) = self.client.new_call();
-        let session = self.hold.key;
+        let session = self.guard.key;
         let command = Command {
             operation,
             bytes,
             deadline_ns,
-            answer: answer.taking(turn),
-            wish,
+            answer: answer.with_permit(permit),
+            extra,
         };
         Ok((Request::Submit { session, command }, call))
     }
@@ -218,7 +218,7 @@ impl Session {
     /// # Errors
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
     pub fn give_up(&self, call: &Call) -> Result<(), ClientError> {
-        let session = self.hold.key;
+        let session = self.guard.key;
         let call = call.ticket();
         self.client.post(Request::GiveUp { session, call })
     }
@@ -241,11 +241,11 @@ impl Session {
     /// # Errors
     /// `Submit` with `NotOpen` if the session has ended.
     pub async fn events<E: DecodeOwned>(&self) -> Result<Events<E>, ClientError> {
-        let (session, (answer, answered)) = (self.hold.key, pair());
+        let (session, (answer, receiver)) = (self.guard.key, answer_channel());
         self.client
             .post_in_turn(Request::Events { session, answer })
             .await?;
-        answered
+        receiver
             .await
             .ok_or_else(|| self.client.ended())?
             .map(Events::new)
@@ -256,10 +256,10 @@ impl Session {
     /// # Errors
     /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
     pub async fn ended(&self) -> Result<Option<Refusal>, ClientError> {
-        let (answer, answered) = pair();
-        let session = self.hold.key;
+        let (answer, receiver) = answer_channel();
+        let session = self.guard.key;
         self.client.post(Request::Ended { session, answer })?;
-        answered.await.ok_or_else(|| self.client.ended())
+        receiver.await.ok_or_else(|| self.client.ended())
     }
 
     /// Closes the session for all its handles, after the commands that were submitted before.
@@ -267,7 +267,7 @@ impl Session {
     /// # Errors
     /// `TimedOut` when the end was not confirmed. The session then ends by its timeout.
     pub async fn close(self) -> Result<(), ClientError> {
-        let (session, deadline_ns) = (self.hold.key, self.client.deadline_ns());
+        let (session, deadline_ns) = (self.guard.key, self.client.deadline_ns());
         self.client
             .request(|answer| Request::Close {
                 session,
@@ -279,13 +279,13 @@ impl Session {
 }
 
 /// A command that is cancelled if nobody waits for it any more.
-struct OpenCall<'a> {
+struct CancelOnDrop<'a> {
     session: &'a Session,
     call: Call,
     is_open: bool,
 }
 
-impl Drop for OpenCall<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if self.is_open
             && self.session.give_up(&self.call).is_err()
@@ -294,7 +294,7 @@ impl Drop for OpenCall<'_> {
             // The queue is full, and the command must still be cancelled.
             let (client, session, call) = (
                 self.session.client.clone(),
-                self.session.hold.key,
+                self.session.guard.key,
                 self.call.ticket(),
             );
             runtime

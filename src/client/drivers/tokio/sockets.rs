@@ -3,7 +3,7 @@
 //! One task polls all of them, because there are few: one per shard and lane. Per turn it reads at most one buffer from
 //! each, so that a busy connection does not starve the others.
 
-use crate::calls::Turn;
+use crate::calls::Progress;
 use crate::clock::now_ns;
 use crate::drivers::dialer::Dialer;
 use crate::drivers::socket_options;
@@ -19,11 +19,11 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-type Dialing = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
+type DialFuture = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 
 /// The state of a socket.
 enum Socket {
-    Dialing(Dialing),
+    Dialing(DialFuture),
     Open(TcpStream),
 }
 
@@ -56,8 +56,8 @@ impl Sockets {
     }
 
     /// Opens and closes connections as the protocol requests, and moves bytes until every socket would block.
-    pub(super) fn poll(&mut self, protocol: &mut Protocol, context: &mut Context<'_>) -> Turn {
-        let mut turn = Turn::Idle;
+    pub(super) fn poll(&mut self, protocol: &mut Protocol, context: &mut Context<'_>) -> Progress {
+        let mut progress = Progress::Idle;
         while let Some(connection) = protocol.next_hangup() {
             self.sockets.remove(&connection);
             self.dialer.forget(connection);
@@ -73,7 +73,7 @@ impl Sockets {
                 }
                 Err(reason) => {
                     protocol.on_closed(connection, now_ns(), &reason);
-                    turn = Turn::Moved;
+                    progress = Progress::Made;
                 }
             }
         }
@@ -83,17 +83,17 @@ impl Sockets {
         self.sockets.retain(|&connection, socket| {
             match socket.poll(connection, protocol, received, context) {
                 Ok(moved) => {
-                    turn = turn.and(moved);
+                    progress = progress.and(moved);
                     true
                 }
                 Err(reason) => {
-                    turn = Turn::Moved;
+                    progress = Progress::Made;
                     protocol.on_closed(connection, now_ns(), &reason);
                     false
                 }
             }
         });
-        turn
+        progress
     }
 }
 
@@ -105,15 +105,15 @@ impl Socket {
         protocol: &mut Protocol,
         received: &mut [u8],
         context: &mut Context<'_>,
-    ) -> Result<Turn, String> {
+    ) -> Result<Progress, String> {
         match self {
             Self::Dialing(dialing) => match dialing.as_mut().poll(context) {
-                Poll::Pending => Ok(Turn::Idle),
+                Poll::Pending => Ok(Progress::Idle),
                 Poll::Ready(Err(error)) => Err(error.to_string()),
                 Poll::Ready(Ok(stream)) => {
                     *self = Self::Open(stream);
                     protocol.on_connected(connection, now_ns());
-                    Ok(Turn::Moved)
+                    Ok(Progress::Made)
                 }
             },
             Self::Open(stream) => {
@@ -127,7 +127,7 @@ impl Socket {
                     }
                     Poll::Ready(Ok(())) => {
                         protocol.on_received(connection, buffer.filled(), now_ns());
-                        Ok(Turn::Moved)
+                        Ok(Progress::Made)
                     }
                 }
             }
@@ -141,20 +141,20 @@ fn send(
     connection: ConnectionId,
     protocol: &mut Protocol,
     context: &mut Context<'_>,
-) -> Result<Turn, String> {
-    let mut turn = Turn::Idle;
+) -> Result<Progress, String> {
+    let mut progress = Progress::Idle;
     loop {
         let unsent = protocol.unsent(connection);
         if unsent.is_empty() {
-            return Ok(turn);
+            return Ok(progress);
         }
         match Pin::new(&mut *stream).poll_write(context, unsent) {
-            Poll::Pending => return Ok(turn),
+            Poll::Pending => return Ok(progress),
             Poll::Ready(Err(error)) => return Err(error.to_string()),
             Poll::Ready(Ok(0)) => return Err("the connection accepts no more data".to_owned()),
             Poll::Ready(Ok(bytes)) => {
                 protocol.on_sent(connection, bytes);
-                turn = Turn::Moved;
+                progress = Progress::Made;
             }
         }
     }
@@ -169,7 +169,7 @@ async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drivers::socket_options::demand_prepared;
+    use crate::drivers::socket_options::assert_prepared;
     use tokio::net::TcpListener;
 
     #[tokio::test]
@@ -177,6 +177,6 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let stream = connect(address).await.expect("somebody listens");
-        demand_prepared(&stream);
+        assert_prepared(&stream);
     }
 }

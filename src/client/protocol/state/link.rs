@@ -36,9 +36,9 @@ pub(crate) enum Target {
 
 /// The kind of address that a link dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum AddressKind {
     /// The address of the node in the map.
-    Own,
+    OwnSessionGuard,
     /// An address that the user gave.
     Endpoint,
 }
@@ -54,7 +54,7 @@ pub(crate) enum LinkState {
 
 /// The TLS of a link's connection.
 #[derive(Debug)]
-pub(crate) struct Secure {
+pub(crate) struct LinkTls {
     pub(crate) channel: Channel,
     /// Bytes for the driver to send, in the place of [`Link::out`].
     records: Vec<u8>,
@@ -62,7 +62,7 @@ pub(crate) struct Secure {
     pub(crate) failure: Option<String>,
 }
 
-impl Secure {
+impl LinkTls {
     pub(crate) const fn new(channel: Channel) -> Self {
         Self {
             channel,
@@ -77,26 +77,26 @@ impl Secure {
 pub(crate) struct Link {
     pub(crate) target: Target,
     pub(crate) state: LinkState,
-    pub(crate) life: u32,
+    pub(crate) generation: u32,
     /// The address of the last dial.
     pub(crate) address: String,
     /// The kind of that address. After a dial has failed, the kind to try next.
-    pub(crate) way: Way,
+    pub(crate) address_kind: AddressKind,
     /// The data directory that last accepted a hello.
     pub(crate) answerer: Option<Incarnation>,
     /// Whether the map has shown that the node that last answered is gone, or elsewhere.
-    pub(crate) was_left: bool,
+    pub(crate) has_node_left: bool,
     /// Why the last connection or dial failed, until a connection is ready.
     pub(crate) failure: Option<String>,
     /// The number of the request for the last map from here, if that was unconfirmed. Otherwise 0.
     pub(crate) unconfirmed_map: u64,
     /// Bytes for the driver to send.
     pub(crate) out: Vec<u8>,
-    /// Number of bytes in `out`, or in the records of `secure`, that were already sent.
+    /// Number of bytes in `out`, or in the records of `tls`, that were already sent.
     out_sent: usize,
-    pub(crate) secure: Option<Box<Secure>>,
+    pub(crate) tls: Option<Box<LinkTls>>,
     /// The life that goes without TLS, because the node has none. Otherwise an earlier one.
-    pub(crate) plain_life: u32,
+    pub(crate) plain_generation: u32,
     /// The part of the server's hello that has arrived.
     pub(crate) hello: Vec<u8>,
     pub(crate) splitter: Splitter,
@@ -136,17 +136,17 @@ impl Link {
         Self {
             target,
             state: LinkState::Idle,
-            life: 0,
+            generation: 0,
             address: String::new(),
-            way: Way::Own,
+            address_kind: AddressKind::OwnSessionGuard,
             answerer: None,
-            was_left: false,
+            has_node_left: false,
             failure: None,
             unconfirmed_map: 0,
             out: Vec::new(),
             out_sent: 0,
-            secure: None,
-            plain_life: 0,
+            tls: None,
+            plain_generation: 0,
             hello: Vec::new(),
             splitter: splitter(),
             backoff: Backoff::default(),
@@ -176,10 +176,10 @@ impl Link {
     }
 
     /// Whether the link is meant for this node, or is to an endpoint at which it has last answered.
-    pub(crate) fn leads_to(&self, place: &MapNode) -> bool {
+    pub(crate) fn leads_to(&self, map_node: &MapNode) -> bool {
         match self.target {
-            Target::Endpoint(_) => self.answerer == Some(place.incarnation),
-            Target::Shard { node, .. } => node == place.node,
+            Target::Endpoint(_) => self.answerer == Some(map_node.incarnation),
+            Target::Shard { node, .. } => node == map_node.node,
         }
     }
 
@@ -187,7 +187,7 @@ impl Link {
     pub(crate) fn forget_failures(&mut self) {
         self.backoff.reset();
         self.retry_at_ns = 0;
-        self.way = Way::Own;
+        self.address_kind = AddressKind::OwnSessionGuard;
         self.failure = None;
         self.refused = None;
     }
@@ -198,14 +198,14 @@ impl Link {
     }
 
     /// Starts a new life of the link.
-    pub(crate) fn become_dialing(&mut self, address: String, way: Way) {
+    pub(crate) fn become_dialing(&mut self, address: String, address_kind: AddressKind) {
         assert!(
             self.state == LinkState::Idle,
             "{:?} is dialed twice",
             self.target
         );
-        (self.address, self.way) = (address, way);
-        self.life += 1;
+        (self.address, self.address_kind) = (address, address_kind);
+        self.generation += 1;
         self.state = LinkState::Dialing;
     }
 
@@ -213,12 +213,12 @@ impl Link {
     pub(crate) fn become_ready(&mut self, hello: &Hello, now_ns: u64) {
         self.state = LinkState::Ready;
         self.protocol = hello.common_version().unwrap_or_default();
-        self.has_checksums = self.secure.is_none() && Checksums::are_known_by(hello);
+        self.has_checksums = self.tls.is_none() && Checksums::are_known_by(hello);
         self.ready_ns = now_ns;
         self.asked_at_ns = None;
         self.greeting_ns = now_ns - self.greeted_ns;
         self.answerer = Some(hello.sender);
-        self.was_left = false;
+        self.has_node_left = false;
         self.failure = None;
     }
 
@@ -227,7 +227,7 @@ impl Link {
         self.state = LinkState::Idle;
         self.out.clear();
         self.out_sent = 0;
-        self.secure = None;
+        self.tls = None;
         self.has_checksums = false;
         self.hello.clear();
         self.splitter = splitter();
@@ -259,26 +259,26 @@ impl Link {
 
     /// With TLS, turns the frames that were written into records.
     pub(crate) fn seal(&mut self) {
-        if let Some(secure) = &mut self.secure {
-            secure.channel.send(&self.out, &mut secure.records);
+        if let Some(tls) = &mut self.tls {
+            tls.channel.send(&self.out, &mut tls.records);
             self.out.clear();
         }
     }
 
     pub(crate) fn tls_failure(&self) -> Option<String> {
-        self.secure.as_ref()?.failure.clone()
+        self.tls.as_ref()?.failure.clone()
     }
 
     /// The bytes for the driver.
     pub(crate) fn unsent(&self) -> &[u8] {
-        let out = self.secure.as_ref().map_or(&self.out, |it| &it.records);
+        let out = self.tls.as_ref().map_or(&self.out, |it| &it.records);
         &out[self.out_sent..]
     }
 
     /// The driver has sent this many bytes.
     pub(crate) fn on_sent(&mut self, bytes: usize) {
         let out = self
-            .secure
+            .tls
             .as_mut()
             .map_or(&mut self.out, |it| &mut it.records);
         self.out_sent += bytes;

@@ -10,7 +10,7 @@ use margay_wire::client::QueryLevel;
 use std::collections::BTreeSet;
 
 /// Pauses end at multiples of this.
-const REST_STEP_NS: u64 = 5_000_000;
+const RETRY_STEP_NS: u64 = 5_000_000;
 
 /// A query for a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Question {
 
 impl Question {
     /// A question without a session, of the default level.
-    pub(crate) fn alone(group: GroupId, operation: OperationId, deadline_ns: u64) -> Self {
+    pub(crate) fn sessionless(group: GroupId, operation: OperationId, deadline_ns: u64) -> Self {
         Self {
             session: None,
             group,
@@ -42,7 +42,7 @@ impl Question {
 
 /// The frame that is sent. All may be repeated, so all are kept as queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum QueryKind {
     Query,
     /// A query with a bound on staleness, in milliseconds.
     Recent(u32),
@@ -60,7 +60,7 @@ pub(crate) struct PendingQuery {
     pub(crate) session: Option<SessionKey>,
     pub(crate) group: GroupId,
     pub(crate) level: QueryLevel,
-    pub(crate) form: Form,
+    pub(crate) kind: QueryKind,
     /// Where it is answered, if it has no session.
     pub(crate) read_at: ReadAt,
     pub(crate) operation: OperationId,
@@ -91,7 +91,7 @@ pub(crate) struct Queries {
     pub(crate) waiting: Vec<QueryKey>,
     /// The queries that pause after a refusal, by the end of the pause. Ends are rounded, so that a thousand queries do
     /// not wake the driver a thousand times.
-    resting: BTreeSet<(u64, QueryKey)>,
+    paused: BTreeSet<(u64, QueryKey)>,
     /// While the map lacks a group that a query needs, no newer map is requested before this time.
     pub(crate) map_again_at_ns: u64,
 }
@@ -104,7 +104,7 @@ impl Queries {
             buffers: Buffers::new(),
             of_sessions: BTreeSet::new(),
             waiting: Vec::new(),
-            resting: BTreeSet::new(),
+            paused: BTreeSet::new(),
             map_again_at_ns: 0,
         }
     }
@@ -119,9 +119,9 @@ impl Queries {
             self.slots.push((0, None));
             u32::try_from(self.slots.len() - 1).expect("a client has fewer queries than 2^22")
         });
-        let (generation, place) = &mut self.slots[slot as usize];
+        let (generation, entry) = &mut self.slots[slot as usize];
         let session = query.session;
-        *place = Some(query);
+        *entry = Some(query);
         let key = QueryKey {
             slot,
             generation: *generation,
@@ -155,7 +155,7 @@ impl Queries {
         *generation += 1;
         self.free.push(key.slot);
         if let Some(query) = query.take() {
-            self.resting.remove(&(query.retry_at_ns, key));
+            self.paused.remove(&(query.retry_at_ns, key));
             if let Some(session) = query.session {
                 self.of_sessions.remove(&(session, key));
             }
@@ -164,36 +164,36 @@ impl Queries {
     }
 
     /// Pauses a query until about this time.
-    pub(crate) fn rest(&mut self, key: QueryKey, until_ns: u64) {
-        let until_ns = until_ns.next_multiple_of(REST_STEP_NS);
+    pub(crate) fn pause(&mut self, key: QueryKey, until_ns: u64) {
+        let until_ns = until_ns.next_multiple_of(RETRY_STEP_NS);
         if let Some(query) = self.get_mut(key) {
             query.retry_at_ns = until_ns;
-            self.resting.insert((until_ns, key));
+            self.paused.insert((until_ns, key));
         }
     }
 
     /// Whether the query pauses.
-    pub(crate) fn is_resting(&self, key: QueryKey) -> bool {
+    pub(crate) fn is_paused(&self, key: QueryKey) -> bool {
         let known = self.slots.get(key.slot as usize);
         let query = known.and_then(|(_, query)| query.as_ref());
         // The slot may already have a new query. If that one pauses, it does so under its own key.
-        query.is_some_and(|query| self.resting.contains(&(query.retry_at_ns, key)))
+        query.is_some_and(|query| self.paused.contains(&(query.retry_at_ns, key)))
     }
 
     /// When the next pause ends; `u64::MAX` for never.
-    pub(crate) fn rested_ns(&self) -> u64 {
-        self.resting
+    pub(crate) fn next_retry_ns(&self) -> u64 {
+        self.paused
             .first()
             .map_or(u64::MAX, |(until_ns, _)| *until_ns)
     }
 
     /// The next query whose pause is over.
-    pub(crate) fn take_rested(&mut self, now_ns: u64) -> Option<QueryKey> {
-        let (until_ns, key) = self.resting.first().copied()?;
+    pub(crate) fn take_due_retry(&mut self, now_ns: u64) -> Option<QueryKey> {
+        let (until_ns, key) = self.paused.first().copied()?;
         if until_ns > now_ns {
             return None;
         }
-        self.resting.remove(&(until_ns, key));
+        self.paused.remove(&(until_ns, key));
         Some(key)
     }
 

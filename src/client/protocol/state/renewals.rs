@@ -69,9 +69,9 @@ impl Renewals {
 
     /// The request with this number is confirmed.
     pub(crate) fn on_confirmed(&mut self, number: u64) {
-        if let Some(place) = self.sent.iter().position(|(it, _)| *it == number) {
-            self.confirmed_ns = self.sent[place].1;
-            self.sent.drain(..=place);
+        if let Some(position) = self.sent.iter().position(|(it, _)| *it == number) {
+            self.confirmed_ns = self.sent[position].1;
+            self.sent.drain(..=position);
         }
     }
 }

@@ -21,7 +21,7 @@ struct Route {
     term: Term,
     cursor: usize,
     /// The last term whose leader a map was asked for.
-    sought: Term,
+    looked_up_term: Term,
 }
 
 /// The map, and the hints from later answers.
@@ -67,7 +67,7 @@ impl Router {
 
     pub(crate) const fn map(&self) -> Option<&Map> {
         match &self.map {
-            Some(whole) => Some(&whole.map),
+            Some(cluster_map) => Some(&cluster_map.map),
             None => None,
         }
     }
@@ -85,11 +85,11 @@ impl Router {
 
     /// Installs a map unless it is older than the present one, and uses its leader hints. Returns whether it is newer.
     /// Versions go on growing when group 0 is recovered with a shorter log.
-    pub(crate) fn install(&mut self, whole: ClusterMap) -> bool {
-        let map = &whole.map;
+    pub(crate) fn install(&mut self, cluster_map: ClusterMap) -> bool {
+        let map = &cluster_map.map;
         let known = self.map();
         // Nodes that a recovery gave up may go on, and count further than the survivors.
-        let histories = self.history.as_ref().zip(whole.history.as_ref());
+        let histories = self.history.as_ref().zip(cluster_map.history.as_ref());
         let by_history = histories.and_then(|(known, new)| known.partial_cmp(new));
         let order = known.map(|it| {
             by_history
@@ -104,8 +104,8 @@ impl Router {
         if is_older {
             return false;
         }
-        if whole.history.is_some() {
-            self.history.clone_from(&whole.history);
+        if cluster_map.history.is_some() {
+            self.history.clone_from(&cluster_map.history);
         }
         for group in &map.groups {
             self.last_group = self.last_group.max(group.group);
@@ -114,7 +114,7 @@ impl Router {
                 self.on_hint(group.group, Some(hint.node), hint.term, None);
             }
         }
-        self.map = Some(whole);
+        self.map = Some(cluster_map);
         is_newer
     }
 
@@ -148,7 +148,7 @@ impl Router {
         if asked.is_some() && route.leader == asked {
             route.leader = None;
         }
-        let map = self.map.as_ref().map(|whole| &whole.map);
+        let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
         // While a map is installed, its own hints name nodes that the present one lacks.
         if route.leader.is_none() || (asked.is_some() && route.mapped_leader(map).is_none()) {
             route.pass_over(map, group, self.start, asked);
@@ -165,19 +165,19 @@ impl Router {
     }
 
     /// Whether a map should be asked for the leader of this term. True once in a term, because it may not tell.
-    pub(crate) fn take_doubt(&mut self, group: GroupId, term: Term) -> bool {
+    pub(crate) fn claim_leader_lookup(&mut self, group: GroupId, term: Term) -> bool {
         let route = self.routes.entry(group).or_default();
         let is_known = term < route.term || (term == route.term && route.leader.is_some());
-        let is_new = !is_known && term > route.sought;
+        let is_new = !is_known && term > route.looked_up_term;
         if is_new {
-            route.sought = term;
+            route.looked_up_term = term;
         }
         is_new
     }
 
     /// A node cannot be reached. The groups that it led will soon have another leader.
     pub(crate) fn on_unreachable(&mut self, node: NodeId) {
-        let map = self.map.as_ref().map(|whole| &whole.map);
+        let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
         for (group, route) in &mut self.routes {
             let asked = route
                 .mapped_leader(map)
@@ -223,16 +223,16 @@ impl Router {
     pub(crate) fn shard(&self, node: NodeId, group: GroupId) -> ShardId {
         self.map()
             .and_then(|map| map.node(node))
-            .map_or(ShardId::ANY, |place| place.shard_of(group))
+            .map_or(ShardId::ANY, |map_node| map_node.shard_of(group))
     }
 
     /// The address of a shard of a node. Without a port of its own, the shard has the address of the node.
     pub(crate) fn address(&self, node: NodeId, shard: ShardId) -> Option<String> {
-        let place = self.map()?.node(node)?;
-        let port = place.shard_ports.get(usize::from(shard.number()));
-        Some(match (port, place.address.rsplit_once(':')) {
+        let map_node = self.map()?.node(node)?;
+        let port = map_node.shard_ports.get(usize::from(shard.number()));
+        Some(match (port, map_node.address.rsplit_once(':')) {
             (Some(port), Some((host, _))) => format!("{host}:{port}"),
-            _ => place.address.clone(),
+            _ => map_node.address.clone(),
         })
     }
 }
@@ -278,7 +278,7 @@ mod tests {
     }
 
     fn map(leader: Option<LeaderHint>) -> Map {
-        let place = |number: u16| MapNode {
+        let map_node = |number: u16| MapNode {
             node: node(number),
             incarnation: Incarnation::new([1; 16]),
             address: format!("n{number}:7400"),
@@ -292,7 +292,7 @@ mod tests {
         Map {
             cluster: ClusterId::new([1; 16]),
             version: Index::new(1),
-            nodes: (1..=3).map(place).collect(),
+            nodes: (1..=3).map(map_node).collect(),
             keyspaces: vec![],
             groups: vec![MapGroup {
                 group: GROUP,

@@ -30,7 +30,7 @@ use std::collections::VecDeque;
 
 /// The outcome of a command that still waits for earlier ones to complete.
 #[derive(Debug)]
-enum Fate {
+enum CommandState {
     /// Not answered yet.
     Waiting,
     /// The group will never accept it. Its number is being skipped.
@@ -43,7 +43,7 @@ enum Fate {
 
 /// A command that is not completed. It is kept because it may have to be resent.
 #[derive(Debug)]
-struct InFlight {
+struct InFlightCommand {
     payload: Vec<u8>,
     /// The epoch of its last sending; `None` if it was never sent.
     epoch: Option<u8>,
@@ -51,23 +51,23 @@ struct InFlight {
     open_sendings: u32,
     /// When to report that it is still pending; `u64::MAX` after that, or for never.
     deadline_ns: u64,
-    fate: Fate,
+    state: CommandState,
     /// The last event that comes before its answer.
     events: u64,
 }
 
 /// Whether an abandoned command may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trace {
+pub(crate) enum Delivery {
     /// It was never sent, or all sendings were refused. It was not applied.
-    None,
+    NotApplied,
     /// It was sent, and may have been applied.
-    Sent,
+    MaybeApplied,
 }
 
 /// A completion in program order.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Due<'a> {
+pub(crate) enum DueOutcome<'a> {
     Done { index: Index, output: &'a [u8] },
     Refused(Refusal),
 }
@@ -75,7 +75,7 @@ pub(crate) enum Due<'a> {
 /// The commands of one session and their numbers.
 #[derive(Debug)]
 pub(crate) struct Sequencer {
-    in_flight: VecDeque<InFlight>,
+    in_flight: VecDeque<InFlightCommand>,
     in_flight_bytes: usize,
     acknowledged_below: u64,
     send_from: u64,
@@ -137,12 +137,12 @@ impl Sequencer {
         payload.extend_from_slice(header.bytes());
         encode(&mut payload);
         self.in_flight_bytes += payload.len();
-        self.in_flight.push_back(InFlight {
+        self.in_flight.push_back(InFlightCommand {
             payload,
             epoch: None,
             open_sendings: 0,
             deadline_ns,
-            fate: Fate::Waiting,
+            state: CommandState::Waiting,
             events: 0,
         });
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
@@ -183,9 +183,9 @@ impl Sequencer {
 
     /// Does a command that is refused for space hold up one that may free some? One that may wait for ever keeps its
     /// place before others of its own operation, so a steady stream of writes outlasts a full disk.
-    pub(crate) fn is_in_the_way(&self, sequence: SequenceNumber) -> bool {
+    pub(crate) fn blocks_later(&self, sequence: SequenceNumber) -> bool {
         let operation =
-            |it: &InFlight| CommandView::decode(&it.payload).ok().map(|it| it.operation);
+            |it: &InFlightCommand| CommandView::decode(&it.payload).ok().map(|it| it.operation);
         let distance = sequence.number().saturating_sub(self.acknowledged_below);
         let mut from = self
             .in_flight
@@ -193,7 +193,7 @@ impl Sequencer {
             .skip(usize::try_from(distance).unwrap_or(usize::MAX));
         from.next().is_some_and(|own| {
             from.any(|it| {
-                matches!(it.fate, Fate::Waiting)
+                matches!(it.state, CommandState::Waiting)
                     && (own.deadline_ns < u64::MAX || operation(it) != operation(own))
             })
         })
@@ -204,7 +204,7 @@ impl Sequencer {
         let command = self
             .in_flight
             .get(usize::try_from(self.on_wire()).ok()?)
-            .filter(|it| matches!(it.fate, Fate::Waiting))?;
+            .filter(|it| matches!(it.state, CommandState::Waiting))?;
         Some((
             SequenceNumber::new(self.send_from),
             CommandView::decode(&command.payload).ok()?.operation,
@@ -213,8 +213,12 @@ impl Sequencer {
 
     /// The next command to send, in order. Records that it is sent in this epoch.
     pub(crate) fn take_unsent(&mut self, epoch: u8) -> Option<(SequenceNumber, &[u8])> {
-        let is_unanswered =
-            |command: &InFlight| matches!(command.fate, Fate::Waiting | Fate::Skipping(_));
+        let is_unanswered = |command: &InFlightCommand| {
+            matches!(
+                command.state,
+                CommandState::Waiting | CommandState::Skipping(_)
+            )
+        };
         let first = usize::try_from(self.on_wire()).ok()?;
         let mut left = self.in_flight.range(first..);
         let Some(skipped) = left.position(is_unanswered) else {
@@ -255,7 +259,7 @@ impl Sequencer {
 
     /// Two bugs that a client must not have when its group says which number it expects next: to assume that all
     /// earlier commands were sent, and to renumber the unanswered ones from there.
-    pub(crate) fn mistake_next(&mut self, session: SessionId, next: SequenceNumber) {
+    pub(crate) fn apply_bind_mutants(&mut self, session: SessionId, next: SequenceNumber) {
         if mutant::is(Mutant::UnansweredNotRepeated) {
             self.send_from = self.send_from.max(next.number());
         }
@@ -280,12 +284,12 @@ impl Sequencer {
             .then(|| SequenceNumber::new(self.acknowledged_below + distance))
     }
 
-    fn get(&self, sequence: SequenceNumber) -> Option<&InFlight> {
+    fn get(&self, sequence: SequenceNumber) -> Option<&InFlightCommand> {
         let distance = sequence.number().checked_sub(self.acknowledged_below)?;
         self.in_flight.get(usize::try_from(distance).ok()?)
     }
 
-    fn find(&mut self, sequence: SequenceNumber) -> Option<&mut InFlight> {
+    fn find(&mut self, sequence: SequenceNumber) -> Option<&mut InFlightCommand> {
         let distance = sequence.number().checked_sub(self.acknowledged_below)?;
         self.in_flight.get_mut(usize::try_from(distance).ok()?)
     }
@@ -305,8 +309,11 @@ impl Sequencer {
         let Some(command) = self.find(sequence) else {
             return;
         };
-        if matches!(command.fate, Fate::Waiting | Fate::Skipping(_)) {
-            command.fate = Fate::Done {
+        if matches!(
+            command.state,
+            CommandState::Waiting | CommandState::Skipping(_)
+        ) {
+            command.state = CommandState::Done {
                 index,
                 output: output.to_vec(),
             };
@@ -314,7 +321,7 @@ impl Sequencer {
     }
 
     /// The answer to a command comes behind the events up to this one.
-    pub(crate) fn place_behind(&mut self, sequence: SequenceNumber, events: u64) {
+    pub(crate) fn order_after_events(&mut self, sequence: SequenceNumber, events: u64) {
         if let Some(command) = self.find(sequence) {
             command.events = events;
         }
@@ -323,13 +330,17 @@ impl Sequencer {
     /// The last event before the answer to the oldest command; `None` if that is not answered.
     pub(crate) fn events_before_oldest(&self) -> Option<u64> {
         let oldest = self.in_flight.front()?;
-        matches!(oldest.fate, Fate::Done { .. } | Fate::Refused(_)).then_some(oldest.events)
+        matches!(
+            oldest.state,
+            CommandState::Done { .. } | CommandState::Refused(_)
+        )
+        .then_some(oldest.events)
     }
 
     /// The index of the oldest command; zero if that has no output.
     pub(crate) fn index_of_oldest(&self) -> Index {
-        match self.in_flight.front().map(|oldest| &oldest.fate) {
-            Some(Fate::Done { index, .. }) => *index,
+        match self.in_flight.front().map(|oldest| &oldest.state) {
+            Some(CommandState::Done { index, .. }) => *index,
             _ => Index::ZERO,
         }
     }
@@ -344,13 +355,13 @@ impl Sequencer {
     /// Whether a command waits, and every sending of it was refused.
     pub(crate) fn is_untaken(&self, sequence: SequenceNumber) -> bool {
         let command = self.get(sequence);
-        command.is_some_and(|it| matches!(it.fate, Fate::Waiting) && it.open_sendings == 0)
+        command.is_some_and(|it| matches!(it.state, CommandState::Waiting) && it.open_sendings == 0)
     }
 
     /// Whether a skip has taken the place of this command, and is not answered yet.
     pub(crate) fn is_skipping(&self, sequence: SequenceNumber) -> bool {
         let command = self.get(sequence);
-        command.is_some_and(|it| matches!(it.fate, Fate::Skipping(_)))
+        command.is_some_and(|it| matches!(it.state, CommandState::Skipping(_)))
     }
 
     /// A command was decided without an output.
@@ -358,12 +369,14 @@ impl Sequencer {
         let Some(command) = self.find(sequence) else {
             return;
         };
-        match command.fate {
-            Fate::Skipping(first) if refusal == Refusal::Skipped => {
-                command.fate = Fate::Refused(first);
+        match command.state {
+            CommandState::Skipping(first) if refusal == Refusal::Skipped => {
+                command.state = CommandState::Refused(first);
             }
-            Fate::Waiting | Fate::Skipping(_) => command.fate = Fate::Refused(refusal),
-            Fate::Done { .. } | Fate::Refused(_) => {}
+            CommandState::Waiting | CommandState::Skipping(_) => {
+                command.state = CommandState::Refused(refusal)
+            }
+            CommandState::Done { .. } | CommandState::Refused(_) => {}
         }
     }
 
@@ -384,7 +397,7 @@ impl Sequencer {
         let below = self.acknowledged_below();
         let Some(command) = self
             .find(sequence)
-            .filter(|it| matches!(it.fate, Fate::Waiting))
+            .filter(|it| matches!(it.state, CommandState::Waiting))
         else {
             return false;
         };
@@ -394,41 +407,46 @@ impl Sequencer {
             .payload
             .extend_from_slice(CommandHeader::new(session, sequence, below, SKIP).bytes());
         let after = command.payload.len();
-        command.fate = Fate::Skipping(why);
+        command.state = CommandState::Skipping(why);
         self.in_flight_bytes = self.in_flight_bytes - before + after;
         true
     }
 
     /// Completes the oldest command if it is answered. Returns whether it did.
-    pub(crate) fn take_due(&mut self, complete: impl FnOnce(SequenceNumber, Due<'_>)) -> bool {
+    pub(crate) fn take_due(
+        &mut self,
+        complete: impl FnOnce(SequenceNumber, DueOutcome<'_>),
+    ) -> bool {
         let sequence = self.acknowledged_below();
-        match self.in_flight.front().map(|oldest| &oldest.fate) {
-            None | Some(Fate::Waiting | Fate::Skipping(_)) => return false,
-            Some(Fate::Done { index, output }) => {
+        match self.in_flight.front().map(|oldest| &oldest.state) {
+            None | Some(CommandState::Waiting | CommandState::Skipping(_)) => return false,
+            Some(CommandState::Done { index, output }) => {
                 complete(
                     sequence,
-                    Due::Done {
+                    DueOutcome::Done {
                         index: *index,
                         output,
                     },
                 );
             }
-            Some(Fate::Refused(refusal)) => complete(sequence, Due::Refused(*refusal)),
+            Some(CommandState::Refused(refusal)) => {
+                complete(sequence, DueOutcome::Refused(*refusal))
+            }
         }
         self.pop();
         true
     }
 
     /// Abandons the oldest command because its session is lost. Says whether it may have been applied.
-    pub(crate) fn abandon_oldest(&mut self) -> Option<(SequenceNumber, Trace)> {
+    pub(crate) fn abandon_oldest(&mut self) -> Option<(SequenceNumber, Delivery)> {
         let sequence = self.acknowledged_below();
         let oldest = self.in_flight.front()?;
-        let trace = match oldest.open_sendings {
-            0 => Trace::None,
-            _ => Trace::Sent,
+        let delivery = match oldest.open_sendings {
+            0 => Delivery::NotApplied,
+            _ => Delivery::MaybeApplied,
         };
         self.pop();
-        Some((sequence, trace))
+        Some((sequence, delivery))
     }
 
     /// Reports each command whose deadline has passed, once. Its answer may be here and wait for its turn.
@@ -444,13 +462,13 @@ impl Sequencer {
         self.deadline_ns = earliest;
     }
 
-    fn pop(&mut self) -> Fate {
+    fn pop(&mut self) -> CommandState {
         let oldest = self.in_flight.pop_front().expect("a command is in flight");
         self.in_flight_bytes -= oldest.payload.len();
         self.acknowledged_below += 1;
         self.send_from = self.send_from.max(self.acknowledged_below);
         self.buffers.put(oldest.payload);
-        oldest.fate
+        oldest.state
     }
 }
 

@@ -12,12 +12,12 @@
 //! its request, and only if that is not going to be resent anyway. When a leader steps down, it refuses hundreds of
 //! commands in flight, and the first refusal is enough.
 
-use super::shortage::Shortage;
+use super::space_shortage::SpaceShortage;
 use crate::protocol::keys::{ConnectionId, SessionKey};
-use crate::protocol::state::allowance::Allowance;
 use crate::protocol::state::backoff::Backoff;
+use crate::protocol::state::congestion_window::CongestionWindow;
 use crate::protocol::state::inbox::Inbox;
-use crate::protocol::state::reading::{Reader, Reading, Stage};
+use crate::protocol::state::read_binding::{ReadBinding, ReadReplica, Stage};
 use crate::protocol::state::renewals::Renewals;
 use crate::protocol::state::sequencer::Sequencer;
 use margay_types::Overflow;
@@ -40,7 +40,7 @@ pub(crate) enum Binding {
 
 /// Whether the session is closing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Closing {
+pub(crate) enum CloseStage {
     No,
     /// The session should close after everything in flight.
     Wanted,
@@ -70,21 +70,21 @@ pub(crate) struct Session {
     /// When the session was bound.
     pub(crate) bound_ns: u64,
     pub(crate) binding: Binding,
-    pub(crate) closing: Closing,
+    pub(crate) closing: CloseStage,
     pub(crate) sequencer: Sequencer,
     /// Limits the commands on the wire.
-    pub(crate) allowance: Allowance,
+    pub(crate) congestion: CongestionWindow,
     pub(crate) epoch: u8,
     /// Nothing is sent before this time. It also identifies the valid timer.
     pub(crate) paused_until_ns: Option<u64>,
     pub(crate) backoff: Backoff,
     /// The last refusal of a command since the last progress.
     pub(crate) obstacle: Option<Refusal>,
-    pub(crate) shortage: Shortage,
+    pub(crate) shortage: SpaceShortage,
     /// Redirects and repetitions since the last progress.
-    pub(crate) hops: u32,
+    pub(crate) redirects: u32,
     /// How often the session moved to the next connection to its shard.
-    pub(crate) moves: u32,
+    pub(crate) lane_offset: u32,
     pub(crate) window: u32,
     /// Highest index that the session has seen.
     pub(crate) seen: Index,
@@ -103,7 +103,7 @@ pub(crate) struct Session {
     /// The value of `events_received` when an event came too early, and the session began to listen anew.
     pub(crate) gap_at: Option<u64>,
     /// Only if it is not to read at the leader.
-    pub(crate) reading: Option<Box<Reading>>,
+    pub(crate) reading: Option<Box<ReadBinding>>,
     pub(crate) renewals: Option<Box<Renewals>>,
 }
 
@@ -118,16 +118,16 @@ impl Session {
             was_used: false,
             bound_ns: 0,
             binding: Binding::Unbound,
-            closing: Closing::No,
+            closing: CloseStage::No,
             sequencer: Sequencer::new(),
-            allowance: Allowance::new(),
+            congestion: CongestionWindow::new(),
             epoch: 0,
             paused_until_ns: None,
             backoff: Backoff::default(),
             obstacle: None,
-            shortage: Shortage::default(),
-            hops: 0,
-            moves: 0,
+            shortage: SpaceShortage::default(),
+            redirects: 0,
+            lane_offset: 0,
             window: 1,
             seen: Index::ZERO,
             answered: Index::ZERO,
@@ -167,7 +167,7 @@ impl Session {
     }
 
     /// The replica that answers its queries and sends its events, unless that is the leader.
-    pub(crate) fn reader(&self) -> Option<Reader> {
+    pub(crate) fn reader(&self) -> Option<ReadReplica> {
         match self.reading.as_ref()?.stage {
             Stage::Bound(reader) => Some(reader),
             Stage::AtLeader | Stage::Asked(_) => None,
@@ -183,8 +183,8 @@ impl Session {
     /// must be sent again.
     pub(crate) const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.wrapping_add(1);
-        if matches!(self.closing, Closing::Asked) {
-            self.closing = Closing::Wanted;
+        if matches!(self.closing, CloseStage::Asked) {
+            self.closing = CloseStage::Wanted;
         }
     }
 
@@ -192,7 +192,7 @@ impl Session {
     pub(crate) const fn on_progress(&mut self) {
         self.backoff.reset();
         self.obstacle = None;
-        self.hops = 0;
+        self.redirects = 0;
     }
 
     /// The connection on which the session is bound or asked to be.
@@ -217,7 +217,7 @@ impl Session {
     /// Whether it has a command or its close request to send, and nothing of its own holds that back.
     pub(crate) fn can_send(&self, now_ns: u64) -> bool {
         let has_command =
-            self.sequencer.has_unsent() && self.allowance.has_place(self.sequencer.on_wire());
+            self.sequencer.has_unsent() && self.congestion.has_capacity(self.sequencer.on_wire());
         matches!(self.binding, Binding::Bound(..))
             && !self.is_paused(now_ns)
             && (has_command || self.can_close())
@@ -225,11 +225,11 @@ impl Session {
 
     /// Whether it should close, and has no commands left.
     pub(crate) fn can_close(&self) -> bool {
-        self.closing == Closing::Wanted && self.sequencer.len() == 0
+        self.closing == CloseStage::Wanted && self.sequencer.len() == 0
     }
 
     /// Whether another command may be submitted.
-    pub(crate) fn has_room(&self, bytes_max: usize) -> bool {
+    pub(crate) fn has_capacity(&self, bytes_max: usize) -> bool {
         self.sequencer.len() < self.window as usize && self.sequencer.bytes() < bytes_max
     }
 }
@@ -247,8 +247,8 @@ impl Sessions {
             self.slots.push((0, None));
             u32::try_from(self.slots.len() - 1).expect("a client has fewer sessions than 2^22")
         });
-        let (generation, place) = &mut self.slots[slot as usize];
-        *place = Some(session);
+        let (generation, entry) = &mut self.slots[slot as usize];
+        *entry = Some(session);
         SessionKey {
             slot,
             generation: *generation,

@@ -13,7 +13,7 @@ mod scene;
 mod skips;
 
 use super::*;
-use crate::fake_server::{whole, write_map};
+use crate::fake_server::{cluster_map, write_map};
 use crate::options::ReadFrom;
 use margay_machine::{CommandView, SKIP};
 use margay_types::{ClusterId, Incarnation, NodeId, SessionId, Term};
@@ -266,7 +266,7 @@ impl World {
     fn tell_slots(&mut self, address: &str, asked: &Asked, map: &SlotMap) {
         let head = ResponseHead::default();
         self.answer(address, |out| {
-            write_map(out, asked.request, &asked.body, head, &whole(map));
+            write_map(out, asked.request, &asked.body, head, &cluster_map(map));
         });
     }
 

@@ -15,8 +15,8 @@ fn of_a_lost_session_only_what_was_sent_is_unknown() {
     world.refuse("n2:1", &attach, Refusal::SessionExpired);
     assert_eq!(sent.len(), 2);
     let lost = format!("lost: {}", Refusal::SessionExpired);
-    let told = ["1 Unknown", "2 Unknown", "3 Refused(SessionExpired)", &lost];
-    assert_eq!(world.news(), told);
+    let response = ["1 Unknown", "2 Unknown", "3 Refused(SessionExpired)", &lost];
+    assert_eq!(world.news(), response);
 }
 
 #[test]
@@ -35,7 +35,8 @@ fn a_query_that_is_too_large_is_refused_and_the_others_are_asked() {
     let news = world.news();
     assert_eq!(news.len(), 2);
     assert!(
-        news.iter().all(|told| told.contains("CommandTooLarge")),
+        news.iter()
+            .all(|response| response.contains("CommandTooLarge")),
         "{news:?}"
     );
     world

@@ -1,7 +1,7 @@
 //! Scripts in which more sessions send than their leader can take.
 
 use super::*;
-use crate::protocol::state::waiting_room::{FORFEITS_PER_REFUSAL, TOP_UP_COMMANDS};
+use crate::protocol::state::overload_queue::{FORFEITS_PER_REFUSAL, TOP_UP_COMMANDS};
 
 const FEW: usize = TOP_UP_COMMANDS as usize;
 

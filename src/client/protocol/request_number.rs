@@ -21,7 +21,7 @@ use margay_types::SequenceNumber;
 
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum RequestKind {
     Bind = 1,
     Command = 2,
     Close = 3,
@@ -33,8 +33,8 @@ pub(crate) enum Kind {
 
 /// The fields of a request number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Number {
-    pub(crate) kind: Kind,
+pub(crate) struct RequestNumber {
+    pub(crate) kind: RequestKind,
     pub(crate) slot: u32,
     pub(crate) generation: u32,
     pub(crate) epoch: u8,
@@ -51,12 +51,12 @@ const _: () = assert!(
     "a window is found by its low bits"
 );
 
-impl Number {
+impl RequestNumber {
     /// The number of a session's request.
     pub(super) fn of_session(
         key: SessionKey,
         session: &Session,
-        kind: Kind,
+        kind: RequestKind,
         sequence: SequenceNumber,
     ) -> Self {
         Self {
@@ -68,7 +68,7 @@ impl Number {
         }
     }
 
-    pub(crate) const fn plain(kind: Kind) -> Self {
+    pub(crate) const fn plain(kind: RequestKind) -> Self {
         Self {
             kind,
             slot: 0,
@@ -89,7 +89,7 @@ impl Number {
     pub(crate) const fn of_query(slot: u32, generation: u32) -> Self {
         let [_, epoch, _, _] = generation.to_le_bytes();
         Self {
-            kind: Kind::Query,
+            kind: RequestKind::Query,
             slot,
             generation: generation & GENERATION_MASK,
             epoch,
@@ -106,13 +106,13 @@ impl Number {
     /// Unpacks a number; `None` if this client cannot have created it.
     pub(crate) fn unpack(number: u64) -> Option<Self> {
         let kind = match number >> 61 {
-            1 => Kind::Bind,
-            2 => Kind::Command,
-            3 => Kind::Close,
-            4 => Kind::Query,
-            5 => Kind::KeepAlive,
-            6 => Kind::Map,
-            7 => Kind::Listen,
+            1 => RequestKind::Bind,
+            2 => RequestKind::Command,
+            3 => RequestKind::Close,
+            4 => RequestKind::Query,
+            5 => RequestKind::KeepAlive,
+            6 => RequestKind::Map,
+            7 => RequestKind::Listen,
             _ => return None,
         };
         let bits = |shift: u32, mask: u32| {
@@ -134,24 +134,27 @@ mod tests {
 
     #[test]
     fn what_is_packed_is_unpacked() {
-        let number = Number {
-            kind: Kind::Query,
+        let number = RequestNumber {
+            kind: RequestKind::Query,
             slot: 70_000,
             generation: 200,
             epoch: 255,
             sequence: 9,
         };
-        assert_eq!(Number::unpack(number.pack()), Some(number));
-        assert_eq!(Number::unpack(0), None);
+        assert_eq!(RequestNumber::unpack(number.pack()), Some(number));
+        assert_eq!(RequestNumber::unpack(0), None);
     }
 
     #[test]
     fn a_query_keeps_its_whole_generation() {
         for generation in [0, 0xff, 0x100, 0x1_0000, 0x0102_0304, u32::MAX] {
-            let number = Number::of_query(SLOT_MASK, generation).pack();
-            let unpacked = Number::unpack(number).unwrap();
+            let number = RequestNumber::of_query(SLOT_MASK, generation).pack();
+            let unpacked = RequestNumber::unpack(number).unwrap();
             assert_eq!(unpacked.query_generation(), generation);
-            assert_eq!((unpacked.kind, unpacked.slot), (Kind::Query, SLOT_MASK));
+            assert_eq!(
+                (unpacked.kind, unpacked.slot),
+                (RequestKind::Query, SLOT_MASK)
+            );
         }
     }
 }

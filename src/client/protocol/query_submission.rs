@@ -3,7 +3,7 @@
 use super::Protocol;
 use crate::protocol::keys::QueryKey;
 use crate::protocol::state::backoff::Backoff;
-use crate::protocol::state::query::{Form, PendingQuery, Question};
+use crate::protocol::state::query::{PendingQuery, QueryKind, Question};
 use crate::strategy::{ReadAt, Strategy};
 use margay_machine::CommandHeader;
 use margay_types::{GroupId, Index, OperationId};
@@ -24,12 +24,12 @@ impl Protocol {
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> QueryKey {
         let age_ms = |age: Duration| u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
-        let form = strategy.staleness_max.map(age_ms);
-        let form = form
-            .map(Form::Recent)
-            .or(strategy.after.map(Form::Later))
-            .unwrap_or(Form::Query);
-        self.ask_with(question, form, strategy.read_at, encode)
+        let kind = strategy.staleness_max.map(age_ms);
+        let kind = kind
+            .map(QueryKind::Recent)
+            .or(strategy.after.map(QueryKind::Later))
+            .unwrap_or(QueryKind::Query);
+        self.ask_with(question, kind, strategy.read_at, encode)
     }
 
     /// Asks a replica of a group for its [`Identity`](margay_wire::client::Identity). It completes like a query. The
@@ -40,8 +40,8 @@ impl Protocol {
         read_at: ReadAt,
         deadline_ns: u64,
     ) -> QueryKey {
-        let question = Question::alone(group, OperationId::new(0), deadline_ns);
-        self.ask_with(question, Form::Identify(index), read_at, |_| {})
+        let question = Question::sessionless(group, OperationId::new(0), deadline_ns);
+        self.ask_with(question, QueryKind::Identify(index), read_at, |_| {})
     }
 
     /// Submits a command of level `None`: it has no session and no order, and is sent again until it is answered, so it
@@ -53,8 +53,8 @@ impl Protocol {
         deadline_ns: u64,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> QueryKey {
-        let question = Question::alone(group, operation, deadline_ns);
-        self.ask_with(question, Form::Loose, ReadAt::Leader, |out| {
+        let question = Question::sessionless(group, operation, deadline_ns);
+        self.ask_with(question, QueryKind::Loose, ReadAt::Leader, |out| {
             out.extend_from_slice(CommandHeader::without_session(operation).bytes());
             encode(out);
         })
@@ -63,7 +63,7 @@ impl Protocol {
     fn ask_with(
         &mut self,
         question: Question,
-        form: Form,
+        kind: QueryKind,
         read_at: ReadAt,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> QueryKey {
@@ -75,7 +75,7 @@ impl Protocol {
             session: question.session,
             group: question.group,
             level: question.level,
-            form,
+            kind,
             read_at,
             operation: question.operation,
             payload,

@@ -29,7 +29,7 @@ const OPEN_NS_MIN: u64 = 1_000_000_000;
 
 /// The waiting sessions of one group. Each is in one of the two rounds.
 #[derive(Debug)]
-pub(crate) struct WaitingRoom {
+pub(crate) struct OverloadQueue {
     round: BTreeSet<(SessionId, SessionKey)>,
     next_round: BTreeSet<(SessionId, SessionKey)>,
     /// Commands that may be sent. A session sends all that it has in its turn, so this may be negative.
@@ -39,7 +39,7 @@ pub(crate) struct WaitingRoom {
     refused_ns: u64,
 }
 
-impl WaitingRoom {
+impl OverloadQueue {
     pub(crate) fn new() -> Self {
         Self {
             round: BTreeSet::new(),
@@ -116,7 +116,7 @@ impl WaitingRoom {
 mod tests {
     use super::*;
 
-    fn push(room: &mut WaitingRoom, slot: u32) {
+    fn push(room: &mut OverloadQueue, slot: u32) {
         let key = SessionKey {
             slot,
             generation: 0,
@@ -127,7 +127,7 @@ mod tests {
     /// New sessions have the highest ids, so a round that took them in would never end.
     #[test]
     fn new_sessions_do_not_keep_an_old_one_waiting() {
-        let mut room = WaitingRoom::new();
+        let mut room = OverloadQueue::new();
         push(&mut room, 3);
         push(&mut room, 2);
         let mut turns = Vec::new();
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_storm_of_refusals_costs_the_saved_credit_and_a_bounded_number_of_turns() {
-        let mut room = WaitingRoom::new();
+        let mut room = OverloadQueue::new();
         (0..50).for_each(|_| room.top_up(0));
         (0..50_000).for_each(|_| room.on_refused(0));
         room.on_sent(TOP_UP_COMMANDS);
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn answers_give_turns_again_soon_after_the_last_refusal() {
-        let mut room = WaitingRoom::new();
+        let mut room = OverloadQueue::new();
         (0..500).for_each(|_| room.on_refused(0));
         for (now_ns, is_free) in [(FORFEITS_NS_MAX - 1, false), (FORFEITS_NS_MAX, true)] {
             room.on_sent(1_000);

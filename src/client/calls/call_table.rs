@@ -1,13 +1,13 @@
 //! The open calls of a client: each waits for a map, a session, or the outcome of a command or a query.
 
-use super::account::Account;
 use super::limits::{ENDED_SESSIONS_MAX, MAP_CALLS_MAX, QUERIES_MAX, SESSIONS_MAX};
 use super::map_call::MapCall;
-use super::request::{Command, Hold, Release, Result};
-use crate::calls::answer::{Answer, Ticket};
-use crate::calls::audience::Audience;
+use super::request::{Command, ReleaseHook, Result, SessionGuard};
+use super::session_calls::SessionCalls;
+use crate::calls::answer::{AnswerSender, Ticket};
+use crate::calls::event_subscribers::EventSubscribers;
 use crate::calls::fate::Fate;
-use crate::calls::mailbox::Reader;
+use crate::calls::mailbox::EventReader;
 use crate::error::{ClientError, SubmitError, no_replica};
 use crate::protocol::QueryKey;
 use crate::protocol::SessionKey;
@@ -20,14 +20,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Whether a turn changed anything. If not, the driver sleeps: everything that can cause a change wakes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum Progress {
     Idle,
-    Moved,
+    Made,
 }
 
-impl Turn {
+impl Progress {
     pub(crate) fn and(self, other: Self) -> Self {
-        if self == Self::Moved { self } else { other }
+        if self == Self::Made { self } else { other }
     }
 }
 
@@ -36,15 +36,15 @@ struct QueryCall {
     /// It is a command without a session, and so may change something.
     is_loose: bool,
     group: GroupId,
-    answer: Answer<Fate>,
+    answer: AnswerSender<Fate>,
 }
 
 /// The calls of one client.
-pub(super) struct Ledger {
+pub(super) struct CallTable {
     /// The addresses that the user gave, for error texts.
     addresses: String,
     maps: Vec<MapCall>,
-    sessions: BTreeMap<SessionKey, Account>,
+    sessions: BTreeMap<SessionKey, SessionCalls>,
     queries: BTreeMap<QueryKey, QueryCall>,
     /// The reasons of lost sessions that may still have a handle, oldest first.
     ended: VecDeque<(SessionKey, Refusal)>,
@@ -52,7 +52,7 @@ pub(super) struct Ledger {
     deadline_ns: u64,
 }
 
-impl Drop for Ledger {
+impl Drop for CallTable {
     /// A caller whose answer is only dropped concludes that its command was never sent.
     fn drop(&mut self) {
         let calls = core::mem::take(&mut self.queries).into_values();
@@ -64,7 +64,7 @@ impl Drop for Ledger {
     }
 }
 
-impl Ledger {
+impl CallTable {
     pub(super) const fn new(addresses: String) -> Self {
         Self {
             addresses,
@@ -93,10 +93,10 @@ impl Ledger {
         protocol: &mut Protocol,
         keyspace: Option<&str>,
         deadline_ns: u64,
-        answer: Answer<Result<SlotMap>>,
+        answer: AnswerSender<Result<SlotMap>>,
     ) {
-        let has_it = |map: &Map| keyspace.is_some_and(|name| map.keyspace(name).is_some());
-        if protocol.map().is_some_and(has_it)
+        let has_keyspace = |map: &Map| keyspace.is_some_and(|name| map.keyspace(name).is_some());
+        if protocol.map().is_some_and(has_keyspace)
             && let Some(map) = protocol.slot_map()
         {
             answer.send(Ok(map));
@@ -118,20 +118,20 @@ impl Ledger {
         group: GroupId,
         strategy: Strategy,
         deadline_ns: u64,
-        release: Release,
-        answer: Answer<Result<Hold>>,
+        release: ReleaseHook,
+        answer: AnswerSender<Result<SessionGuard>>,
     ) {
         if self.sessions.len() >= SESSIONS_MAX {
             answer.send(Err(SubmitError::QueueFull.into()));
             return;
         }
-        if let Some(error) = lacks_replica(protocol, group, strategy.read_at) {
+        if let Some(error) = missing_replica_error(protocol, group, strategy.read_at) {
             return answer.send(Err(error));
         }
         let key = protocol.open_session_as(group, strategy);
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
-        let account = Account::opening(group, strategy, deadline_ns, release, answer);
-        self.sessions.insert(key, account);
+        let calls = SessionCalls::opening(group, strategy, deadline_ns, release, answer);
+        self.sessions.insert(key, calls);
     }
 
     /// Asks a query. Refuses one that is too large, or whose session is gone.
@@ -141,7 +141,7 @@ impl Ledger {
         question: Question,
         strategy: Strategy,
         bytes: &[u8],
-        answer: Answer<Fate>,
+        answer: AnswerSender<Fate>,
     ) {
         let bytes_max = protocol.command_bytes_max();
         let gone = question
@@ -156,7 +156,7 @@ impl Ledger {
         } else if self.queries.len() >= QUERIES_MAX {
             Some(SubmitError::QueueFull.into())
         } else if question.session.is_none() {
-            lacks_replica(protocol, question.group, strategy.read_at)
+            missing_replica_error(protocol, question.group, strategy.read_at)
         } else {
             None
         };
@@ -164,8 +164,8 @@ impl Ledger {
             answer.send(Fate::NotSent(error));
             return;
         }
-        if let Some(audience) = question.session.and_then(|it| self.audience(it)) {
-            audience.on_call();
+        if let Some(subscribers) = question.session.and_then(|it| self.subscribers(it)) {
+            subscribers.on_call();
         }
         let group = question.group;
         let key = protocol.ask_as(question, strategy, |out| out.extend_from_slice(bytes));
@@ -187,7 +187,7 @@ impl Ledger {
         index: Index,
         read_at: ReadAt,
         deadline_ns: u64,
-        answer: Answer<Fate>,
+        answer: AnswerSender<Fate>,
     ) {
         if self.queries.len() >= QUERIES_MAX {
             return answer.send(Fate::NotSent(SubmitError::QueueFull.into()));
@@ -210,7 +210,7 @@ impl Ledger {
         session: SessionKey,
         command: Command,
     ) {
-        let Some(account) = self.sessions.get_mut(&session) else {
+        let Some(calls) = self.sessions.get_mut(&session) else {
             // After any other end, a new session could take the command.
             let deleted = self.ended(session).filter(|why| *why == Refusal::NotFound);
             let error = deleted.map_or(SubmitError::NotOpen.into(), ClientError::Refused);
@@ -224,8 +224,8 @@ impl Ledger {
             return;
         }
         self.deadline_ns = self.deadline_ns.min(command.deadline_ns);
-        account.submit(command);
-        account.refill(session, protocol);
+        calls.submit(command);
+        calls.submit_waiting(session, protocol);
     }
 
     /// Submits a command of level `None`.
@@ -253,14 +253,14 @@ impl Ledger {
     }
 
     /// A new reader of a session's events.
-    pub(super) fn events(&mut self, session: SessionKey) -> Result<Reader> {
-        self.audience(session)
-            .map(Audience::join)
+    pub(super) fn events(&mut self, session: SessionKey) -> Result<EventReader> {
+        self.subscribers(session)
+            .map(EventSubscribers::subscribe)
             .ok_or(SubmitError::NotOpen.into())
     }
 
-    fn audience(&mut self, session: SessionKey) -> Option<&mut Audience> {
-        self.sessions.get_mut(&session)?.audience.as_mut()
+    fn subscribers(&mut self, session: SessionKey) -> Option<&mut EventSubscribers> {
+        self.sessions.get_mut(&session)?.subscribers.as_mut()
     }
 
     /// Cancels a command whose outcome is not known yet.
@@ -270,9 +270,9 @@ impl Ledger {
         session: SessionKey,
         call: &Ticket<Fate>,
     ) {
-        if let Some(account) = self.sessions.get_mut(&session) {
-            account.give_up(session, protocol, call);
-            account.refill(session, protocol);
+        if let Some(calls) = self.sessions.get_mut(&session) {
+            calls.give_up(session, protocol, call);
+            calls.submit_waiting(session, protocol);
         }
     }
 
@@ -282,16 +282,16 @@ impl Ledger {
         protocol: &mut Protocol,
         session: SessionKey,
         deadline_ns: u64,
-        answer: Answer<Result<()>>,
+        answer: AnswerSender<Result<()>>,
     ) {
-        let Some(account) = self.sessions.get_mut(&session) else {
+        let Some(calls) = self.sessions.get_mut(&session) else {
             answer.send(Ok(()));
             return;
         };
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
-        account.await_end(deadline_ns, answer);
-        account.close(ClientError::TimedOut);
-        account.refill(session, protocol);
+        calls.await_end(deadline_ns, answer);
+        calls.close(ClientError::TimedOut);
+        calls.submit_waiting(session, protocol);
     }
 
     /// Why a session was lost; `None` if it was not lost.
@@ -304,46 +304,46 @@ impl Ledger {
     /// Closes a session that has no handle any more.
     pub(super) fn release(&mut self, protocol: &mut Protocol, session: SessionKey) {
         self.ended.retain(|(ended, _)| *ended != session);
-        if let Some(account) = self.sessions.get_mut(&session) {
-            account.close(ClientError::TimedOut);
-            account.refill(session, protocol);
+        if let Some(calls) = self.sessions.get_mut(&session) {
+            calls.close(ClientError::TimedOut);
+            calls.submit_waiting(session, protocol);
         }
     }
 
     /// Closes all sessions.
     pub(super) fn release_all(&mut self, protocol: &mut Protocol) {
-        for (session, account) in &mut self.sessions {
-            account.close(ClientError::TimedOut);
-            account.refill(*session, protocol);
+        for (session, calls) in &mut self.sessions {
+            calls.close(ClientError::TimedOut);
+            calls.submit_waiting(*session, protocol);
         }
     }
 
     /// Passes the protocol's completions on to the calls.
-    pub(super) fn deliver(&mut self, protocol: &mut Protocol) -> Turn {
-        let mut turn = Turn::Idle;
-        while self.deliver_one(protocol) == Turn::Moved {
-            turn = Turn::Moved;
+    pub(super) fn deliver(&mut self, protocol: &mut Protocol) -> Progress {
+        let mut progress = Progress::Idle;
+        while self.deliver_one(protocol) == Progress::Made {
+            progress = Progress::Made;
         }
         while let Some(session) = protocol.next_changed() {
-            if let Some(account) = self.sessions.get_mut(&session) {
-                account.on_changed(session, protocol);
+            if let Some(calls) = self.sessions.get_mut(&session) {
+                calls.on_changed(session, protocol);
             }
         }
         for call in self.maps.extract_if(.., |call| call.is_settled(protocol)) {
             call.end(protocol, &self.addresses);
-            turn = Turn::Moved;
+            progress = Progress::Made;
         }
-        turn
+        progress
     }
 
-    fn deliver_one(&mut self, protocol: &mut Protocol) -> Turn {
+    fn deliver_one(&mut self, protocol: &mut Protocol) -> Progress {
         let Some(completion) = protocol.next_completion() else {
-            return Turn::Idle;
+            return Progress::Idle;
         };
         match completion {
             Completion::Opened { session, id } => {
-                if let Some(account) = self.sessions.get_mut(&session) {
-                    account.on_opened(session, id, protocol);
+                if let Some(calls) = self.sessions.get_mut(&session) {
+                    calls.on_opened(session, id, protocol);
                 }
             }
             Completion::NotOpened { session, refusal } => self.end(session, Some(refusal)),
@@ -359,19 +359,19 @@ impl Ledger {
                 outcome,
             } => {
                 let fate = Fate::of(index, outcome);
-                if let Some(account) = self.sessions.get_mut(&session) {
-                    account.on_decided(sequence, fate, || {
+                if let Some(calls) = self.sessions.get_mut(&session) {
+                    calls.on_decided(sequence, fate, || {
                         !protocol.take_unreceived(session, sequence)
                     });
-                    account.refill(session, protocol);
+                    calls.submit_waiting(session, protocol);
                 }
             }
             Completion::Pending { session, sequence } => {
                 let why = protocol.obstacle(session);
                 let why = why.unwrap_or_else(|| "not answered in time".to_owned());
-                if let Some(account) = self.sessions.get_mut(&session) {
+                if let Some(calls) = self.sessions.get_mut(&session) {
                     let refusal = protocol.give_up_for_space(session, sequence);
-                    account.on_pending(sequence, why, refusal);
+                    calls.on_pending(sequence, why, refusal);
                 }
             }
             Completion::Query {
@@ -386,7 +386,7 @@ impl Ledger {
             }
             Completion::QueryTimedOut { query } => {
                 if let Some(call) = self.queries.remove(&query) {
-                    let why = why_late(protocol, call.group);
+                    let why = timeout_error(protocol, call.group);
                     call.answer.send(Fate::NotSent(why));
                 }
             }
@@ -396,17 +396,17 @@ impl Ledger {
                 index,
                 payload,
             } => {
-                if let Some(audience) = self.audience(session) {
-                    audience.on_event(number, index, payload);
+                if let Some(subscribers) = self.subscribers(session) {
+                    subscribers.on_event(number, index, payload);
                 }
             }
         }
-        Turn::Moved
+        Progress::Made
     }
 
     fn end(&mut self, session: SessionKey, refusal: Option<Refusal>) {
-        if let Some(account) = self.sessions.remove(&session) {
-            account.end(refusal);
+        if let Some(calls) = self.sessions.remove(&session) {
+            calls.end(refusal);
         }
     }
 
@@ -424,10 +424,10 @@ impl Ledger {
             return;
         }
         let mut earliest_ns = u64::MAX;
-        for (session, account) in &mut self.sessions {
-            let why = why_late(protocol, account.group());
-            earliest_ns = earliest_ns.min(account.expire(now_ns, &why));
-            account.refill(*session, protocol);
+        for (session, calls) in &mut self.sessions {
+            let why = timeout_error(protocol, calls.group());
+            earliest_ns = earliest_ns.min(calls.expire(now_ns, &why));
+            calls.submit_waiting(*session, protocol);
         }
         for mut call in core::mem::take(&mut self.maps) {
             call.on_time(now_ns);
@@ -443,7 +443,7 @@ impl Ledger {
 }
 
 /// Why a request to a group was not sent in time.
-fn why_late(protocol: &Protocol, group: GroupId) -> ClientError {
+fn timeout_error(protocol: &Protocol, group: GroupId) -> ClientError {
     if let Some(refusal) = protocol.stranger() {
         return ClientError::Refused(refusal);
     }
@@ -457,7 +457,11 @@ fn why_late(protocol: &Protocol, group: GroupId) -> ClientError {
 }
 
 /// The error if the program has named a node to read at, and the map shows that it has no replica of the group.
-fn lacks_replica(protocol: &mut Protocol, group: GroupId, read_at: ReadAt) -> Option<ClientError> {
+fn missing_replica_error(
+    protocol: &mut Protocol,
+    group: GroupId,
+    read_at: ReadAt,
+) -> Option<ClientError> {
     let ReadAt::Node(node) = read_at else {
         return None;
     };

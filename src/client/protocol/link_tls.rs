@@ -6,7 +6,7 @@
 
 use super::Protocol;
 use crate::protocol::ConnectionId;
-use crate::protocol::state::link::{Link, Secure};
+use crate::protocol::state::link::{Link, LinkTls};
 use crate::tls::Tls;
 
 impl Protocol {
@@ -27,11 +27,11 @@ impl Protocol {
         let (Some(tls), Some(link)) = (self.tls.clone(), self.link_mut(connection)) else {
             return true;
         };
-        if link.plain_life == link.life {
+        if link.plain_generation == link.generation {
             return true;
         }
-        let secure = tls.channel(&link.address).map(Secure::new).map(Box::new);
-        if let Err(reason) = secure.map(|it| link.secure = Some(it)) {
+        let secure = tls.channel(&link.address).map(LinkTls::new).map(Box::new);
+        if let Err(reason) = secure.map(|it| link.tls = Some(it)) {
             self.hang_up(connection, &reason);
         }
         self.link(connection).is_some()
@@ -40,7 +40,7 @@ impl Protocol {
     pub(super) fn on_records(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let mut plain = core::mem::take(&mut self.plain);
         plain.clear();
-        let secure = self.link_mut(connection).and_then(|it| it.secure.as_mut());
+        let secure = self.link_mut(connection).and_then(|it| it.tls.as_mut());
         let Some(secure) = secure.filter(|it| it.failure.is_none()) else {
             return;
         };
@@ -73,7 +73,7 @@ impl Protocol {
     }
 
     pub(super) fn may_fall_back(&self, connection: ConnectionId) -> bool {
-        let secure = self.link(connection).and_then(|it| it.secure.as_ref());
+        let secure = self.link(connection).and_then(|it| it.tls.as_ref());
         secure.is_some_and(|it| it.channel.may_fall_back())
     }
 
@@ -81,7 +81,7 @@ impl Protocol {
     pub(super) fn fall_back(&mut self, connection: ConnectionId) {
         if let Some(link) = self.link_mut(connection) {
             link.become_idle();
-            link.plain_life = link.life + 1;
+            link.plain_generation = link.generation + 1;
             self.want_link(connection.link);
         }
     }

@@ -25,31 +25,31 @@ struct State {
     /// What the program was last told, so that an outage does not repeat it.
     interruption: Option<Interruption>,
     has_ended: bool,
-    program: Option<Waker>,
-    follower: Option<Waker>,
+    program_waker: Option<Waker>,
+    follower_waker: Option<Waker>,
 }
 
 /// The side of the program. Dropping it ends the follower.
 #[derive(Debug)]
-pub(crate) struct Feed(Arc<Mutex<State>>);
+pub(crate) struct UpdateReceiver(Arc<Mutex<State>>);
 
 /// The side of the follower.
 #[derive(Debug)]
-pub(crate) struct Sender(Arc<Mutex<State>>);
+pub(crate) struct UpdateSender(Arc<Mutex<State>>);
 
 /// No code that can panic runs while the lock is held.
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Feed {
-    pub(crate) fn after(revision: u64) -> (Self, Sender) {
+impl UpdateReceiver {
+    pub(crate) fn after(revision: u64) -> (Self, UpdateSender) {
         let state = Arc::new(Mutex::new(State {
             taken: revision,
             sent: revision,
             ..State::default()
         }));
-        (Self(Arc::clone(&state)), Sender(state))
+        (Self(Arc::clone(&state)), UpdateSender(state))
     }
 
     /// The next update. An error comes once, and then there is `None`.
@@ -59,7 +59,7 @@ impl Feed {
     ) -> Poll<Option<Result<Update, WatchError>>> {
         let mut state = lock(&self.0);
         let Some((item, revision)) = state.items.pop_front() else {
-            state.program = Some(context.waker().clone());
+            state.program_waker = Some(context.waker().clone());
             return match state.has_ended {
                 true => Poll::Ready(None),
                 false => Poll::Pending,
@@ -68,7 +68,11 @@ impl Feed {
         state.taken = revision;
         if state.items.is_empty() {
             state.taken = state.sent;
-            state.follower.take().into_iter().for_each(Waker::wake);
+            state
+                .follower_waker
+                .take()
+                .into_iter()
+                .for_each(Waker::wake);
         }
         Poll::Ready(Some(item))
     }
@@ -87,22 +91,26 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for UpdateReceiver {
     fn drop(&mut self) {
         let mut state = lock(&self.0);
         state.has_ended = true;
-        state.follower.take().into_iter().for_each(Waker::wake);
+        state
+            .follower_waker
+            .take()
+            .into_iter()
+            .for_each(Waker::wake);
     }
 }
 
 impl State {
     fn push(&mut self, item: Result<Update, WatchError>) {
         self.items.push_back((item, self.sent));
-        self.program.take().into_iter().for_each(Waker::wake);
+        self.program_waker.take().into_iter().for_each(Waker::wake);
     }
 }
 
-impl Sender {
+impl UpdateSender {
     /// Passes on the update of a revision, if it has one. There is no other up to that revision.
     pub(crate) fn advance(&self, revision: u64, update: Option<Update>) {
         let mut state = lock(&self.0);
@@ -137,7 +145,7 @@ impl Sender {
     }
 
     /// Ready when the program has taken all, and with an error when it has gone.
-    pub(crate) fn poll_room(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
+    pub(crate) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
         // This stores the waker first, so room that is made in between is not missed.
         let end = self.poll_end(context);
         match end.is_pending() && lock(&self.0).items.is_empty() {
@@ -149,7 +157,7 @@ impl Sender {
     /// Ready when the program has gone.
     pub(crate) fn poll_end(&self, context: &Context<'_>) -> Poll<WatchError> {
         let mut state = lock(&self.0);
-        state.follower = Some(context.waker().clone());
+        state.follower_waker = Some(context.waker().clone());
         match state.has_ended {
             true => Poll::Ready(closed()),
             false => Poll::Pending,
@@ -157,7 +165,7 @@ impl Sender {
     }
 }
 
-impl Drop for Sender {
+impl Drop for UpdateSender {
     /// A follower ends only after its watch, unless its runtime has gone. Then the program must not wait for ever.
     fn drop(&mut self) {
         self.fail(closed());
@@ -174,21 +182,24 @@ mod tests {
 
     #[test]
     fn the_revision_covers_only_what_the_program_has_taken() {
-        let (feed, sender) = Feed::after(1);
+        let (updates, sender) = UpdateReceiver::after(1);
         let context = Context::from_waker(Waker::noop());
         sender.advance(2, None);
         sender.advance(4, Some(Update::Changed(Vec::new())));
         sender.advance(6, Some(Update::Changed(Vec::new())));
         sender.advance(9, None);
         for revision in [2, 4] {
-            assert_eq!(feed.revision(), revision);
-            assert!(sender.poll_room(&context).is_pending());
-            assert!(feed.poll_next(&context).is_ready());
+            assert_eq!(updates.revision(), revision);
+            assert!(sender.poll_capacity(&context).is_pending());
+            assert!(updates.poll_next(&context).is_ready());
         }
-        assert_eq!(feed.revision(), 9);
-        assert_eq!(sender.poll_room(&context), Poll::Ready(Ok(())));
+        assert_eq!(updates.revision(), 9);
+        assert_eq!(sender.poll_capacity(&context), Poll::Ready(Ok(())));
         drop(sender);
-        assert_eq!(feed.poll_next(&context), Poll::Ready(Some(Err(closed()))));
-        assert_eq!(feed.poll_next(&context), Poll::Ready(None));
+        assert_eq!(
+            updates.poll_next(&context),
+            Poll::Ready(Some(Err(closed())))
+        );
+        assert_eq!(updates.poll_next(&context), Poll::Ready(None));
     }
 }

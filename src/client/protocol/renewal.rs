@@ -8,10 +8,10 @@
 //! that a session has ended: without a leader, its time stands still.
 
 use super::Protocol;
-use super::number::{Kind, Number, SEQUENCE_MASK};
+use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
 use crate::protocol::keys::{ConnectionId, SessionKey};
 use crate::protocol::state::renewals::suspension_ns;
-use crate::protocol::state::session::{Binding, Closing};
+use crate::protocol::state::session::{Binding, CloseStage};
 use crate::protocol::state::timer::Timer;
 use crate::strategy::Renewal;
 use margay_types::{Rules, SequenceNumber};
@@ -70,17 +70,17 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        let (Binding::Bound(connection, attachment), Some(renewals), Closing::No) =
+        let (Binding::Bound(connection, attachment), Some(renewals), CloseStage::No) =
             (session.binding, &mut session.renewals, session.closing)
         else {
             return;
         };
         let renew = Renew::new(attachment, renewals.pace == Renewal::Eager);
         let count = SequenceNumber::new(renewals.on_sent(self.now_ns, SEQUENCE_MASK));
-        let number = Number::of_session(key, session, Kind::KeepAlive, count).pack();
+        let number = RequestNumber::of_session(key, session, RequestKind::KeepAlive, count).pack();
         // An older server confirms a session, too, when it is asked to open it again. That takes an entry each time.
         let (again, overflow) = (session.open(), session.overflow);
-        let is_known = self.speaks(connection, Rules::READERS);
+        let is_known = self.supports(connection, Rules::READERS);
         self.write(connection, |out| match is_known {
             true => renew.write(out, number),
             false => Open::write_with_overflow(&again, out, number, overflow),
@@ -90,7 +90,7 @@ impl Protocol {
     pub(super) fn on_renewal_answer(
         &mut self,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         response: Response<'_>,
     ) -> Result<(), WireError> {
         let Some(key) = self.session_of(number) else {
@@ -103,13 +103,13 @@ impl Protocol {
                 return Ok(());
             }
         };
-        if !self.speaks(connection, Rules::READERS) {
+        if !self.supports(connection, Rules::READERS) {
             let opened = client::attached(output)?;
             let known = self.sessions.get(key).and_then(|it| it.identity);
             let known = known.map(|it| (it.session, it.incarnation));
             if known != Some((opened.session, opened.incarnation)) {
                 // The group had forgotten the session. The new one expires, because nobody keeps it alive.
-                self.lose(key, Refusal::UnknownSession);
+                self.end_session(key, Refusal::UnknownSession);
                 return Ok(());
             }
         }
@@ -134,7 +134,7 @@ impl Protocol {
         &mut self,
         key: SessionKey,
         connection: ConnectionId,
-        number: Number,
+        number: RequestNumber,
         refusal: Refusal,
     ) {
         let is_current = self

@@ -4,39 +4,39 @@
 //!   Running ──end requested, or last handle gone──> Ending ──sessions closed, or deadline passed──> (finish)
 //! ```
 
-use super::ledger::{Ledger, Turn};
+use super::call_table::{CallTable, Progress};
 use super::request::{Request, Result};
-use crate::calls::answer::Answer;
+use crate::calls::answer::AnswerSender;
 use crate::calls::status::ClientState;
-use crate::calls::watched::Watched;
+use crate::calls::watch_cell::WatchCell;
 use crate::error::ClientError;
 use crate::protocol::Protocol;
 use margay_types::ClusterId;
 
 /// The stage of a client.
-enum Life {
+enum ClientStage {
     Running,
     /// The sessions are being closed. At the deadline the client ends without waiting for them.
     Ending {
         deadline_ns: u64,
-        answers: Vec<Answer<Result<()>>>,
+        answers: Vec<AnswerSender<Result<()>>>,
     },
 }
 
 /// The calls of one client, and its stage.
-pub(crate) struct Desk {
-    ledger: Ledger,
-    life: Life,
-    state: Published,
+pub(crate) struct Dispatcher {
+    calls: CallTable,
+    stage: ClientStage,
+    state: StatePublisher,
 }
 
 /// The state of a client, for its handles. It is `Closed` when the driver is gone, in whatever way.
-struct Published {
-    shared: Watched<ClientState>,
+struct StatePublisher {
+    shared: WatchCell<ClientState>,
     last: ClientState,
 }
 
-impl Published {
+impl StatePublisher {
     fn set(&mut self, state: ClientState) {
         if core::mem::replace(&mut self.last, state) != state {
             self.shared.change(|shared| *shared = state);
@@ -44,76 +44,78 @@ impl Published {
     }
 }
 
-impl Drop for Published {
+impl Drop for StatePublisher {
     fn drop(&mut self) {
         self.set(ClientState::Closed);
     }
 }
 
-impl Desk {
+impl Dispatcher {
     /// `addresses` are those that the user gave, for error texts.
     pub(crate) fn new(addresses: String) -> Self {
         Self {
-            ledger: Ledger::new(addresses),
-            life: Life::Running,
-            state: Published {
-                shared: Watched::new(ClientState::Suspended),
+            calls: CallTable::new(addresses),
+            stage: ClientStage::Running,
+            state: StatePublisher {
+                shared: WatchCell::new(ClientState::Suspended),
                 last: ClientState::Suspended,
             },
         }
     }
 
     /// A handle to the state of the client.
-    pub(crate) fn state(&self) -> Watched<ClientState> {
+    pub(crate) fn state(&self) -> WatchCell<ClientState> {
         self.state.shared.clone()
     }
 
     /// Whether the client is ending. It then takes only the requests that are already in the queue.
     pub(crate) const fn is_ending(&self) -> bool {
-        matches!(self.life, Life::Ending { .. })
+        matches!(self.stage, ClientStage::Ending { .. })
     }
 
     /// Whether nothing is left to do.
     pub(crate) fn is_over(&self, now_ns: u64) -> bool {
-        match self.life {
-            Life::Running => false,
-            Life::Ending { deadline_ns, .. } => self.ledger.is_settled() || deadline_ns <= now_ns,
+        match self.stage {
+            ClientStage::Running => false,
+            ClientStage::Ending { deadline_ns, .. } => {
+                self.calls.is_settled() || deadline_ns <= now_ns
+            }
         }
     }
 
     /// The latest time for the next call of [`Self::on_time`].
     pub(crate) fn due_ns(&self, protocol: &Protocol) -> u64 {
-        let end_ns = match self.life {
-            Life::Running => u64::MAX,
-            Life::Ending { deadline_ns, .. } => deadline_ns,
+        let end_ns = match self.stage {
+            ClientStage::Running => u64::MAX,
+            ClientStage::Ending { deadline_ns, .. } => deadline_ns,
         };
-        protocol.due_ns().min(self.ledger.due_ns()).min(end_ns)
+        protocol.due_ns().min(self.calls.due_ns()).min(end_ns)
     }
 
     /// Advances the time of the protocol, and ends calls whose deadline has passed.
     pub(crate) fn on_time(&mut self, protocol: &mut Protocol, now_ns: u64) {
         protocol.on_time(now_ns);
-        self.ledger.on_time(protocol, now_ns);
+        self.calls.on_time(protocol, now_ns);
     }
 
     /// Passes the protocol's completions on to the calls.
-    pub(crate) fn deliver(&mut self, protocol: &mut Protocol) -> Turn {
+    pub(crate) fn deliver(&mut self, protocol: &mut Protocol) -> Progress {
         self.state.set(match protocol.is_connected() {
             _ if self.is_ending() => ClientState::Closed,
             true => ClientState::Connected,
             false => ClientState::Suspended,
         });
-        self.ledger.deliver(protocol)
+        self.calls.deliver(protocol)
     }
 
     pub(crate) fn on_request(&mut self, protocol: &mut Protocol, request: Request) {
-        let (is_ending, ledger) = (self.is_ending(), &mut self.ledger);
+        let (is_ending, calls) = (self.is_ending(), &mut self.calls);
         match request {
             Request::Map {
                 keyspace,
                 deadline_ns,
                 answer,
-            } => ledger.map(protocol, keyspace.as_deref(), deadline_ns, answer),
+            } => calls.map(protocol, keyspace.as_deref(), deadline_ns, answer),
             // The answer is dropped, which tells the caller.
             Request::Open { .. } | Request::Ask { .. } | Request::Identify { .. } if is_ending => {}
             Request::Open {
@@ -122,21 +124,28 @@ impl Desk {
                 strategy,
                 release,
                 answer,
-            } => ledger.open(protocol, group, strategy, deadline_ns, release, answer),
-            Request::Submit { session, command } => ledger.submit(protocol, session, command),
-            Request::GiveUp { session, call } => ledger.give_up(protocol, session, &call),
+            } => calls.open(protocol, group, strategy, deadline_ns, release, answer),
+            Request::Submit { session, command } => calls.submit(protocol, session, command),
+            Request::GiveUp { session, call } => calls.give_up(protocol, session, &call),
             Request::Ask {
                 question,
                 strategy,
                 bytes,
                 answer,
-            } => ledger.ask(protocol, question, strategy, &bytes, answer),
+            } => calls.ask(protocol, question, strategy, &bytes, answer),
             Request::Identify {
-                place,
+                position,
                 read_at,
                 deadline_ns,
                 answer,
-            } => ledger.identify(protocol, place.0, place.1, read_at, deadline_ns, answer),
+            } => calls.identify(
+                protocol,
+                position.0,
+                position.1,
+                read_at,
+                deadline_ns,
+                answer,
+            ),
             Request::Positions(answer) => {
                 let cluster = protocol.map().map_or(ClusterId::ZERO, |map| map.cluster);
                 answer.send((cluster, protocol.positions()));
@@ -151,13 +160,13 @@ impl Desk {
                 session,
                 deadline_ns,
                 answer,
-            } => ledger.close(protocol, session, deadline_ns, answer),
-            Request::Ended { session, answer } => answer.send(ledger.ended(session)),
+            } => calls.close(protocol, session, deadline_ns, answer),
+            Request::Ended { session, answer } => answer.send(calls.ended(session)),
             Request::Recoveries { session, answer } => answer.send(protocol.recoveries(session)),
             Request::Contact(answer) => answer.send(protocol.contact()),
-            Request::Loose { group, command } => ledger.submit_loose(protocol, group, command),
-            Request::Events { session, answer } => answer.send(ledger.events(session)),
-            Request::Release(session) => ledger.release(protocol, session),
+            Request::Loose { group, command } => calls.submit_loose(protocol, group, command),
+            Request::Events { session, answer } => answer.send(calls.events(session)),
+            Request::Release(session) => calls.release(protocol, session),
             Request::End {
                 deadline_ns,
                 answer,
@@ -165,25 +174,30 @@ impl Desk {
         }
     }
 
-    fn on_end(&mut self, protocol: &mut Protocol, deadline_ns: u64, answer: Answer<Result<()>>) {
+    fn on_end(
+        &mut self,
+        protocol: &mut Protocol,
+        deadline_ns: u64,
+        answer: AnswerSender<Result<()>>,
+    ) {
         self.begin_end(protocol, deadline_ns);
-        if let Life::Ending { answers, .. } = &mut self.life {
+        if let ClientStage::Ending { answers, .. } = &mut self.stage {
             answers.push(answer);
         }
     }
 
     /// Stops accepting new work and closes all sessions. Later calls do not change the deadline.
-    pub(crate) fn begin_end(&mut self, protocol: &mut Protocol, deadline_ns: u64) -> Turn {
-        match self.life {
-            Life::Ending { .. } => Turn::Idle,
-            Life::Running => {
+    pub(crate) fn begin_end(&mut self, protocol: &mut Protocol, deadline_ns: u64) -> Progress {
+        match self.stage {
+            ClientStage::Ending { .. } => Progress::Idle,
+            ClientStage::Running => {
                 self.state.set(ClientState::Closed);
-                self.ledger.release_all(protocol);
-                self.life = Life::Ending {
+                self.calls.release_all(protocol);
+                self.stage = ClientStage::Ending {
                     deadline_ns,
                     answers: Vec::new(),
                 };
-                Turn::Moved
+                Progress::Made
             }
         }
     }
@@ -194,12 +208,12 @@ impl Desk {
         protocol: &mut Protocol,
         late: impl IntoIterator<Item = Request>,
     ) {
-        let is_settled = self.ledger.is_settled();
-        self.ledger.on_time(protocol, u64::MAX);
+        let is_settled = self.calls.is_settled();
+        self.calls.on_time(protocol, u64::MAX);
         for request in late {
             self.on_request(protocol, request);
         }
-        let Life::Ending { answers, .. } = &mut self.life else {
+        let ClientStage::Ending { answers, .. } = &mut self.stage else {
             return;
         };
         for answer in answers.drain(..) {

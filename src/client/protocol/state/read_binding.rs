@@ -18,12 +18,12 @@ pub(crate) enum Stage {
     AtLeader,
     /// The same, while another replica is asked.
     Asked(ConnectionId),
-    Bound(Reader),
+    Bound(ReadReplica),
 }
 
 /// The replica that serves a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Reader {
+pub(crate) struct ReadReplica {
     pub(crate) connection: ConnectionId,
     pub(crate) attachment: Attachment,
     pub(crate) node: NodeId,
@@ -31,7 +31,7 @@ pub(crate) struct Reader {
 
 /// Where a session reads.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ReadBinding {
     pub(crate) at: ReadAt,
     pub(crate) stage: Stage,
     /// Counts the requests to attach. Only the answer to the last one counts.
@@ -46,12 +46,12 @@ pub(crate) struct Reading {
     /// The first queries wait until this time for the binding, so that they are answered where the program wants.
     pub(crate) holds_until_ns: u64,
     /// The last event that an answer has named.
-    pub(crate) named: u64,
+    pub(crate) announced_event: u64,
     /// The number of events received when an answer named later ones, if no event has come since.
     pub(crate) stalled_at: Option<u64>,
 }
 
-impl Reading {
+impl ReadBinding {
     pub(crate) fn new(at: ReadAt, turn: usize) -> Self {
         Self {
             at,
@@ -62,7 +62,7 @@ impl Reading {
             backoff: Backoff::default(),
             check_at_ns: 0,
             holds_until_ns: u64::MAX,
-            named: 0,
+            announced_event: 0,
             stalled_at: None,
         }
     }
@@ -71,7 +71,9 @@ impl Reading {
     pub(crate) const fn connection(&self) -> Option<ConnectionId> {
         match self.stage {
             Stage::AtLeader => None,
-            Stage::Asked(connection) | Stage::Bound(Reader { connection, .. }) => Some(connection),
+            Stage::Asked(connection) | Stage::Bound(ReadReplica { connection, .. }) => {
+                Some(connection)
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! What a follower needs of a client. Each of the two clients implements it, so that the logic exists once.
 
 use crate::calls::answered::Answered;
-use crate::calls::inquiries::{Post, cluster_of, stamp_of};
-use crate::calls::mailbox::Reader;
+use crate::calls::lookups::{RequestQueue, cluster_of, stamp_of};
+use crate::calls::mailbox::EventReader;
 use crate::clock::now_ns;
 use crate::error::ClientError;
 use crate::protocol::suspension_ns;
@@ -23,21 +23,21 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) async fn of(
-        post: &impl Post,
+        queue: &impl RequestQueue,
         group: GroupId,
         recovery: u32,
     ) -> Result<Self, ClientError> {
         Ok(Self {
-            cluster: cluster_of(post).await?,
-            stamp: stamp_of(post, group).await?,
+            cluster: cluster_of(queue).await?,
+            stamp: stamp_of(queue, group).await?,
             recovery,
         })
     }
 
     /// Whether both are of the same group. Servers that do not tell stamps may be upgraded while a watch runs.
     pub(super) fn has_group_of(self, other: Self) -> bool {
-        let is_untold = self.stamp.number() == 0 || other.stamp.number() == 0;
-        self.cluster == other.cluster && (is_untold || self.stamp == other.stamp)
+        let lacks_stamp = self.stamp.number() == 0 || other.stamp.number() == 0;
+        self.cluster == other.cluster && (lacks_stamp || self.stamp == other.stamp)
     }
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn until_suspension(confirmed_ns: u64, timeout: Duration) -> Duration
 }
 
 /// The way to one group. The futures of the blocking client are ready when they are first polled.
-pub(crate) trait Line {
+pub(crate) trait GroupAccess {
     /// A session that nobody else uses. Dropping it closes it.
     type Session;
 
@@ -58,7 +58,7 @@ pub(crate) trait Line {
     fn is_closed(&self) -> bool;
 
     /// Opens a session, with the reader of its events.
-    async fn open(&self) -> Result<(Self::Session, Reader), ClientError>;
+    async fn open(&self) -> Result<(Self::Session, EventReader), ClientError>;
 
     /// Sets a watch. Returns the version after which its events begin.
     async fn set(

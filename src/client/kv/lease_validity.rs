@@ -38,14 +38,14 @@ pub enum LeaseError {
 
 /// What a holder knows of its lease. Times are those of [`crate::clock::now_ns`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tenure {
+pub(crate) struct LeaseValidity {
     ttl: Duration,
     /// When the last request was sent that the group has confirmed.
     confirmed_ns: u64,
     has_ended: bool,
 }
 
-impl Tenure {
+impl LeaseValidity {
     pub(crate) const fn new(ttl_seconds: u64, sent_ns: u64) -> Self {
         Self {
             ttl: Duration::from_secs(ttl_seconds),
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn a_lease_counts_from_the_sending_and_a_late_answer_takes_no_loss_back() {
         const MS: u64 = 1_000_000;
-        let mut tenure = Tenure::new(2, 0);
+        let mut tenure = LeaseValidity::new(2, 0);
         tenure.on_answer(true, 400 * MS, 1_799 * MS);
         assert_eq!(tenure.loss_ns(), 2_200 * MS);
         assert_eq!(tenure.loss(2_199 * MS), None);

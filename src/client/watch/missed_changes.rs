@@ -2,7 +2,7 @@
 //!
 //! Nodes with an older binary lack the queries for this. They are asked the older ones, which fetch more.
 
-use super::line::Line;
+use super::group_access::GroupAccess;
 use super::options::WatchOptions;
 use super::update::Update;
 use crate::error::ClientError;
@@ -14,16 +14,16 @@ const UNKNOWN_QUERY: ClientError = ClientError::Refused(Refusal::BadOperation);
 
 /// The changes after a version.
 #[derive(Debug)]
-pub(super) struct Missed {
+pub(super) struct MissedChanges {
     known: u64,
     /// By version: an entry changes one key at most.
     updates: BTreeMap<u64, Update>,
     read_at: u64,
 }
 
-impl Missed {
+impl MissedChanges {
     /// Fetches the changes after the version `known`. `None` if the map has forgotten deletions that matter.
-    pub(super) async fn fetch<L: Line>(
+    pub(super) async fn fetch<L: GroupAccess>(
         session: &L::Session,
         options: &WatchOptions,
         known: u64,
@@ -62,7 +62,7 @@ impl Missed {
     }
 
     /// Returns whether the map remembers them all.
-    async fn add_deletions<L: Line>(
+    async fn add_deletions<L: GroupAccess>(
         &mut self,
         session: &L::Session,
         options: &WatchOptions,
@@ -97,7 +97,7 @@ impl Missed {
     }
 
     /// Returns whether the key has a value.
-    async fn add_value<L: Line>(
+    async fn add_value<L: GroupAccess>(
         &mut self,
         session: &L::Session,
         options: &WatchOptions,
@@ -110,7 +110,7 @@ impl Missed {
         Ok(found.is_some())
     }
 
-    async fn add_values<L: Line>(
+    async fn add_values<L: GroupAccess>(
         &mut self,
         session: &L::Session,
         options: &WatchOptions,

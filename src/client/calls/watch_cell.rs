@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Clones are handles to the same value.
 #[derive(Debug)]
-pub(crate) struct Watched<T>(Arc<Mutex<Shared<T>>>);
+pub(crate) struct WatchCell<T>(Arc<Mutex<Shared<T>>>);
 
 #[derive(Debug)]
 struct Shared<T> {
@@ -17,15 +17,15 @@ struct Shared<T> {
 }
 
 /// The place of one future among the wakers. A future that is dropped leaves nothing behind.
-struct Waiter<'a, T>(&'a Watched<T>, u64);
+struct Waiter<'a, T>(&'a WatchCell<T>, u64);
 
-impl<T> Clone for Watched<T> {
+impl<T> Clone for WatchCell<T> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<T> Watched<T> {
+impl<T> WatchCell<T> {
     pub(crate) fn new(value: T) -> Self {
         Self(Arc::new(Mutex::new(Shared {
             value,
@@ -49,7 +49,7 @@ impl<T> Watched<T> {
     }
 }
 
-impl<T: Copy> Watched<T> {
+impl<T: Copy> WatchCell<T> {
     pub(crate) fn value(&self) -> T {
         self.lock().value
     }
@@ -61,8 +61,8 @@ impl<T: Copy> Watched<T> {
         let waiter = Waiter(self, shared.waiter_count);
         drop(shared);
         poll_fn(move |context| {
-            let Waiter(watched, number) = &waiter;
-            let mut shared = watched.lock();
+            let Waiter(cell, number) = &waiter;
+            let mut shared = cell.lock();
             if let Some(found) = find(shared.value) {
                 return Poll::Ready(found);
             }
@@ -87,16 +87,16 @@ mod tests {
 
     #[test]
     fn a_wait_that_is_given_up_leaves_nothing_and_another_one_is_woken() {
-        let watched = Watched::new(1);
+        let cell = WatchCell::new(1);
         let two = |value| (value == 2).then_some(());
-        assert_eq!(wait_within(Duration::ZERO, watched.until(two)), None);
-        assert!(watched.lock().wakers.is_empty());
+        assert_eq!(wait_within(Duration::ZERO, cell.until(two)), None);
+        assert!(cell.lock().wakers.is_empty());
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| wait_within(Duration::MAX, watched.until(two)));
-            while watched.lock().wakers.is_empty() {
+            let waiting = scope.spawn(|| wait_within(Duration::MAX, cell.until(two)));
+            while cell.lock().wakers.is_empty() {
                 std::thread::yield_now();
             }
-            watched.change(|value| *value = 2);
+            cell.change(|value| *value = 2);
             assert_eq!(waiting.join().unwrap(), Some(()));
         });
     }

@@ -1,7 +1,7 @@
 //! Finds the address at which each node answers from here. Behind a forwarded port, that is not the one in the map.
 
-use super::asking::ask;
 use super::deadline::Deadline;
+use super::requests::ask;
 use margay_types::NodeId;
 use margay_wire::admin::{MapNode, NodeInfoRequest};
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use std::thread;
 use std::time::Duration;
 
 /// How long an endpoint has to say which node it is.
-const ENDPOINT_PATIENCE: Duration = Duration::from_secs(2);
+const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the own address of that node has to answer, too.
-const OWN_PATIENCE: Duration = Duration::from_millis(500);
+const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The address at which to ask each node: its own, unless it answers only at one of the endpoints. Nobody is asked if
 /// the map names all endpoints. It takes at most half of the time that is left.
@@ -22,26 +22,27 @@ pub fn locate(
     nodes: &[MapNode],
     deadline: Deadline,
 ) -> BTreeMap<NodeId, String> {
-    let answerer = |address: &str, patience| {
+    let node_at = |address: &str, timeout| {
         let info = ask(
             address,
             &NodeInfoRequest,
-            deadline.share(4).at_most(patience),
+            deadline.share(4).at_most(timeout),
         )
         .ok()?;
         nodes.iter().find(|it| it.incarnation == info.incarnation)
     };
-    let detour = |endpoint: &String| {
-        let node = answerer(endpoint, ENDPOINT_PATIENCE)?;
-        (answerer(&node.address, OWN_PATIENCE) != Some(node)).then(|| (node.node, endpoint.clone()))
+    let fallback = |endpoint: &String| {
+        let node = node_at(endpoint, ENDPOINT_TIMEOUT)?;
+        (node_at(&node.address, OWN_ADDRESS_TIMEOUT) != Some(node))
+            .then(|| (node.node, endpoint.clone()))
     };
     let is_unmapped = |endpoint: &&String| nodes.iter().all(|it| it.address != **endpoint);
     let own = nodes.iter().map(|it| (it.node, it.address.clone()));
     thread::scope(|scope| {
         let unmapped = endpoints.iter().filter(is_unmapped);
-        let asked: Vec<_> = unmapped.map(|it| scope.spawn(|| detour(it))).collect();
-        let detours = asked.into_iter().filter_map(|it| it.join().ok().flatten());
-        own.chain(detours).collect()
+        let asked: Vec<_> = unmapped.map(|it| scope.spawn(|| fallback(it))).collect();
+        let fallbacks = asked.into_iter().filter_map(|it| it.join().ok().flatten());
+        own.chain(fallbacks).collect()
     })
 }
 

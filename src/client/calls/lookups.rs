@@ -1,7 +1,7 @@
 //! Calls that take several requests: finding a keyspace, and giving and taking tokens. They need no runtime, so both
 //! clients use them.
 
-use crate::calls::answer::{Answer, Awaited, pair};
+use crate::calls::answer::{AnswerReceiver, AnswerSender, answer_channel};
 use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::{Request, Result};
 use crate::encoded::MachineNames;
@@ -20,77 +20,91 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 const GROUPS_AT_ONCE: usize = 256;
 
 /// The names of ready machines that a server may have given to its own.
-const REPLACEABLE: [&str; 3] = ["lock", "queue", "kv"];
+const REPLACEABLE_MACHINES: [&str; 3] = ["lock", "queue", "kv"];
 
 /// The queue to the driver of a client.
-pub(crate) trait Post: Sync {
+pub(crate) trait RequestQueue: Sync {
     /// Puts a request into it.
     fn put(&self, request: Request) -> impl Future<Output = Result<()>> + Send;
     /// The error when the driver has ended.
-    fn closed(&self) -> ClientError;
+    fn closed_error(&self) -> ClientError;
     /// Where queries without a session go, and the deadline of a call that begins now.
-    fn wishes(&self) -> (ReadAt, u64);
+    fn read_at_and_deadline(&self) -> (ReadAt, u64);
 }
 
 /// The stamps of groups. They never change, so each is asked for once.
 #[derive(Debug, Default)]
-pub(crate) struct Stamps(Mutex<BTreeMap<GroupId, Stamp>>);
+pub(crate) struct StampCache(Mutex<BTreeMap<GroupId, Stamp>>);
 
-async fn request<T>(post: &impl Post, make: impl FnOnce(Answer<T>) -> Request) -> Result<T> {
-    let (answer, answered) = pair();
-    post.put(make(answer)).await?;
-    answered.await.ok_or_else(|| post.closed())
+async fn request<T>(
+    queue: &impl RequestQueue,
+    make: impl FnOnce(AnswerSender<T>) -> Request,
+) -> Result<T> {
+    let (answer, receiver) = answer_channel();
+    queue.put(make(answer)).await?;
+    receiver.await.ok_or_else(|| queue.closed_error())
 }
 
 /// The id of the cluster that the client is connected to.
-pub(crate) async fn cluster_of(post: &impl Post) -> Result<ClusterId> {
-    Ok(request(post, Request::Positions).await?.0)
+pub(crate) async fn cluster_of(queue: &impl RequestQueue) -> Result<ClusterId> {
+    Ok(request(queue, Request::Positions).await?.0)
 }
 
 /// The stamp of a group; 0 if its servers are too old to tell.
-pub(crate) async fn stamp_of(post: &impl Post, group: GroupId) -> Result<Stamp> {
-    match identify(post, &[(group, Index::ZERO)]).await?.remove(0) {
+pub(crate) async fn stamp_of(queue: &impl RequestQueue, group: GroupId) -> Result<Stamp> {
+    match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
         Err(ClientError::Refused(Refusal::VersionRefused)) => Ok(Stamp::new(0)),
         reply => Ok(identity_of(&reply?)?.stamp),
     }
 }
 
 /// Asks groups for their identities, and whether they have reached an index each.
-async fn identify(post: &impl Post, groups: &[(GroupId, Index)]) -> Result<Vec<Result<Reply>>> {
-    let ((read_at, deadline_ns), mut replies) = (post.wishes(), Vec::new());
+async fn identify(
+    queue: &impl RequestQueue,
+    groups: &[(GroupId, Index)],
+) -> Result<Vec<Result<Reply>>> {
+    let ((read_at, deadline_ns), mut replies) = (queue.read_at_and_deadline(), Vec::new());
     for chunk in groups.chunks(GROUPS_AT_ONCE) {
-        let mut awaited: Vec<Awaited<Fate>> = Vec::new();
-        for &place in chunk {
-            let (answer, answered) = pair();
+        let mut receivers: Vec<AnswerReceiver<Fate>> = Vec::new();
+        for &position in chunk {
+            let (answer, receiver) = answer_channel();
             let identify = Request::Identify {
-                place,
+                position,
                 read_at,
                 deadline_ns,
                 answer,
             };
-            post.put(identify).await?;
-            awaited.push(answered);
+            queue.put(identify).await?;
+            receivers.push(receiver);
         }
-        for answered in awaited {
-            replies.push(answered.await.ok_or_else(|| post.closed())?.into_result());
+        for receiver in receivers {
+            replies.push(
+                receiver
+                    .await
+                    .ok_or_else(|| queue.closed_error())?
+                    .into_result(),
+            );
         }
     }
     Ok(replies)
 }
 
 /// The groups that not even a new map knows of. A question to one would wait for its birth until the deadline.
-async fn unmapped(post: &impl Post, places: &[(GroupId, Index)]) -> Result<Vec<GroupId>> {
-    let ask = |answer| Request::Unmapped(places.iter().map(|it| it.0).collect(), answer);
-    if places.is_empty() || request(post, ask).await?.is_empty() {
+async fn unmapped(
+    queue: &impl RequestQueue,
+    positions: &[(GroupId, Index)],
+) -> Result<Vec<GroupId>> {
+    let ask = |answer| Request::Unmapped(positions.iter().map(|it| it.0).collect(), answer);
+    if positions.is_empty() || request(queue, ask).await?.is_empty() {
         return Ok(Vec::new());
     }
     let newer = |answer| Request::Map {
         keyspace: None,
-        deadline_ns: post.wishes().1,
+        deadline_ns: queue.read_at_and_deadline().1,
         answer,
     };
-    request(post, newer).await??;
-    request(post, ask).await
+    request(queue, newer).await??;
+    request(queue, ask).await
 }
 
 fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
@@ -99,7 +113,7 @@ fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
 
 /// The slots of a keyspace, unless it runs another machine than `M`.
 pub(crate) async fn slots_of<M: Machine>(
-    post: &impl Post,
+    queue: &impl RequestQueue,
     known: &SlotMap,
     name: &str,
 ) -> Result<Slots> {
@@ -107,13 +121,13 @@ pub(crate) async fn slots_of<M: Machine>(
     let keyspace = known.map.keyspace(name).ok_or_else(missing)?;
     let slots = known.slots_of(name).ok_or_else(missing)?;
     let is_ready = READY_NAMES.contains(&keyspace.machine.as_str());
-    let is_replaceable = REPLACEABLE.contains(&keyspace.machine.as_str());
+    let is_replaceable = REPLACEABLE_MACHINES.contains(&keyspace.machine.as_str());
     if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) && !is_replaceable {
         return Ok(slots);
     }
     // A server can register any machine under any name, so only the group knows which type it runs.
     let group = *keyspace.groups.first().ok_or_else(missing)?;
-    let reply = identify(post, &[(group, Index::ZERO)]).await?.remove(0);
+    let reply = identify(queue, &[(group, Index::ZERO)]).await?.remove(0);
     let is_other = match reply {
         Err(ClientError::Refused(Refusal::VersionRefused)) => {
             is_ready && M::NAME.is_some_and(|own| own != keyspace.machine)
@@ -128,7 +142,7 @@ pub(crate) async fn slots_of<M: Machine>(
 
 /// The slots of a keyspace, and which machine it runs.
 pub(crate) async fn machine_of(
-    post: &impl Post,
+    queue: &impl RequestQueue,
     known: &SlotMap,
     name: &str,
 ) -> Result<(Slots, MachineNames)> {
@@ -137,7 +151,7 @@ pub(crate) async fn machine_of(
     let slots = known.slots_of(name).ok_or_else(missing)?;
     let group = *keyspace.groups.first().ok_or_else(missing)?;
     let registered = keyspace.machine.clone();
-    let own = match identify(post, &[(group, Index::ZERO)]).await?.remove(0) {
+    let own = match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
         // The nodes are too old to tell, so the name is all there is.
         Err(ClientError::Refused(Refusal::VersionRefused)) => Some(registered.clone()),
         reply => identity_of(&reply?)?.machine.map(str::to_owned),
@@ -145,18 +159,22 @@ pub(crate) async fn machine_of(
     Ok((slots, MachineNames { registered, own }))
 }
 
-impl Stamps {
+impl StampCache {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Stamp>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A token of all that the client has seen of one group, or of all.
-    pub(crate) async fn token(&self, post: &impl Post, only: Option<GroupId>) -> Result<Token> {
-        let (cluster, mut seen) = request(post, Request::Positions).await?;
+    pub(crate) async fn token(
+        &self,
+        queue: &impl RequestQueue,
+        only: Option<GroupId>,
+    ) -> Result<Token> {
+        let (cluster, mut seen) = request(queue, Request::Positions).await?;
         seen.retain(|group, _| only.is_none_or(|only| only == *group));
         let unknown = seen.keys().filter(|it| !self.lock().contains_key(it));
         let unknown: Vec<(GroupId, Index)> = unknown.map(|it| (*it, Index::ZERO)).collect();
-        for ((group, _), reply) in unknown.iter().zip(identify(post, &unknown).await?) {
+        for ((group, _), reply) in unknown.iter().zip(identify(queue, &unknown).await?) {
             if reply != Err(ClientError::Refused(Refusal::NotFound)) {
                 self.lock().insert(*group, identity_of(&reply?)?.stamp);
             }
@@ -172,10 +190,10 @@ impl Stamps {
     /// an index that is never reached would block all queries of its group.
     pub(crate) async fn at_least(
         &self,
-        post: &impl Post,
+        queue: &impl RequestQueue,
         token: &Token,
     ) -> core::result::Result<(), TokenError> {
-        let (cluster, seen) = request(post, Request::Positions).await?;
+        let (cluster, seen) = request(queue, Request::Positions).await?;
         if token.cluster() != cluster {
             return Err(TokenError::OtherCluster);
         }
@@ -190,16 +208,16 @@ impl Stamps {
             .iter()
             .filter(|it| !is_known(it))
             .collect();
-        let places = |new: &[&Position]| -> Vec<(GroupId, Index)> {
+        let positions = |new: &[&Position]| -> Vec<(GroupId, Index)> {
             new.iter().map(|it| (it.group, it.index)).collect()
         };
-        let unmapped = unmapped(post, &places(&new)).await?;
+        let unmapped = unmapped(queue, &positions(&new)).await?;
         let mut gone: Vec<TokenError> = unmapped.iter().copied().map(TokenError::NoGroup).collect();
         let unchecked: Vec<&Position> = new
             .extract_if(.., |it| unmapped.contains(&it.group))
             .collect();
-        for (position, reply) in new.iter().zip(identify(post, &places(&new)).await?) {
-            match check(position, reply) {
+        for (position, reply) in new.iter().zip(identify(queue, &positions(&new)).await?) {
+            match check_position(position, reply) {
                 Ok(()) => self.lock().extend([(position.group, position.stamp)]),
                 Err(deleted @ TokenError::Deleted(_)) => gone.push(deleted),
                 Err(error) => return Err(error),
@@ -214,13 +232,16 @@ impl Stamps {
         // If the map was only too old for such a group, queries must still wait for its position.
         self.lock()
             .extend(unchecked.iter().map(|it| (it.group, it.stamp)));
-        Ok(post
+        Ok(queue
             .put(Request::AtLeast(token.positions().to_vec()))
             .await?)
     }
 }
 
-fn check(position: &Position, reply: Result<Reply>) -> core::result::Result<(), TokenError> {
+fn check_position(
+    position: &Position,
+    reply: Result<Reply>,
+) -> core::result::Result<(), TokenError> {
     let group = position.group;
     let reply = match reply {
         Err(ClientError::Refused(Refusal::NotFound)) => return Err(TokenError::Deleted(group)),

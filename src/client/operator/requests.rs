@@ -27,19 +27,19 @@ pub fn ask<Q: Question>(
     ask_within(address, question, deadline, deadline)
 }
 
-/// Asks once at `place`, one of the addresses to which the name `address` resolves. With TLS, the certificate of the
-/// node must be valid for that name.
+/// Asks once at `socket_address`, one of the addresses to which the name `address` resolves. With TLS, the certificate
+/// of the node must be valid for that name.
 ///
 /// # Errors
 /// See [`OperatorError`].
 pub fn ask_at<Q: Question>(
     address: &str,
-    place: SocketAddr,
+    socket_address: SocketAddr,
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
     let frame = frame_of(question)?;
-    Link::open_at(address, &[place], deadline)?.ask(question, &frame, deadline)
+    Link::open_at(address, &[socket_address], deadline)?.ask(question, &frame, deadline)
 }
 
 /// Asks one node many times, over one connection. After a failure it connects again.
@@ -102,28 +102,28 @@ pub fn ask_cluster<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let mut tries = Tries::default();
+    let mut attempts = FailedAttempts::default();
     let mut greeter = Greeter::new(endpoints, deadline);
     loop {
-        let error = match round(&mut greeter, question, deadline) {
+        let error = match ask_each_once(&mut greeter, question, deadline) {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_settled = tries.note(question.effect(), &error);
+        let is_settled = attempts.note(question.effect(), &error);
         if is_settled || !deadline.pause(PAUSE) {
-            return Err(tries.conclude(error));
+            return Err(attempts.conclude(error));
         }
     }
 }
 
 /// What the failed attempts at one request have left behind.
 #[derive(Default)]
-pub(super) struct Tries {
+pub(super) struct FailedAttempts {
     /// The first failure after which the request may have been carried out.
     unknown: Option<OperatorError>,
 }
 
-impl Tries {
+impl FailedAttempts {
     /// Notes a failure. Returns whether it is of no use to ask again.
     pub(super) fn note(&mut self, effect: Effect, error: &OperatorError) -> bool {
         if effect == Effect::Changes && error.conclusion() == Conclusion::Unknown {
@@ -150,32 +150,32 @@ impl Tries {
 
 /// Asks each node once, until one answers. Of several failures it returns the one that says most: an unknown outcome,
 /// else a refusal, else a timeout, else the last one.
-pub(super) fn round<Q: Question>(
+pub(super) fn ask_each_once<Q: Question>(
     greeter: &mut Greeter<'_>,
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
     let frame = frame_of(question)?;
-    let mut told = OperatorError::NoAddress;
-    for (_, greeted) in greeter.round() {
-        let error = match greeted.and_then(|link| ask_on(link, question, &frame, deadline)) {
+    let mut best_error = OperatorError::NoAddress;
+    for (_, result) in greeter.round() {
+        let error = match result.and_then(|link| ask_on(link, question, &frame, deadline)) {
             Ok(answer) => return Ok(answer),
-            Err(error) if question.acts_while_not_ready() => doubted(error),
+            Err(error) if question.acts_while_not_ready() => as_unknown_outcome(error),
             Err(error) => error,
         };
-        let is_final = is_no_of_cluster(&error);
-        if weight(&error) >= weight(&told) {
-            told = error;
+        let is_final = is_final_refusal(&error);
+        if weight(&error) >= weight(&best_error) {
+            best_error = error;
         }
         if is_final {
             break;
         }
     }
-    Err(told)
+    Err(best_error)
 }
 
 /// The failure of a request that a leader may have begun although it says that it is not ready.
-fn doubted(error: OperatorError) -> OperatorError {
+fn as_unknown_outcome(error: OperatorError) -> OperatorError {
     if let OperatorError::Refused {
         address,
         refusal: Refusal::NotReady { .. },
@@ -197,15 +197,15 @@ fn ask_on<Q: Question>(
 ) -> Result<Q::Answer, OperatorError> {
     let address = link.address().to_owned();
     let outcome = link.ask(question, frame, deadline);
-    let Some(leader) = leader_told(&address, &outcome, deadline) else {
+    let Some(leader) = hinted_leader_address(&address, &outcome, deadline) else {
         return outcome;
     };
-    let reach = deadline.at_most(REACH_LEADER);
-    match ask_within(&leader, question, reach, deadline) {
+    let connect_deadline = deadline.at_most(LEADER_CONNECT_TIMEOUT);
+    match ask_within(&leader, question, connect_deadline, deadline) {
         Err(error)
             if outcome
                 .as_ref()
-                .is_err_and(|told| weight(told) > weight(&error)) =>
+                .is_err_and(|first_error| weight(first_error) > weight(&error)) =>
         {
             outcome
         }
@@ -214,10 +214,10 @@ fn ask_on<Q: Question>(
 }
 
 /// How long to wait for the hello of the node that was named as leader.
-const REACH_LEADER: Duration = Duration::from_millis(500);
+const LEADER_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Whether the failure is a permanent refusal by the cluster. A blank node speaks only for itself.
-fn is_no_of_cluster(error: &OperatorError) -> bool {
+fn is_final_refusal(error: &OperatorError) -> bool {
     let refusal = error.refusal();
     refusal.is_some_and(|refusal| !refusal.is_transient() && *refusal != Refusal::NotFormed)
 }
@@ -244,7 +244,7 @@ fn weight(error: &OperatorError) -> u8 {
 }
 
 /// The address of the leader that a refusal names, from the map of the node that refused.
-fn leader_told<T>(
+fn hinted_leader_address<T>(
     address: &str,
     outcome: &Result<T, OperatorError>,
     deadline: Deadline,
@@ -256,15 +256,15 @@ fn leader_told<T>(
     map.node(leader).map(|node| node.address.clone())
 }
 
-/// Asks one node. The connection must be ready by `reach`, and the answer must arrive by `deadline`.
+/// Asks one node. The connection must be ready by `connect_deadline`, and the answer must arrive by `deadline`.
 fn ask_within<Q: Question>(
     address: &str,
     question: &Q,
-    reach: Deadline,
+    connect_deadline: Deadline,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
     let frame = frame_of(question)?;
-    Link::open(address, reach)?.ask(question, &frame, deadline)
+    Link::open(address, connect_deadline)?.ask(question, &frame, deadline)
 }
 
 fn frame_of<Q: Question>(question: &Q) -> Result<Vec<u8>, OperatorError> {

@@ -3,7 +3,7 @@
 //! A reset concerns all groups, because a program cannot tell the keys of one group from those of another. It begins a
 //! new *round*. Whatever a follower still sends for the round before is refused, and the follower begins again.
 
-use super::line::History;
+use super::group_access::History;
 use super::options::{Start, WatchOptions};
 use super::position::{Mark, Position};
 use super::update::{Interruption, ResetReason, Update, WatchError};
@@ -36,7 +36,7 @@ pub(super) enum Item {
 
 /// The round of a follower is over, because of a reset or because the watch has ended.
 #[derive(Debug)]
-pub(super) struct RoundOver;
+pub(super) struct RoundEnd;
 
 #[derive(Debug)]
 struct State {
@@ -53,19 +53,19 @@ struct State {
     position: Position,
     behind: BTreeSet<GroupId>,
     interruption: Option<Interruption>,
-    program: Option<Waker>,
-    followers: BTreeMap<GroupId, Waker>,
+    program_waker: Option<Waker>,
+    follower_wakers: BTreeMap<GroupId, Waker>,
     /// The present session of each follower. After a pause of the process, the program may run before they do.
     sessions: BTreeMap<GroupId, SessionStatus>,
 }
 
 /// The side of the program. Dropping it ends the followers.
 #[derive(Debug)]
-pub(crate) struct Feed(Arc<Mutex<State>>);
+pub(crate) struct UpdateReceiver(Arc<Mutex<State>>);
 
 /// The side of one follower.
 #[derive(Debug)]
-pub(super) struct Sender {
+pub(super) struct UpdateSender {
     state: Arc<Mutex<State>>,
     group: GroupId,
     round: u64,
@@ -76,7 +76,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Feed {
+impl UpdateReceiver {
     pub(crate) fn new(options: &WatchOptions, groups: &[GroupId]) -> Result<Self, WatchError> {
         let (keys, marks) = (options.fingerprint(), BTreeMap::new());
         let position = match &options.start {
@@ -96,8 +96,8 @@ impl Feed {
             position,
             behind: all,
             interruption: None,
-            program: None,
-            followers: BTreeMap::new(),
+            program_waker: None,
+            follower_wakers: BTreeMap::new(),
             sessions: BTreeMap::new(),
         };
         if let Some(&group) = groups.first().filter(|_| !fits) {
@@ -106,8 +106,8 @@ impl Feed {
         Ok(Self(Arc::new(Mutex::new(state))))
     }
 
-    pub(super) fn sender(&self, group: GroupId) -> Sender {
-        Sender {
+    pub(super) fn sender(&self, group: GroupId) -> UpdateSender {
+        UpdateSender {
             state: Arc::clone(&self.0),
             group,
             round: 0,
@@ -123,7 +123,7 @@ impl Feed {
         if let Some((_, Item::Failed(error))) = state.items.back() {
             return Poll::Ready(Err(error.clone()));
         }
-        state.program = Some(context.waker().clone());
+        state.program_waker = Some(context.waker().clone());
         Poll::Pending
     }
 
@@ -146,13 +146,13 @@ impl Feed {
         {
             return Poll::Ready(Some(next));
         }
-        state.program = Some(context.waker().clone());
+        state.program_waker = Some(context.waker().clone());
         Poll::Pending
     }
 
     pub(crate) fn is_current(&self) -> bool {
         let state = lock(&self.0);
-        let is_news_of_gap =
+        let signals_gap =
             |(_, item): &(GroupId, Item)| !matches!(item, Item::Change(..) | Item::Reached(_));
         let are_open = state
             .sessions
@@ -161,7 +161,7 @@ impl Feed {
         state.round.is_some()
             && state.behind.is_empty()
             && are_open
-            && !state.items.iter().any(is_news_of_gap)
+            && !state.items.iter().any(signals_gap)
     }
 
     pub(crate) fn position(&self) -> Position {
@@ -169,7 +169,7 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for UpdateReceiver {
     fn drop(&mut self) {
         let mut state = lock(&self.0);
         state.round = None;
@@ -186,7 +186,7 @@ impl State {
         }
         self.bytes += item.bytes();
         self.items.push_back((group, item));
-        self.program.take().into_iter().for_each(Waker::wake);
+        self.program_waker.take().into_iter().for_each(Waker::wake);
     }
 
     fn pop(&mut self) -> Option<(GroupId, Item)> {
@@ -247,7 +247,7 @@ impl State {
     }
 
     fn wake_followers(&mut self) {
-        core::mem::take(&mut self.followers)
+        core::mem::take(&mut self.follower_wakers)
             .into_values()
             .for_each(Waker::wake);
     }
@@ -269,7 +269,7 @@ impl Item {
     }
 }
 
-impl Sender {
+impl UpdateSender {
     pub(super) fn on_opened(&self, session: Option<SessionStatus>) {
         lock(&self.state)
             .sessions
@@ -282,11 +282,11 @@ impl Sender {
         let mark = version.map(|version| (self.group, Mark { history, version }));
         state.position.marks.extend(mark);
         state.unset.remove(&self.group);
-        state.program.take().into_iter().for_each(Waker::wake);
+        state.program_waker.take().into_iter().for_each(Waker::wake);
     }
 
     /// Ready when there is room for an item.
-    pub(super) fn poll_room(&self, context: &Context<'_>) -> Poll<Result<(), RoundOver>> {
+    pub(super) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<(), RoundEnd>> {
         if lock(&self.state).bytes < QUEUED_BYTES_MAX {
             return Poll::Ready(Ok(()));
         }
@@ -299,19 +299,21 @@ impl Sender {
     }
 
     /// Ready when the round of this follower is over.
-    pub(super) fn poll_over(&self, context: &Context<'_>) -> Poll<RoundOver> {
+    pub(super) fn poll_over(&self, context: &Context<'_>) -> Poll<RoundEnd> {
         let mut state = lock(&self.state);
         if state.round != Some(self.round) {
-            return Poll::Ready(RoundOver);
+            return Poll::Ready(RoundEnd);
         }
-        state.followers.insert(self.group, context.waker().clone());
+        state
+            .follower_wakers
+            .insert(self.group, context.waker().clone());
         Poll::Pending
     }
 
-    pub(super) fn send(&self, item: Item) -> Result<(), RoundOver> {
+    pub(super) fn send(&self, item: Item) -> Result<(), RoundEnd> {
         let mut state = lock(&self.state);
         if state.round != Some(self.round) {
-            return Err(RoundOver);
+            return Err(RoundEnd);
         }
         state.push(self.group, item);
         Ok(())
@@ -332,7 +334,7 @@ impl Sender {
     }
 }
 
-impl Drop for Sender {
+impl Drop for UpdateSender {
     /// A follower ends only after its watch, unless its runtime has gone. Then the program must not wait for ever.
     fn drop(&mut self) {
         self.fail(ClientError::Refused(Refusal::SessionClosed).into());
@@ -367,14 +369,14 @@ mod tests {
         )
     }
 
-    fn feed(options: &WatchOptions) -> (Feed, [Sender; 2]) {
-        let feed = Feed::new(options, &GROUPS).expect("it begins at no version");
-        let senders = GROUPS.map(|group| feed.sender(group));
-        (feed, senders)
+    fn updates(options: &WatchOptions) -> (UpdateReceiver, [UpdateSender; 2]) {
+        let updates = UpdateReceiver::new(options, &GROUPS).expect("it begins at no version");
+        let senders = GROUPS.map(|group| updates.sender(group));
+        (updates, senders)
     }
 
-    fn next(feed: &Feed) -> Option<Update> {
-        match feed.poll_next(&Context::from_waker(Waker::noop())) {
+    fn next(updates: &UpdateReceiver) -> Option<Update> {
+        match updates.poll_next(&Context::from_waker(Waker::noop())) {
             Poll::Ready(next) => next?.ok(),
             Poll::Pending => None,
         }
@@ -382,16 +384,16 @@ mod tests {
 
     #[test]
     fn a_position_covers_only_what_the_program_has_taken() {
-        let (feed, [one, other]) = feed(&WatchOptions::prefix("a"));
+        let (updates, [one, other]) = updates(&WatchOptions::prefix("a"));
         one.send(put(3, 0)).unwrap();
         one.send(Item::Reached(mark(9))).unwrap();
-        assert_eq!(feed.position().version(GROUPS[0]), 0);
-        assert!(next(&feed).is_some());
-        assert_eq!(feed.position().version(GROUPS[0]), 3);
-        assert_eq!(next(&feed), None, "the other group is behind");
+        assert_eq!(updates.position().version(GROUPS[0]), 0);
+        assert!(next(&updates).is_some());
+        assert_eq!(updates.position().version(GROUPS[0]), 3);
+        assert_eq!(next(&updates), None, "the other group is behind");
         other.send(Item::Reached(mark(4))).unwrap();
-        assert_eq!(next(&feed), Some(Update::CaughtUp));
-        let (position, text) = (feed.position(), feed.position().to_string());
+        assert_eq!(next(&updates), Some(Update::CaughtUp));
+        let (position, text) = (updates.position(), updates.position().to_string());
         assert_eq!(GROUPS.map(|group| position.version(group)), [9, 4]);
         assert_eq!(text.parse(), Ok(position));
         for cut in 1..text.len() {
@@ -404,28 +406,31 @@ mod tests {
 
     #[test]
     fn nothing_from_before_a_reset_follows_it() {
-        let (feed, [one, mut other]) = feed(&WatchOptions::prefix("a"));
+        let (updates, [one, mut other]) = updates(&WatchOptions::prefix("a"));
         other.send(put(3, 0)).unwrap();
         let why = ResetReason::Forgotten { version: 1 };
         one.send(Item::Reset(why)).unwrap();
         assert!(other.send(put(4, 0)).is_err());
         assert_eq!(other.join(), Some(true));
-        assert!(next(&feed).is_some());
-        assert_eq!((next(&feed), next(&feed)), (Some(Update::Reset(why)), None));
-        assert_eq!(feed.position().version(GROUPS[1]), 0);
-        drop(feed);
+        assert!(next(&updates).is_some());
+        assert_eq!(
+            (next(&updates), next(&updates)),
+            (Some(Update::Reset(why)), None)
+        );
+        assert_eq!(updates.position().version(GROUPS[1]), 0);
+        drop(updates);
         assert_eq!(other.join(), None);
     }
 
     #[test]
     fn a_follower_waits_for_a_program_that_does_not_read() {
-        let (feed, [one, _other]) = feed(&WatchOptions::prefix("a"));
+        let (updates, [one, _other]) = updates(&WatchOptions::prefix("a"));
         let has_room = || {
-            one.poll_room(&Context::from_waker(Waker::noop()))
+            one.poll_capacity(&Context::from_waker(Waker::noop()))
                 .is_ready()
         };
         one.send(put(3, QUEUED_BYTES_MAX)).unwrap();
         assert!(!has_room());
-        assert!(next(&feed).is_some() && has_room());
+        assert!(next(&updates).is_some() && has_room());
     }
 }

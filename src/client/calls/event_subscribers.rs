@@ -1,27 +1,27 @@
 //! The readers of one session's events. Each gets all events from the moment at which it joined.
 
-use crate::calls::mailbox::{Mailbox, Reader, mailbox};
+use crate::calls::mailbox::{EventReader, Mailbox, mailbox};
 use crate::calls::status::SessionStatus;
 use margay_types::{Index, SessionId};
 use margay_wire::Refusal;
 use std::sync::Arc;
 
 /// What is kept for a session that has made no call yet, and may never want events.
-const UNASKED_BYTES: usize = 2 * margay_machine::EVENT_BYTES_MAX;
+const UNCLAIMED_BYTES_MAX: usize = 2 * margay_machine::EVENT_BYTES_MAX;
 
 /// The readers of an open session. Without any, no event is kept.
 #[derive(Debug)]
-pub(super) struct Audience {
+pub(super) struct EventSubscribers {
     session: SessionId,
     /// The last event that was passed on.
     last: u64,
     mailboxes: Vec<Mailbox>,
     /// Has the events from the opening on, in case the first call of the session asks for events.
-    first: Option<Reader>,
+    first: Option<EventReader>,
     status: Option<SessionStatus>,
 }
 
-impl Audience {
+impl EventSubscribers {
     pub(super) fn new(session: SessionId, status: Option<SessionStatus>) -> Self {
         let (mailbox, first) = mailbox(session, 0, status.clone());
         Self {
@@ -40,7 +40,7 @@ impl Audience {
         }
     }
 
-    pub(super) fn join(&mut self) -> Reader {
+    pub(super) fn subscribe(&mut self) -> EventReader {
         self.first.take().unwrap_or_else(|| {
             let (mailbox, reader) = mailbox(self.session, self.last, self.status.clone());
             self.mailboxes.retain(Mailbox::has_reader);
@@ -60,7 +60,7 @@ impl Audience {
                 Arc::clone(shared.get_or_insert_with(|| Arc::from(payload))),
             );
             if self.first.is_some() {
-                mailbox.trim(UNASKED_BYTES);
+                mailbox.trim(UNCLAIMED_BYTES_MAX);
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Limits concurrent calls: when there is no room, calls wait in order of arrival instead of being refused.
 
-use crate::calls::answer::{Answer, pair};
+use crate::calls::answer::{AnswerSender, answer_channel};
 use crate::calls::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
-use crate::calls::turn_until_ns;
+use crate::calls::send_deadline_ns;
 use crate::clock::now_ns;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,11 +10,11 @@ use std::time::Duration;
 
 /// A call takes one place for each started block of this size, and at least one. So neither the limit in bytes nor the
 /// limit in commands is exceeded.
-const PLACE_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
+const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 
 /// The places, and the calls that wait for them.
 #[derive(Debug)]
-pub(super) struct Turns {
+pub(super) struct CallSemaphore {
     count: usize,
     state: Mutex<State>,
 }
@@ -23,34 +23,34 @@ pub(super) struct Turns {
 struct State {
     free: usize,
     /// In order of arrival.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<Waiter>,
 }
 
 /// A call that waits for its places. The thread that frees places hands them to the next calls, so no thread wakes in
 /// vain.
 #[derive(Debug)]
-struct Waiting {
-    places: usize,
-    given: Answer<()>,
+struct Waiter {
+    permits: usize,
+    granted: AnswerSender<()>,
 }
 
 /// The places of one call. Dropping it frees them.
 #[derive(Debug)]
-pub(super) struct Turn<'a> {
-    turns: &'a Turns,
-    places: usize,
+pub(super) struct CallPermit<'a> {
+    semaphore: &'a CallSemaphore,
+    permits: usize,
 }
 
-impl Default for Turns {
+impl Default for CallSemaphore {
     /// As many places as commands may wait in one session.
     fn default() -> Self {
-        Self::of(WAITING_COMMANDS_MAX)
+        Self::with_permits(WAITING_COMMANDS_MAX)
     }
 }
 
-impl Turns {
+impl CallSemaphore {
     /// `count` places, all of them free.
-    pub(super) const fn of(count: usize) -> Self {
+    pub(super) const fn with_permits(count: usize) -> Self {
         Self {
             count,
             state: Mutex::new(State {
@@ -61,29 +61,32 @@ impl Turns {
     }
 
     /// Waits for the places of a call; `None` when there was no room in time.
-    pub(super) fn wait(&self, bytes: usize, until_ns: u64) -> Option<Turn<'_>> {
-        let places = bytes.div_ceil(PLACE_BYTES).clamp(1, self.count);
+    pub(super) fn acquire(&self, bytes: usize, until_ns: u64) -> Option<CallPermit<'_>> {
+        let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, self.count);
         let now_ns = now_ns();
-        let left_ns = turn_until_ns(now_ns, until_ns).saturating_sub(now_ns);
-        let (given, mut awaited) = pair();
+        let left_ns = send_deadline_ns(now_ns, until_ns).saturating_sub(now_ns);
+        let (granted, mut receiver) = answer_channel();
         let mut state = self.lock();
-        state.waiting.push_back(Waiting { places, given });
-        state.give();
+        state.waiting.push_back(Waiter { permits, granted });
+        state.grant_permits();
         drop(state);
-        if awaited.wait_for(Duration::from_nanos(left_ns)).is_pending() {
+        if receiver
+            .wait_for(Duration::from_nanos(left_ns))
+            .is_pending()
+        {
             let mut state = self.lock();
             // Places are given only under this lock, so this check is final.
-            if awaited.wait_for(Duration::ZERO).is_pending() {
-                let late = awaited.ticket();
-                state.waiting.retain(|call| !call.given.is_of(&late));
+            if receiver.wait_for(Duration::ZERO).is_pending() {
+                let late = receiver.ticket();
+                state.waiting.retain(|call| !call.granted.has_ticket(&late));
                 // A smaller call behind this one may fit now.
-                state.give();
+                state.grant_permits();
                 return None;
             }
         }
-        Some(Turn {
-            turns: self,
-            places,
+        Some(CallPermit {
+            semaphore: self,
+            permits,
         })
     }
 
@@ -94,20 +97,20 @@ impl Turns {
 
 impl State {
     /// Gives free places to the calls that are next.
-    fn give(&mut self) {
+    fn grant_permits(&mut self) {
         let free = &mut self.free;
-        while let Some(next) = self.waiting.pop_front_if(|next| next.places <= *free) {
-            *free -= next.places;
-            next.given.send(());
+        while let Some(next) = self.waiting.pop_front_if(|next| next.permits <= *free) {
+            *free -= next.permits;
+            next.granted.send(());
         }
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for CallPermit<'_> {
     fn drop(&mut self) {
-        let mut state = self.turns.lock();
-        state.free += self.places;
-        state.give();
+        let mut state = self.semaphore.lock();
+        state.free += self.permits;
+        state.grant_permits();
     }
 }
 
@@ -123,25 +126,25 @@ mod tests {
 
     #[test]
     fn a_call_waits_until_another_one_has_ended() {
-        let turns = Turns::of(1);
-        let first = turns.wait(0, soon()).expect("a free place");
-        assert!(turns.wait(0, 0).is_none(), "no time to wait");
+        let semaphore = CallSemaphore::with_permits(1);
+        let first = semaphore.acquire(0, soon()).expect("a free place");
+        assert!(semaphore.acquire(0, 0).is_none(), "no time to wait");
         thread::scope(|scope| {
-            let second = scope.spawn(|| turns.wait(0, soon()).is_some());
+            let second = scope.spawn(|| semaphore.acquire(0, soon()).is_some());
             drop(first);
             assert!(second.join().expect("no panic"));
         });
-        assert!(turns.wait(0, 0).is_some());
+        assert!(semaphore.acquire(0, 0).is_some());
     }
 
     /// Tries again with more time, because a busy machine may wake the thread late.
     #[test]
     fn a_call_without_a_turn_ends_while_there_is_time_for_an_answer() {
-        let turns = Turns::of(1);
-        let _held = turns.wait(0, soon()).expect("a free place");
+        let semaphore = CallSemaphore::with_permits(1);
+        let _held = semaphore.acquire(0, soon()).expect("a free place");
         let leaves_time = |left_ms: u64| {
             let until_ns = now_ns() + left_ms * 1_000_000;
-            turns.wait(0, until_ns).is_none() && now_ns() < until_ns
+            semaphore.acquire(0, until_ns).is_none() && now_ns() < until_ns
         };
         assert!([50, 500, 5_000].into_iter().any(leaves_time));
     }
@@ -149,14 +152,17 @@ mod tests {
     /// Otherwise small calls could overtake a large one forever.
     #[test]
     fn a_large_call_has_its_turn_before_those_that_came_later() {
-        let turns = Turns::of(2);
-        let held = turns.wait(0, soon()).expect("a free place");
+        let semaphore = CallSemaphore::with_permits(2);
+        let held = semaphore.acquire(0, soon()).expect("a free place");
         thread::scope(|scope| {
-            let large = scope.spawn(|| turns.wait(2 * PLACE_BYTES, soon()).is_some());
-            while turns.lock().waiting.is_empty() {
+            let large = scope.spawn(|| semaphore.acquire(2 * PERMIT_BYTES, soon()).is_some());
+            while semaphore.lock().waiting.is_empty() {
                 thread::yield_now();
             }
-            assert!(turns.wait(0, 0).is_none(), "there is a place, and a queue");
+            assert!(
+                semaphore.acquire(0, 0).is_none(),
+                "there is a place, and a queue"
+            );
             drop(held);
             assert!(large.join().expect("no panic"));
         });

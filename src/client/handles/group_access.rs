@@ -4,10 +4,10 @@ use super::own_session::OwnSession;
 use super::session::Session;
 use super::waits::{awaitable, poll_within};
 use crate::calls::answered::Answered;
-use crate::calls::mailbox::Reader;
+use crate::calls::mailbox::EventReader;
 use crate::calls::status::ClientState;
 use crate::error::ClientError;
-use crate::watch::{History, Line, until_suspension};
+use crate::watch::{GroupAccess, History, until_suspension};
 use core::task::{Context, Poll};
 use core::time::Duration;
 use margay_machine::Query;
@@ -15,7 +15,7 @@ use margay_resources::map::{Map, NotWatched, Watch};
 use margay_types::GroupId;
 use margay_wire::client::QueryLevel;
 
-impl Line for Session<Map> {
+impl GroupAccess for Session<Map> {
     type Session = OwnSession<Map>;
 
     fn group(&self) -> GroupId {
@@ -26,7 +26,7 @@ impl Line for Session<Map> {
         self.client.state() == ClientState::Closed
     }
 
-    async fn open(&self) -> Result<(OwnSession<Map>, Reader), ClientError> {
+    async fn open(&self) -> Result<(OwnSession<Map>, EventReader), ClientError> {
         let session = awaitable(Session::open(self)).await?;
         let events = awaitable(session.events()).await?;
         Ok((session, events.into_reader()))

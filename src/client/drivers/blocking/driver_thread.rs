@@ -1,11 +1,11 @@
 //! The thread that drives a client, and the queue to it.
 
-use crate::calls::answer::{Awaited, pair};
-use crate::calls::limits::{QUEUE_PLACES, REQUESTS_PER_TURN};
+use crate::calls::answer::{AnswerReceiver, answer_channel};
+use crate::calls::limits::{QUEUE_CAPACITY, REQUESTS_PER_TURN};
 use crate::calls::request::Request;
 use crate::calls::status::ClientState;
-use crate::calls::watched::Watched;
-use crate::calls::{Desk, Turn};
+use crate::calls::watch_cell::WatchCell;
+use crate::calls::{Dispatcher, Progress};
 use crate::drivers::epoll::Driver;
 use crate::error::{ClientError, SubmitError, not_reached};
 use crate::protocol::Protocol;
@@ -16,30 +16,30 @@ use std::time::Duration;
 use std::{io, process, thread};
 
 /// How long the last handle waits until its sessions are closed. The process may end right after it is dropped.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends requests to the thread. When this is dropped, the thread closes all sessions and ends.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct DriverThread {
     /// `None` only while this is being dropped.
     requests: Option<SyncSender<Request>>,
     waker: Waker,
-    pub(super) ending: Arc<Ending>,
+    pub(super) end_reason: Arc<EndReason>,
     /// The process that started the thread. After a fork, the child has this queue, but not the thread.
     process: u32,
-    ended: Awaited<()>,
-    pub(super) state: Watched<ClientState>,
+    ended: AnswerReceiver<()>,
+    pub(super) state: WatchCell<ClientState>,
 }
 
 /// Why the thread gives no answer.
 #[derive(Debug)]
-pub(super) struct Ending {
+pub(super) struct EndReason {
     addresses: String,
     /// Set before the thread drops its open calls. With an `io::Error` here, no handle would be `UnwindSafe`.
     failure: OnceLock<String>,
 }
 
-impl Ending {
+impl EndReason {
     /// The error of a request that was not sent.
     pub(super) fn error(&self) -> ClientError {
         self.not_reached(&match self.failure.get() {
@@ -49,7 +49,7 @@ impl Ending {
         })
     }
 
-    fn of(&self, failure: &io::Error) -> ClientError {
+    fn record_failure(&self, failure: &io::Error) -> ClientError {
         self.failure.get_or_init(|| failure.to_string());
         self.error()
     }
@@ -59,38 +59,38 @@ impl Ending {
     }
 }
 
-impl Line {
+impl DriverThread {
     /// Starts the thread. After this queue is dropped, the thread ends within `timeout_ns`.
     ///
     /// # Errors
     /// When the kernel cannot create a thread or the driver.
-    pub(super) fn open(
+    pub(super) fn spawn(
         protocol: Protocol,
         addresses: String,
         timeout_ns: u64,
     ) -> Result<Self, ClientError> {
-        let mut desk = Desk::new(addresses.clone());
+        let mut dispatcher = Dispatcher::new(addresses.clone());
         let failure = OnceLock::new();
-        let ending = Arc::new(Ending { addresses, failure });
-        let driver = Driver::new(protocol).map_err(|error| ending.of(&error))?;
+        let end_reason = Arc::new(EndReason { addresses, failure });
+        let driver = Driver::new(protocol).map_err(|error| end_reason.record_failure(&error))?;
         let waker = driver.waker();
-        let (requests, queue) = sync_channel(QUEUE_PLACES);
-        let (state, told) = (desk.state(), Arc::clone(&ending));
-        let (end, ended) = pair();
+        let (requests, queue) = sync_channel(QUEUE_CAPACITY);
+        let (state, thread_end_reason) = (dispatcher.state(), Arc::clone(&end_reason));
+        let (end, ended) = answer_channel();
         thread::Builder::new()
             .name("margay-client".to_owned())
             .spawn(move || {
-                if let Err(error) = drive(driver, &mut desk, &queue, timeout_ns) {
-                    told.failure.get_or_init(|| error.to_string());
+                if let Err(error) = drive(driver, &mut dispatcher, &queue, timeout_ns) {
+                    thread_end_reason.failure.get_or_init(|| error.to_string());
                 }
-                drop(desk);
+                drop(dispatcher);
                 end.send(());
             })
-            .map_err(|error| ending.of(&error))?;
+            .map_err(|error| end_reason.record_failure(&error))?;
         Ok(Self {
             requests: Some(requests),
             waker,
-            ending,
+            end_reason,
             process: process::id(),
             ended,
             state,
@@ -102,10 +102,10 @@ impl Line {
     /// # Errors
     /// When the queue is full or the client has ended. The request was not sent.
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
-        let ended = || self.ending.error();
+        let ended = || self.end_reason.error();
         if self.process != process::id() {
             return Err(self
-                .ending
+                .end_reason
                 .not_reached("the process has forked: each process needs a client of its own"));
         }
         let requests = self.requests.as_ref().ok_or_else(ended)?;
@@ -120,12 +120,12 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for DriverThread {
     fn drop(&mut self) {
         self.requests = None;
         self.waker.wake_by_ref();
         if self.process == process::id() {
-            let _ = self.ended.wait_for(FAREWELL);
+            let _ = self.ended.wait_for(CLOSE_TIMEOUT);
         }
     }
 }
@@ -133,38 +133,43 @@ impl Drop for Line {
 /// Runs until the client is closed or its last handle is dropped, and then until its sessions are closed.
 fn drive(
     mut driver: Driver,
-    desk: &mut Desk,
+    dispatcher: &mut Dispatcher,
     queue: &Receiver<Request>,
     timeout_ns: u64,
 ) -> io::Result<()> {
-    while !desk.is_over(driver.now_ns()) {
+    while !dispatcher.is_over(driver.now_ns()) {
         let now_ns = driver.now_ns();
-        desk.on_time(&mut driver.protocol, now_ns);
-        let taken = take(&mut driver, desk, queue, timeout_ns);
-        let until_ns = match taken.and(desk.deliver(&mut driver.protocol)) {
-            Turn::Moved => 0,
-            Turn::Idle => desk.due_ns(&driver.protocol),
+        dispatcher.on_time(&mut driver.protocol, now_ns);
+        let taken = take_requests(&mut driver, dispatcher, queue, timeout_ns);
+        let until_ns = match taken.and(dispatcher.deliver(&mut driver.protocol)) {
+            Progress::Made => 0,
+            Progress::Idle => dispatcher.due_ns(&driver.protocol),
         };
         driver.turn(until_ns)?;
     }
-    desk.finish(&mut driver.protocol, queue.try_iter());
+    dispatcher.finish(&mut driver.protocol, queue.try_iter());
     Ok(())
 }
 
 /// Takes requests from the queue, a limited number per turn.
-fn take(driver: &mut Driver, desk: &mut Desk, queue: &Receiver<Request>, timeout_ns: u64) -> Turn {
-    let mut turn = Turn::Idle;
+fn take_requests(
+    driver: &mut Driver,
+    dispatcher: &mut Dispatcher,
+    queue: &Receiver<Request>,
+    timeout_ns: u64,
+) -> Progress {
+    let mut progress = Progress::Idle;
     for _ in 0..REQUESTS_PER_TURN {
         match queue.try_recv() {
-            Ok(request) => desk.on_request(&mut driver.protocol, request),
+            Ok(request) => dispatcher.on_request(&mut driver.protocol, request),
             Err(TryRecvError::Empty) => break,
-            Err(TryRecvError::Disconnected) if desk.is_ending() => break,
+            Err(TryRecvError::Disconnected) if dispatcher.is_ending() => break,
             Err(TryRecvError::Disconnected) => {
                 let deadline_ns = driver.now_ns().saturating_add(timeout_ns);
-                desk.begin_end(&mut driver.protocol, deadline_ns);
+                dispatcher.begin_end(&mut driver.protocol, deadline_ns);
             }
         }
-        turn = Turn::Moved;
+        progress = Progress::Made;
     }
-    turn
+    progress
 }

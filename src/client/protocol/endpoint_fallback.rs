@@ -10,7 +10,7 @@
 
 use super::Protocol;
 use crate::protocol::keys::ConnectionId;
-use crate::protocol::state::link::{LinkState, Target, Way};
+use crate::protocol::state::link::{AddressKind, LinkState, Target};
 use crate::protocol::state::timer::Timer;
 use margay_types::NodeId;
 
@@ -19,16 +19,26 @@ const SLOW_DIAL_NS: u64 = 250_000_000;
 
 impl Protocol {
     /// The address for the next dial of a link, and its kind. `None` if the map lacks its node.
-    pub(super) fn address_for(&self, target: Target, wanted: Way) -> Option<(String, Way)> {
+    pub(super) fn address_for(
+        &self,
+        target: Target,
+        wanted: AddressKind,
+    ) -> Option<(String, AddressKind)> {
         let (node, shard) = match target {
-            Target::Endpoint(place) => {
-                return Some((self.endpoints.get(place)?.clone(), Way::Endpoint));
+            Target::Endpoint(position) => {
+                return Some((self.endpoints.get(position)?.clone(), AddressKind::Endpoint));
             }
             Target::Shard { node, shard, .. } => (node, shard),
         };
-        match self.endpoint_of(node).filter(|_| wanted == Way::Endpoint) {
-            Some(endpoint) => Some((endpoint.clone(), Way::Endpoint)),
-            None => Some((self.router.address(node, shard)?, Way::Own)),
+        match self
+            .endpoint_of(node)
+            .filter(|_| wanted == AddressKind::Endpoint)
+        {
+            Some(endpoint) => Some((endpoint.clone(), AddressKind::Endpoint)),
+            None => Some((
+                self.router.address(node, shard)?,
+                AddressKind::OwnSessionGuard,
+            )),
         }
     }
 
@@ -51,8 +61,8 @@ impl Protocol {
 
     /// Dials the endpoints of which it is not known to which node they lead.
     pub(super) fn explore_endpoints(&mut self) {
-        for place in self.unmapped_endpoints() {
-            let number = self.link_to(Target::Endpoint(place));
+        for position in self.unmapped_endpoints() {
+            let number = self.link_to(Target::Endpoint(position));
             if self.node_behind(&self.links[number as usize]).is_none() {
                 self.want_link(number);
             }

@@ -17,12 +17,12 @@
 //! * The protocol closes a session only when no command of it waits any more.
 
 use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
-use super::request::{Command, Hold, Release, Result};
-use crate::calls::answer::{Answer, Room, Ticket, pair};
-use crate::calls::audience::Audience;
+use super::request::{Command, ReleaseHook, Result, SessionGuard};
+use crate::calls::answer::{AnswerSender, Permit, Ticket, answer_channel};
+use crate::calls::event_subscribers::EventSubscribers;
 use crate::calls::fate::{Fate, LOST};
-use crate::calls::request::Wish;
-use crate::calls::status::{Known, SessionStatus};
+use crate::calls::request::ExtraAnswer;
+use crate::calls::status::{SessionFacts, SessionStatus};
 use crate::clock::now_ns;
 use crate::error::{ClientError, SubmitError};
 use crate::protocol::Protocol;
@@ -38,65 +38,65 @@ use std::collections::VecDeque;
 enum Stage {
     Opening {
         deadline_ns: u64,
-        release: Release,
-        answer: Answer<Result<Hold>>,
+        release: ReleaseHook,
+        answer: AnswerSender<Result<SessionGuard>>,
     },
     Open,
     /// The session closes after all commands that wait or are in flight.
-    Closing(Told),
+    Closing(CloseRequest),
 }
 
 /// Whether the protocol was asked to close the session.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Told {
-    NotYet,
-    Yes,
+enum CloseRequest {
+    Unsent,
+    Sent,
 }
 
 /// A command that has a sequence number.
-struct InFlight {
+struct InFlightCommand {
     sequence: SequenceNumber,
-    answer: Answer<Fate>,
-    wish: Wish,
+    answer: AnswerSender<Fate>,
+    extra: ExtraAnswer,
 }
 
 /// A call that waits for the end of the session.
-struct Farewell {
+struct CloseWaiter {
     deadline_ns: u64,
-    answer: Answer<Result<()>>,
+    answer: AnswerSender<Result<()>>,
 }
 
 /// The calls of one session.
-pub(super) struct Account {
+pub(super) struct SessionCalls {
     group: GroupId,
     stage: Stage,
     waiting: VecDeque<Command>,
     waiting_bytes: usize,
-    in_flight: VecDeque<InFlight>,
+    in_flight: VecDeque<InFlightCommand>,
     /// Calls whose commands were in flight when the session was lost. They are answered when the reason is known, which
     /// follows.
-    unknown: Vec<Answer<Fate>>,
-    farewells: Vec<Farewell>,
+    unknown_outcomes: Vec<AnswerSender<Fate>>,
+    close_waiters: Vec<CloseWaiter>,
     /// The readers of its events, once it is open.
-    pub(super) audience: Option<Audience>,
+    pub(super) subscribers: Option<EventSubscribers>,
     /// Whether the program wants to know how the session stands.
     is_watched: bool,
     /// What it knows then, once the session is open.
     status: Option<SessionStatus>,
-    _room: Room,
+    _permit: Permit,
 }
 
-impl Account {
+impl SessionCalls {
     pub(super) fn opening(
         group: GroupId,
         strategy: Strategy,
         deadline_ns: u64,
-        release: Release,
-        answer: Answer<Result<Hold>>,
+        release: ReleaseHook,
+        answer: AnswerSender<Result<SessionGuard>>,
     ) -> Self {
         Self {
             group,
-            _room: release.room(),
+            _permit: release.permit(),
             stage: Stage::Opening {
                 deadline_ns,
                 release,
@@ -105,9 +105,9 @@ impl Account {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             in_flight: VecDeque::new(),
-            unknown: Vec::new(),
-            farewells: Vec::new(),
-            audience: None,
+            unknown_outcomes: Vec::new(),
+            close_waiters: Vec::new(),
+            subscribers: None,
             is_watched: strategy.renewal.is_some(),
             status: None,
         }
@@ -123,7 +123,7 @@ impl Account {
     pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId, protocol: &Protocol) {
         self.status = self.is_watched.then(|| {
             // If the protocol has lost the session already, the next completion says so.
-            SessionStatus::new(Known {
+            SessionStatus::new(SessionFacts {
                 id,
                 recoveries: protocol.recoveries(key).unwrap_or(0),
                 timeout_ms: protocol.session_timeout_ms(),
@@ -132,13 +132,13 @@ impl Account {
                 close_after_ns: u64::MAX,
             })
         });
-        self.audience = Some(Audience::new(id, self.status.clone()));
+        self.subscribers = Some(EventSubscribers::new(id, self.status.clone()));
         let stage = core::mem::replace(&mut self.stage, Stage::Open);
         match stage {
             Stage::Opening {
                 release, answer, ..
             } => {
-                let mut hold = Hold::new(key, self.status.clone(), release);
+                let mut hold = SessionGuard::new(key, self.status.clone(), release);
                 hold.was_used = protocol.was_used(key);
                 answer.send(Ok(hold));
             }
@@ -151,21 +151,23 @@ impl Account {
     pub(super) fn on_changed(&mut self, key: SessionKey, protocol: &mut Protocol) {
         if let Some((status, confirmed_ns)) = self.status.as_ref().zip(protocol.confirmed_ns(key)) {
             status.change(|known| known.confirmed_ns = confirmed_ns);
-            self.audience.iter().for_each(Audience::wake);
+            self.subscribers.iter().for_each(EventSubscribers::wake);
             if status.value().close_after_ns <= now_ns() {
                 self.close(ClientError::TimedOut);
-                self.refill(key, protocol);
+                self.submit_waiting(key, protocol);
             }
         }
     }
 
-    fn on_over(&self, why: Refusal) {
+    fn publish_end(&self, why: Refusal) {
         self.status.iter().for_each(|it| it.end(why));
     }
 
     /// Queues a command, or refuses it before it has a number.
     pub(super) fn submit(&mut self, command: Command) {
-        self.audience.iter_mut().for_each(Audience::on_call);
+        self.subscribers
+            .iter_mut()
+            .for_each(EventSubscribers::on_call);
         let bytes = self.waiting_bytes + command.bytes.len();
         let is_full = self.waiting.len() >= WAITING_COMMANDS_MAX || bytes > WAITING_BYTES_MAX;
         let refusal = match self.stage {
@@ -186,7 +188,7 @@ impl Account {
 
     /// Passes commands to the protocol while it has room. Closes the session when it should close and nothing waits any
     /// more.
-    pub(super) fn refill(&mut self, key: SessionKey, protocol: &mut Protocol) {
+    pub(super) fn submit_waiting(&mut self, key: SessionKey, protocol: &mut Protocol) {
         while protocol.has_room(key) {
             let Some(command) = self.waiting.pop_front() else {
                 break;
@@ -198,26 +200,26 @@ impl Account {
                 command.answer.send(Fate::NotSent(ClientError::TimedOut));
                 continue;
             }
-            let level = match command.wish {
-                Wish::Receipt(_) => Level::Linearizable,
-                Wish::Nothing | Wish::Events(_) => Level::Sequential,
+            let level = match command.extra {
+                ExtraAnswer::Receipt(_) => Level::Linearizable,
+                ExtraAnswer::Nothing | ExtraAnswer::Events(_) => Level::Sequential,
             };
             let result = protocol.submit_at(key, operation, level, deadline_ns, |out| {
                 out.extend_from_slice(&command.bytes);
             });
             match result {
-                Ok(sequence) => self.in_flight.push_back(InFlight {
+                Ok(sequence) => self.in_flight.push_back(InFlightCommand {
                     sequence,
                     answer: command.answer,
-                    wish: command.wish,
+                    extra: command.extra,
                 }),
                 Err(error) => {
                     command.answer.send(Fate::NotSent(error.into()));
                 }
             }
         }
-        if matches!(self.stage, Stage::Closing(Told::NotYet)) && self.waiting.is_empty() {
-            self.stage = Stage::Closing(Told::Yes);
+        if matches!(self.stage, Stage::Closing(CloseRequest::Unsent)) && self.waiting.is_empty() {
+            self.stage = Stage::Closing(CloseRequest::Sent);
             protocol.close_session(key);
         }
     }
@@ -238,16 +240,18 @@ impl Account {
             Some(sequence),
             "commands complete in the order of their numbers"
         );
-        let Some(InFlight { answer, wish, .. }) = self.in_flight.pop_front() else {
+        let Some(InFlightCommand { answer, extra, .. }) = self.in_flight.pop_front() else {
             return;
         };
-        match (wish, &mut self.audience) {
-            (Wish::Receipt(receipt), _) => receipt.send(is_received()),
-            (Wish::Events(events), Some(audience)) => events.send(audience.join()),
-            (Wish::Nothing | Wish::Events(_), _) => {}
+        match (extra, &mut self.subscribers) {
+            (ExtraAnswer::Receipt(receipt), _) => receipt.send(is_received()),
+            (ExtraAnswer::Events(events), Some(subscribers)) => {
+                events.send(subscribers.subscribe())
+            }
+            (ExtraAnswer::Nothing | ExtraAnswer::Events(_), _) => {}
         }
         if matches!(fate, Fate::Unknown(_)) {
-            self.unknown.push(answer);
+            self.unknown_outcomes.push(answer);
         } else {
             answer.send(fate);
         }
@@ -266,25 +270,26 @@ impl Account {
             return;
         };
         match refusal {
-            Some(refusal) => core::mem::replace(&mut late.answer, pair().0)
+            Some(refusal) => core::mem::replace(&mut late.answer, answer_channel().0)
                 .send(Fate::NotSent(ClientError::Refused(refusal))),
             None => late
                 .answer
-                .tell(Fate::UnderWay(ClientError::OutcomeUnknown(why))),
+                .send_interim(Fate::UnderWay(ClientError::OutcomeUnknown(why))),
         }
     }
 
     /// The caller cancels a command. A command that waits is not sent. For a command with a number, the group is asked
-    /// to skip that number, and the answer says whether the command or the skip was applied. Call `refill` afterwards.
+    /// to skip that number, and the answer says whether the command or the skip was applied. Call `submit_waiting`
+    /// afterwards.
     pub(super) fn give_up(
         &mut self,
         key: SessionKey,
         protocol: &mut Protocol,
         call: &Ticket<Fate>,
     ) {
-        let is_it = |command: &Command| command.answer.is_of(call);
-        if let Some(place) = self.waiting.iter().position(is_it)
-            && let Some(command) = self.waiting.remove(place)
+        let is_target = |command: &Command| command.answer.has_ticket(call);
+        if let Some(position) = self.waiting.iter().position(is_target)
+            && let Some(command) = self.waiting.remove(position)
         {
             self.waiting_bytes -= command.bytes.len();
             let given_up = ClientError::Refused(Refusal::Skipped);
@@ -292,29 +297,29 @@ impl Account {
             return;
         }
         let mut in_flight = self.in_flight.iter();
-        if let Some(command) = in_flight.find(|command| command.answer.is_of(call)) {
+        if let Some(command) = in_flight.find(|command| command.answer.has_ticket(call)) {
             protocol.give_up(key, command.sequence);
         }
     }
 
     /// Stops accepting commands. The session closes after those that were accepted. A call that waits for the session
-    /// to open fails with `why`. Call `refill` afterwards.
+    /// to open fails with `why`. Call `submit_waiting` afterwards.
     pub(super) fn close(&mut self, why: ClientError) {
         // The group frees what the session holds before its answer is here.
-        self.on_over(Refusal::SessionClosed);
-        let stage = core::mem::replace(&mut self.stage, Stage::Closing(Told::NotYet));
+        self.publish_end(Refusal::SessionClosed);
+        let stage = core::mem::replace(&mut self.stage, Stage::Closing(CloseRequest::Unsent));
         match stage {
             Stage::Open => {}
             Stage::Opening { answer, .. } => {
                 answer.send(Err(why));
             }
-            Stage::Closing(told) => self.stage = Stage::Closing(told),
+            Stage::Closing(request) => self.stage = Stage::Closing(request),
         }
     }
 
     /// Registers a call that waits for the end of the session.
-    pub(super) fn await_end(&mut self, deadline_ns: u64, answer: Answer<Result<()>>) {
-        self.farewells.push(Farewell {
+    pub(super) fn await_end(&mut self, deadline_ns: u64, answer: AnswerSender<Result<()>>) {
+        self.close_waiters.push(CloseWaiter {
             deadline_ns,
             answer,
         });
@@ -323,30 +328,30 @@ impl Account {
     /// The session is gone. `refusal` is the reason, unless it was closed on request. Commands that still wait were
     /// never sent.
     pub(super) fn end(mut self, refusal: Option<Refusal>) {
-        self.on_over(refusal.unwrap_or(Refusal::SessionClosed));
-        let stage = core::mem::replace(&mut self.stage, Stage::Closing(Told::Yes));
+        self.publish_end(refusal.unwrap_or(Refusal::SessionClosed));
+        let stage = core::mem::replace(&mut self.stage, Stage::Closing(CloseRequest::Sent));
         if let Stage::Opening { answer, .. } = stage {
             let error = refusal.map_or(ClientError::TimedOut, ClientError::Refused);
             answer.send(Err(error));
         }
-        if let Some((audience, why)) = self.audience.as_ref().zip(refusal) {
-            audience.end(why);
+        if let Some((subscribers, why)) = self.subscribers.as_ref().zip(refusal) {
+            subscribers.end(why);
         }
         let why = refusal.map_or_else(|| LOST.to_owned(), |refusal| refusal.to_string());
-        for answer in self.unknown.drain(..) {
+        for answer in self.unknown_outcomes.drain(..) {
             answer.send(Fate::Unknown(ClientError::OutcomeUnknown(why.clone())));
         }
         for command in self.waiting.drain(..) {
             let error = refusal.map_or(SubmitError::NotOpen.into(), ClientError::Refused);
             command.answer.send(Fate::NotSent(error));
         }
-        for farewell in self.farewells.drain(..) {
-            farewell.answer.send(Ok(()));
+        for waiter in self.close_waiters.drain(..) {
+            waiter.answer.send(Ok(()));
         }
     }
 
     /// Ends calls that are late, with `why` when their commands were not sent. Returns the earliest deadline of the
-    /// rest. Call `refill` afterwards.
+    /// rest. Call `submit_waiting` afterwards.
     pub(super) fn expire(&mut self, now_ns: u64, why: &ClientError) -> u64 {
         if let Stage::Opening { deadline_ns, .. } = self.stage
             && deadline_ns <= now_ns
@@ -363,12 +368,12 @@ impl Account {
                 command.answer.send(Fate::NotSent(why.clone()));
             }
         }
-        let farewells = core::mem::take(&mut self.farewells);
+        let close_waiters = core::mem::take(&mut self.close_waiters);
         let (late, rest): (Vec<_>, Vec<_>) =
-            split(farewells, |farewell| farewell.deadline_ns <= now_ns);
-        self.farewells = rest;
-        for farewell in late {
-            farewell.answer.send(Err(ClientError::TimedOut));
+            split(close_waiters, |waiter| waiter.deadline_ns <= now_ns);
+        self.close_waiters = rest;
+        for waiter in late {
+            waiter.answer.send(Err(ClientError::TimedOut));
         }
         self.earliest_ns()
     }
@@ -379,18 +384,18 @@ impl Account {
             Stage::Open | Stage::Closing(_) => u64::MAX,
         };
         let waiting = self.waiting.iter().map(|command| command.deadline_ns);
-        let farewells = self.farewells.iter().map(|farewell| farewell.deadline_ns);
-        waiting.chain(farewells).fold(opening_ns, u64::min)
+        let close_waiters = self.close_waiters.iter().map(|waiter| waiter.deadline_ns);
+        waiting.chain(close_waiters).fold(opening_ns, u64::min)
     }
 }
 
-impl Drop for Account {
+impl Drop for SessionCalls {
     /// Tells callers that the outcome of their commands is unknown. If the answers were only dropped, callers would
     /// conclude that the commands were never sent.
     fn drop(&mut self) {
-        self.on_over(Refusal::SessionClosed);
+        self.publish_end(Refusal::SessionClosed);
         let in_flight = self.in_flight.drain(..).map(|command| command.answer);
-        for answer in in_flight.chain(self.unknown.drain(..)) {
+        for answer in in_flight.chain(self.unknown_outcomes.drain(..)) {
             let why = "the client was closed before the answer arrived";
             answer.send(Fate::Unknown(ClientError::OutcomeUnknown(why.to_owned())));
         }

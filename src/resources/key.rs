@@ -7,7 +7,7 @@ use core::cmp::Ordering;
 use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};
 
 /// Beyond this many bytes, `memcmp` is faster.
-const COMPARED_HERE_BYTES_MAX: usize = 32;
+const INLINE_COMPARE_BYTES_MAX: usize = 32;
 
 /// The bytes of a key.
 #[derive(PartialEq, Eq, FromBytes, Immutable, KnownLayout, Unaligned)]
@@ -32,7 +32,7 @@ impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let (mut own, mut other) = (&self.0, &other.0);
-        if own.len().min(other.len()) > COMPARED_HERE_BYTES_MAX {
+        if own.len().min(other.len()) > INLINE_COMPARE_BYTES_MAX {
             return own.cmp(other);
         }
         while let (Some((left, own_rest)), Some((right, other_rest))) =

@@ -30,36 +30,35 @@
 //! **Users and roles** are those of etcd. While they are enabled, an operation must name its caller with [`As`].
 
 mod accounts;
-mod attending;
 mod auth;
+mod auth_operations;
 mod bounds;
+mod caller_operations;
 mod commands;
-mod committing;
 mod grace;
-mod guarded;
+mod grace_operations;
 mod history;
 mod import;
 mod keys;
+mod lease_commands;
 mod leases;
-mod leasing;
 mod machine;
-mod managing;
 mod operations;
-mod past;
+mod past_versions;
 mod queries;
-mod reading;
+mod query_answers;
 mod rights;
-mod room;
 mod sequence;
+mod space_policy;
 mod state;
-mod stored;
 mod tokens;
 mod transaction;
-mod uploading;
+mod transaction_commands;
+mod upload_operations;
 mod uploads;
 mod versions;
+mod versions_encoding;
 
-pub use attending::{Attend, Attendance, Attended, GrantWithGrace};
 pub use auth::{
     Access, As, Authorize, Caller, Denial, KeepTokens, KeepTokensFor, Login, Manage, Names,
     PasswordOf, Permission, Permissions, Salt, TokenHash,
@@ -69,11 +68,12 @@ pub use bounds::{
     NAME_BYTES_MAX, PUTS_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX, TOKENS_AT_ONCE_MAX,
     TTL_SECONDS_MAX, TTL_SECONDS_MIN, UPLOAD_BYTES_MAX,
 };
+pub use caller_operations::{Follow, Overview, Pin, Pinned, PutAs, RenewAs, Situation};
 pub use commands::{
     Committed, Compact, Compare, Field, FreeRoom, Grant, Lease, Listen, Moved, Put, Refused,
     Relation, Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Transaction, Txn,
 };
-pub use guarded::{Follow, Overview, Pin, Pinned, PutAs, RenewAs, Situation};
+pub use grace_operations::{Attend, Attendance, Attended, GrantWithGrace};
 pub use import::Import;
 pub use keys::{Keys, Position};
 pub use machine::{Kv, Limits};
@@ -95,6 +95,6 @@ mod large_tests;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]
-mod room_tests;
+mod space_policy_tests;
 #[cfg(test)]
 mod versions_tests;

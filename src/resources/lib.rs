@@ -22,7 +22,7 @@ pub mod kv;
 pub mod lock;
 pub mod map;
 pub mod options;
-mod pairs;
+mod prefetched_map;
 pub mod queue;
 mod shared_bytes;
 

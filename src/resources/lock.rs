@@ -52,7 +52,7 @@ const CLEARED_AT_ONCE: usize = 16;
 
 /// Requests of ended sessions that are passed over at the front of one lock. Behind more of them, the lock stays taken
 /// until timers have removed them. Test: `a_lock_behind_too_many_ended_requests_is_free_later`.
-const PASSED_MAX: usize = SESSION_REQUESTS_MAX;
+const SKIPPED_MAX: usize = SESSION_REQUESTS_MAX;
 
 /// In the place of a fence: the session has ended, and some of its requests are not removed yet.
 const ENDED: u64 = 0;
@@ -180,21 +180,25 @@ impl Locks {
     }
 
     /// Removes the requests of ended sessions from the front of a lock, ahead of the timers. Returns the holder.
-    fn settle(&mut self, name: &SharedBytes, context: &mut Context<Self>) -> Option<(u64, u64)> {
-        for _ in 0..PASSED_MAX {
+    fn remove_ended_holders(
+        &mut self,
+        name: &SharedBytes,
+        context: &mut Context<Self>,
+    ) -> Option<(u64, u64)> {
+        for _ in 0..SKIPPED_MAX {
             let (fence, session) = self.holder(name)?;
             if !self.has_ended(session) {
                 return Some((fence, session));
             }
-            self.leave(fence, context);
+            self.remove_request(fence, context);
         }
         self.holder(name)
     }
 
     /// The session of this request, if that holds its lock.
-    fn holding(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
+    fn holder_session(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
         let name = self.names.get(&fence)?.clone();
-        let (held, session) = self.settle(&name, context)?;
+        let (held, session) = self.remove_ended_holders(&name, context)?;
         (held == fence).then_some(session)
     }
 
@@ -222,7 +226,7 @@ impl Locks {
     fn clear(&mut self, session: u64, context: &mut Context<Self>) {
         let fences: Vec<u64> = self.fences_of(session).take(CLEARED_AT_ONCE).collect();
         for fence in fences {
-            self.leave(fence, context);
+            self.remove_request(fence, context);
         }
         if self.fences_of(session).next().is_none() {
             self.owned.remove(&(session, ENDED));
@@ -244,28 +248,32 @@ impl Locks {
         if context.version() >= 2 {
             self.granted_ns.insert(fence, context.time().number());
         }
-        tell(context, name, (fence, session), true);
+        publish_outcome(context, name, (fence, session), true);
     }
 
     /// Removes a request. If it held the lock, the next one does. Returns its name and its session.
-    fn leave(&mut self, fence: u64, context: &mut Context<Self>) -> Option<(SharedBytes, u64)> {
-        let place = (self.names.take(&fence)?, fence);
-        let session = self.queues.take(&place)?;
+    fn remove_request(
+        &mut self,
+        fence: u64,
+        context: &mut Context<Self>,
+    ) -> Option<(SharedBytes, u64)> {
+        let request = (self.names.take(&fence)?, fence);
+        let session = self.queues.take(&request)?;
         self.owned.remove(&(session, fence));
         self.granted_ns.remove(&fence);
         if let Some(&count) = self.counts.get(&session) {
             self.note_count(session, count - 1);
         }
         context.cancel((GIVE_UP, fence));
-        if let Some(next) = self.holder(&place.0).filter(|(next, _)| *next > fence) {
+        if let Some(next) = self.holder(&request.0).filter(|(next, _)| *next > fence) {
             context.cancel((GIVE_UP, next.0));
-            self.grant(context, &place.0, next);
+            self.grant(context, &request.0, next);
         }
-        Some((place.0, session))
+        Some((request.0, session))
     }
 }
 
-fn tell(
+fn publish_outcome(
     context: &mut Context<Locks>,
     name: &SharedBytes,
     (fence, session): (u64, u64),
@@ -318,10 +326,10 @@ impl Machine for Locks {
             return self.clear(number, context);
         }
         let fence = number;
-        if self.holding(fence, context).is_none()
-            && let Some((name, session)) = self.leave(fence, context)
+        if self.holder_session(fence, context).is_none()
+            && let Some((name, session)) = self.remove_request(fence, context)
         {
-            tell(context, &name, (fence, session), false);
+            publish_outcome(context, &name, (fence, session), false);
         }
     }
 }
@@ -339,11 +347,11 @@ impl Apply<Acquire<'_>> for Locks {
             return Acquired::Refused(Refused::NameTooLong);
         }
         let (name, session) = (SharedBytes::from(name.as_bytes()), session_of(&commit));
-        let is_taken = self.settle(&name, context).is_some();
+        let is_taken = self.remove_ended_holders(&name, context).is_some();
         let count = self.count_of(session);
         let is_full = self.names.len() >= REQUESTS_MAX || count >= SESSION_REQUESTS_MAX;
         if is_full || (is_taken && wait == Some(Duration::ZERO)) {
-            tell(context, &name, (fence, session), false);
+            publish_outcome(context, &name, (fence, session), false);
             return Acquired::Refused(if is_full {
                 Refused::TooMany
             } else {
@@ -374,7 +382,7 @@ impl Apply<Release> for Locks {
     fn apply(&mut self, commit: Commit<Release>, context: &mut Context<Self>) -> bool {
         let fence = commit.command.fence;
         self.owned.contains_key(&(session_of(&commit), fence))
-            && self.leave(fence, context).is_some()
+            && self.remove_request(fence, context).is_some()
     }
 }
 
@@ -384,7 +392,7 @@ impl Apply<Confirm> for Locks {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Confirm>, context: &mut Context<Self>) -> bool {
-        self.holding(commit.command.fence, context) == Some(session_of(&commit))
+        self.holder_session(commit.command.fence, context) == Some(session_of(&commit))
     }
 }
 
@@ -396,7 +404,7 @@ impl Answer<Holder<'_>> for Locks {
         let queue = self.queues.range((name.clone(), 0)..=(name, u64::MAX));
         let mut queue = (0..).zip(queue);
         let (_, ((_, fence), _)) = queue
-            .find(|(passed, (_, session))| *passed == PASSED_MAX || !self.has_ended(**session))?;
+            .find(|(passed, (_, session))| *passed == SKIPPED_MAX || !self.has_ended(**session))?;
         Some(*fence)
     }
 }

@@ -151,7 +151,7 @@ fn a_lock_behind_too_many_ended_requests_is_free_later() {
     let mut host = Host::<Locks>::new();
     let [one, other, next] = [(); 3].map(|()| host.open());
     for session in [one, other] {
-        for _ in 0..PASSED_MAX * 2 / 3 {
+        for _ in 0..SKIPPED_MAX * 2 / 3 {
             acquire(&mut host, session, None);
         }
     }

@@ -206,12 +206,12 @@ pub struct Map {
     /// `None` until the first change or watch under version 3.
     watchers: Option<Watchers>,
     /// Memory of the last event, for the next one. It is no part of the state.
-    spare: Spare,
+    spare: EventBuffers,
 }
 
 /// An event and its receivers.
 #[derive(Debug, Default)]
-struct Spare {
+struct EventBuffers {
     put: Option<Change>,
     sessions: Vec<SessionId>,
 }
@@ -270,7 +270,7 @@ impl Map {
             self.entries
                 .insert(key.into(), Versioned { version, value });
         }
-        self.tell(key, Some(value), context);
+        self.notify_watchers(key, Some(value), context);
         Ok(replaced)
     }
 
@@ -280,7 +280,7 @@ impl Map {
         let version = known.version;
         self.state_bytes -= entry_bytes(key, known.value.borrow());
         self.entries.take(Key::of(key));
-        self.tell(key, None, context);
+        self.notify_watchers(key, None, context);
         Some(version)
     }
 
@@ -303,7 +303,7 @@ impl Map {
     }
 
     /// Tells the watchers of a key that it has a new value, or none.
-    fn tell(&mut self, key: &[u8], value: Option<&[u8]>, context: &mut Context<Self>) {
+    fn notify_watchers(&mut self, key: &[u8], value: Option<&[u8]>, context: &mut Context<Self>) {
         let Some(watchers) = self.watchers(context) else {
             return;
         };
@@ -469,7 +469,7 @@ impl Residual for Map {
             entries: state.entries,
             limits,
             watchers: state.watchers,
-            spare: Spare::default(),
+            spare: EventBuffers::default(),
         }
     }
 }

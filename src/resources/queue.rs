@@ -17,15 +17,15 @@
 //! are leased, have returned or are dead.
 
 mod commands;
-mod inquiries;
 mod item_key;
+mod item_queries;
 mod machine;
 mod operations;
 mod state;
 mod store;
 
-pub use inquiries::{DeadItems, Identify, IsSuspect, ListDead};
 pub use item_key::ItemKey;
+pub use item_queries::{DeadItems, Identify, IsSuspect, ListDead};
 pub use machine::Queues;
 pub use operations::{
     Acknowledge, BATCH_ITEMS_MAX, Content, Delete, Extend, GiveBack, Item, LEASED_MAX, Limits,

@@ -14,16 +14,19 @@ use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Most bytes that are stored in place. With their length, they fill the space of a pointer and its length.
-const IN_PLACE_MAX: usize = 22;
+const INLINE_BYTES_MAX: usize = 22;
 
 /// An immutable byte string.
 #[derive(Clone)]
-pub struct SharedBytes(Place);
+pub struct SharedBytes(Storage);
 
 #[derive(Clone)]
-enum Place {
-    Here { len: u8, bytes: [u8; IN_PLACE_MAX] },
-    Elsewhere(Arc<[u8]>),
+enum Storage {
+    Inline {
+        len: u8,
+        bytes: [u8; INLINE_BYTES_MAX],
+    },
+    Heap(Arc<[u8]>),
 }
 
 const _: () = assert!(size_of::<SharedBytes>() == 24);
@@ -31,7 +34,7 @@ const _: () = assert!(size_of::<SharedBytes>() == 24);
 impl SharedBytes {
     /// Uses the same memory again if it has the right size, and no frozen state shares it.
     pub(crate) fn replace(&mut self, new: &[u8]) {
-        if let Place::Elsewhere(shared) = &mut self.0
+        if let Storage::Heap(shared) = &mut self.0
             && shared.len() == new.len()
             && let Some(own) = Arc::get_mut(shared)
         {
@@ -42,22 +45,22 @@ impl SharedBytes {
 
     /// Begins to fetch bytes that are not stored in place.
     pub(crate) fn prefetch(&self) {
-        if let Place::Elsewhere(bytes) = &self.0 {
+        if let Storage::Heap(bytes) = &self.0 {
             prefetch(&**bytes);
         }
     }
 
     /// Begins to fetch only what a copy or a drop touches.
     pub(crate) fn prefetch_counts(&self) {
-        if let Place::Elsewhere(bytes) = &self.0 {
+        if let Storage::Heap(bytes) = &self.0 {
             prefetch(&bytes[..0]);
         }
     }
 
     fn bytes(&self) -> &[u8] {
         match &self.0 {
-            Place::Here { len, bytes } => &bytes[..usize::from(*len)],
-            Place::Elsewhere(bytes) => bytes,
+            Storage::Inline { len, bytes } => &bytes[..usize::from(*len)],
+            Storage::Heap(bytes) => bytes,
         }
     }
 }
@@ -76,14 +79,14 @@ impl Borrow<Key> for SharedBytes {
 }
 
 impl From<&[u8]> for SharedBytes {
-    fn from(whole: &[u8]) -> Self {
-        let mut bytes = [0; IN_PLACE_MAX];
-        let Some(place) = bytes.get_mut(..whole.len()) else {
-            return Self(Place::Elsewhere(Arc::from(whole)));
+    fn from(source: &[u8]) -> Self {
+        let mut bytes = [0; INLINE_BYTES_MAX];
+        let Some(prefix) = bytes.get_mut(..source.len()) else {
+            return Self(Storage::Heap(Arc::from(source)));
         };
-        place.copy_from_slice(whole);
-        let len = u8::try_from(whole.len()).expect("as many as fit here");
-        Self(Place::Here { len, bytes })
+        prefix.copy_from_slice(source);
+        let len = u8::try_from(source.len()).expect("as many as fit here");
+        Self(Storage::Inline { len, bytes })
     }
 }
 
@@ -122,9 +125,9 @@ pub(crate) fn whole_or_none<S: Serializer>(
     bytes: &Option<impl AsRef<[u8]>>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    struct Whole<'a>(&'a [u8]);
+    struct ByteString<'a>(&'a [u8]);
 
-    impl Serialize for Whole<'_> {
+    impl Serialize for ByteString<'_> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             whole(self.0, serializer)
         }
@@ -132,7 +135,7 @@ pub(crate) fn whole_or_none<S: Serializer>(
 
     bytes
         .as_ref()
-        .map(|it| Whole(it.as_ref()))
+        .map(|it| ByteString(it.as_ref()))
         .serialize(serializer)
 }
 
@@ -146,9 +149,9 @@ impl<'de> Deserialize<'de> for SharedBytes {
     /// Does not ask for borrowed bytes: the reader would have to keep a second copy of them until the whole state is
     /// read.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Copied;
+        struct BytesVisitor;
 
-        impl Visitor<'_> for Copied {
+        impl Visitor<'_> for BytesVisitor {
             type Value = SharedBytes;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -161,7 +164,7 @@ impl<'de> Deserialize<'de> for SharedBytes {
             }
         }
 
-        deserializer.deserialize_byte_buf(Copied)
+        deserializer.deserialize_byte_buf(BytesVisitor)
     }
 }
 
@@ -183,7 +186,14 @@ mod tests {
     #[test]
     fn bytes_come_back_and_are_in_order_wherever_they_stand() {
         let all: Vec<u8> = (0..=255).collect();
-        let lengths = [0, 1, IN_PLACE_MAX - 1, IN_PLACE_MAX, IN_PLACE_MAX + 1, 256];
+        let lengths = [
+            0,
+            1,
+            INLINE_BYTES_MAX - 1,
+            INLINE_BYTES_MAX,
+            INLINE_BYTES_MAX + 1,
+            256,
+        ];
         for bytes in lengths.map(|len| &all[..len]) {
             let shared = SharedBytes::from(bytes);
             let borrowed: &[u8] = shared.borrow();
@@ -192,7 +202,7 @@ mod tests {
                 assert_eq!(shared.cmp(&other.into()), bytes.cmp(other));
             }
         }
-        let is_here = |len| matches!(SharedBytes::from(&all[..len]).0, Place::Here { .. });
-        assert!(is_here(IN_PLACE_MAX) && !is_here(IN_PLACE_MAX + 1));
+        let is_here = |len| matches!(SharedBytes::from(&all[..len]).0, Storage::Inline { .. });
+        assert!(is_here(INLINE_BYTES_MAX) && !is_here(INLINE_BYTES_MAX + 1));
     }
 }

@@ -75,20 +75,20 @@ impl Accounts {
             }
             Manage::SetPassword(name, hash) => {
                 let user = self.users.get_mut(name).ok_or(Denial::NoUser)?;
-                demand(hash.len() <= HASH_BYTES_MAX, Refused::TooLarge)?;
+                require(hash.len() <= HASH_BYTES_MAX, Refused::TooLarge)?;
                 user.hash = user.hash.as_ref().map(|_| hash.to_vec());
                 self.tokens.end_all_of(name);
             }
             Manage::GrantRole(user, role) if self.user(user)?.has(role) => return Ok(()),
             Manage::GrantRole(user, role) => self.grant_role(user, role)?,
             Manage::RevokeRole(user, role) => {
-                demand(self.user(user)?.has(role), Denial::RoleNotGranted)?;
+                require(self.user(user)?.has(role), Denial::RoleNotGranted)?;
                 self.revoke_role(user, role);
             }
             Manage::AddRole(name) => {
-                demand(!name.is_empty(), Denial::EmptyRole)?;
-                demand(!self.roles.contains_key(name), Denial::RoleExists)?;
-                demand(name.len() <= NAME_BYTES_MAX, Refused::TooLarge)?;
+                require(!name.is_empty(), Denial::EmptyRole)?;
+                require(!self.roles.contains_key(name), Denial::RoleExists)?;
+                require(name.len() <= NAME_BYTES_MAX, Refused::TooLarge)?;
                 self.roles.insert(name.into(), Vec::new());
             }
             Manage::DeleteRole(role) => {
@@ -104,7 +104,7 @@ impl Accounts {
             Manage::RevokePermission(role, key, range_end) => {
                 let all = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
                 let revoked = all.extract_if(.., |it| it.key == key && it.range_end == range_end);
-                demand(revoked.count() > 0, Denial::PermissionNotGranted)?;
+                require(revoked.count() > 0, Denial::PermissionNotGranted)?;
             }
         }
         self.changes = self.changes.saturating_add(1);
@@ -119,23 +119,23 @@ impl Accounts {
     }
 
     fn add_user(&mut self, name: &str, hash: Option<&[u8]>) -> Result<(), Refused> {
-        demand(!name.is_empty(), Denial::Anonymous)?;
-        demand(!self.users.contains_key(name), Denial::UserExists)?;
+        require(!name.is_empty(), Denial::Anonymous)?;
+        require(!self.users.contains_key(name), Denial::UserExists)?;
         let fits = name.len() <= NAME_BYTES_MAX && hash.is_none_or(|it| it.len() <= HASH_BYTES_MAX);
-        demand(fits, Refused::TooLarge)?;
+        require(fits, Refused::TooLarge)?;
         let (hash, roles) = (hash.map(<[u8]>::to_vec), Vec::new());
         self.users.insert(name.into(), User { hash, roles });
         Ok(())
     }
 
     fn grant_role(&mut self, user: &str, role: &str) -> Result<(), Refused> {
-        demand(
+        require(
             role == ROOT || self.roles.contains_key(role),
             Denial::NoRole,
         )?;
         let roles = &mut self.users.get_mut(user).ok_or(Denial::NoUser)?.roles;
         let bytes: usize = roles.iter().map(|it| it.len() + ITEM_BYTES).sum();
-        demand(bytes + role.len() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
+        require(bytes + role.len() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
         roles.insert(roles.partition_point(|it| it.as_str() < role), role.into());
         Ok(())
     }
@@ -147,7 +147,7 @@ impl Accounts {
     }
 
     fn grant_permission(&mut self, role: &str, new: &Permission) -> Result<(), Refused> {
-        demand(
+        require(
             !new.key.is_empty() && new.keys().contains(&new.key),
             Denial::Unfit,
         )?;
@@ -161,12 +161,16 @@ impl Accounts {
             .iter()
             .chain([new])
             .map(|it| it.key.len() + it.range_end.len() + ITEM_BYTES);
-        demand(bytes.sum::<usize>() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
+        require(bytes.sum::<usize>() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
         all.insert(all.partition_point(|it| it.key <= new.key), new.clone());
         Ok(())
     }
 }
 
-pub(super) fn demand(is_so: bool, otherwise: impl Into<Refused>) -> Result<(), Refused> {
-    if is_so { Ok(()) } else { Err(otherwise.into()) }
+pub(super) fn require(condition: bool, otherwise: impl Into<Refused>) -> Result<(), Refused> {
+    if condition {
+        Ok(())
+    } else {
+        Err(otherwise.into())
+    }
 }

@@ -28,7 +28,7 @@ const RESUMED_AT_ONCE: usize = 2_048;
 
 /// What version 4 has added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Grace {
+pub(super) struct LeaseGrace {
     /// Queries are not told the version.
     pub(super) is_in_force: bool,
     served_since_ns: u64,
@@ -42,7 +42,7 @@ pub(super) struct Grace {
     waiting: shared::Map<i64, u64>,
 }
 
-impl Grace {
+impl LeaseGrace {
     pub(super) fn entitle(&mut self, id: i64) {
         self.entitled.insert(id, ());
     }
@@ -53,7 +53,12 @@ impl Grace {
     }
 
     /// Moves the deadline of a lease that has run out, if its holder has lacked a door. Returns whether it did.
-    pub(super) fn spare(&mut self, leases: &mut LeaseTable, id: i64, now_ns: u64) -> bool {
+    pub(super) fn extend_if_unserved(
+        &mut self,
+        leases: &mut LeaseTable,
+        id: i64,
+        now_ns: u64,
+    ) -> bool {
         let Some((ttl_seconds, deadline_ns)) = leases.overdue(id, now_ns) else {
             return false;
         };
@@ -78,7 +83,7 @@ impl Grace {
     pub(super) fn renew(&mut self, leases: &mut LeaseTable, id: i64, now_ns: u64) -> u64 {
         let mut renewed = leases.renew(id, now_ns);
         // The timer takes leases in batches, and may not have come to this one.
-        if renewed.is_none() && self.spare(leases, id, now_ns) {
+        if renewed.is_none() && self.extend_if_unserved(leases, id, now_ns) {
             renewed = leases.renew(id, now_ns);
         }
         renewed.inspect(|_| self.reset(id)).unwrap_or(0)

@@ -110,8 +110,8 @@ impl History {
     }
 
     /// Begins a grace if one is needed and none runs. Returns whether it did.
-    pub(super) const fn begin_grace(&mut self, is_floor_heavy: bool) -> bool {
-        let is_due = self.next_floor.is_none() && (self.floor < self.compacted || is_floor_heavy);
+    pub(super) const fn begin_grace(&mut self, is_floor_large: bool) -> bool {
+        let is_due = self.next_floor.is_none() && (self.floor < self.compacted || is_floor_large);
         if is_due {
             self.next_floor = Some(self.compacted);
         }

@@ -1,6 +1,6 @@
 //! Builds a store from the data of another system, which is not trusted.
 
-use super::accounts::demand;
+use super::accounts::require;
 use super::auth::Manage;
 use super::bounds::{LONG_KEY_BYTES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
 use super::commands::Refused;
@@ -51,7 +51,7 @@ impl Import {
         ttl_seconds: u64,
         remaining_seconds: u64,
     ) -> Result<(), Refused> {
-        demand(id != 0, Refused::NoLease)?;
+        require(id != 0, Refused::NoLease)?;
         let [ttl, remaining] =
             [ttl_seconds, remaining_seconds].map(|it| it.clamp(TTL_SECONDS_MIN, TTL_SECONDS_MAX));
         self.state.leases.grant(id, ttl, u64::MAX)?;
@@ -74,8 +74,8 @@ impl Import {
     /// Its key is too long, or its revision is 0 or before that of the last change.
     pub fn add_change(&mut self, pair: &Pair<'_>) -> Result<(), Refused> {
         let revision = pair.position.revision;
-        demand(pair.key.len() <= LONG_KEY_BYTES_MAX, Refused::TooLarge)?;
-        demand(
+        require(pair.key.len() <= LONG_KEY_BYTES_MAX, Refused::TooLarge)?;
+        require(
             revision >= self.next.revision.max(1),
             Refused::Compacted(self.next.revision),
         )?;

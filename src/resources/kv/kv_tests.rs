@@ -1,7 +1,7 @@
 //! The limits, leases and history of a store.
 
 use super::history::GRACE;
-use super::reading::UNDONE_CHANGES_MAX;
+use super::query_answers::UNDONE_CHANGES_MAX;
 use super::*;
 use alloc::vec;
 use alloc::vec::Vec;

@@ -6,10 +6,10 @@ use super::commands::{Compact, FreeRoom, Listen, Moved, Refused, Step, Txn};
 use super::history::{GRACE, SHORT_GRACE};
 use super::keys::Position;
 use super::leases::LEASE_BYTES;
-use super::room::{self, FLOOR_BYTES_MAX};
+use super::space_policy::{self, FLOOR_BYTES_MAX};
 use super::state::State;
 use super::tokens::Tokens;
-use super::transaction::Run;
+use super::transaction::TransactionRun;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -72,7 +72,7 @@ impl Default for Limits {
 
 /// A lease whose end has paused.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Ending {
+pub(super) struct LeaseEndProgress {
     /// The keys that it has lost.
     pub(super) deleted: u32,
     /// The leases and keys that the same expiry has ended before it.
@@ -81,15 +81,15 @@ pub(super) struct Ending {
 
 /// What a callback that has paused remembers. It is empty between entries, so no checkpoint needs it.
 #[derive(Debug, Default)]
-pub(super) struct Paused {
-    pub(super) transaction: Option<Box<Run>>,
+pub(super) struct PausedWork {
+    pub(super) transaction: Option<Box<TransactionRun>>,
     /// The bytes of an upload.
-    pub(super) joined: Option<Vec<u8>>,
-    pub(super) ending: Option<Ending>,
+    pub(super) upload_bytes: Option<Vec<u8>>,
+    pub(super) ending: Option<LeaseEndProgress>,
 }
 
-impl Paused {
-    pub(super) const fn is_any(&self) -> bool {
+impl PausedWork {
+    pub(super) const fn has_work(&self) -> bool {
         self.transaction.is_some() || self.ending.is_some()
     }
 }
@@ -102,7 +102,7 @@ pub(super) const PAUSED: Refused = Refused::NotStaged;
 pub struct Kv {
     pub(super) state: State,
     pub(super) limits: Limits,
-    pub(super) paused: Paused,
+    pub(super) paused: PausedWork,
 }
 
 impl Kv {
@@ -110,7 +110,7 @@ impl Kv {
         self.state.versions.bytes() + self.state.leases.count() * LEASE_BYTES
     }
 
-    pub(super) fn check_room(&self, bytes: u64) -> Result<(), Refused> {
+    pub(super) fn check_capacity(&self, bytes: u64) -> Result<(), Refused> {
         match bytes > 0 && self.bytes() + bytes > self.limits.bytes_max {
             true => Err(Refused::Full),
             false => Ok(()),
@@ -118,8 +118,8 @@ impl Kv {
     }
 
     /// The same for a write, which raises or clears the alarm.
-    pub(super) fn take_room(&mut self, bytes: u64) -> Result<(), Refused> {
-        let checked = self.check_room(bytes);
+    pub(super) fn admit_write(&mut self, bytes: u64) -> Result<(), Refused> {
+        let checked = self.check_capacity(bytes);
         if bytes > 0 && self.state.added.is_in_force {
             self.state.added.refused_bytes = if checked.is_ok() { 0 } else { bytes };
         }
@@ -127,11 +127,11 @@ impl Kv {
     }
 
     pub(super) fn has_history_to_free(&self) -> bool {
-        room::is_worth_cleaning(&self.state.versions, self.state.history.floor())
+        space_policy::is_worth_cleaning(&self.state.versions, self.state.history.floor())
     }
 
     /// Every callback runs inside of this.
-    pub(super) fn around<T>(
+    pub(super) fn run_callback<T>(
         &mut self,
         context: &mut Context<Self>,
         change: impl FnOnce(&mut Self, &mut Context<Self>) -> T,
@@ -139,17 +139,17 @@ impl Kv {
         let before = self.state.history.revision();
         self.state.added.is_in_force = context.version() >= 3;
         self.state.grace.is_in_force = context.version() >= 4;
-        self.notice_era(context);
+        self.follow_era(context);
         if !self.state.has_timers {
             self.state.has_timers = context.has_events();
             // Only the callback itself can be called again.
             self.expire(context, false);
         }
         let output = change(self, context);
-        if self.paused.is_any() {
+        if self.paused.has_work() {
             return output;
         }
-        self.tend_history(context);
+        self.maintain_history(context);
         let revision = self.state.history.revision();
         if revision > before && !self.state.listeners.is_empty() {
             let listeners = self
@@ -163,7 +163,7 @@ impl Kv {
         output
     }
 
-    fn notice_era(&mut self, context: &mut Context<Self>) {
+    fn follow_era(&mut self, context: &mut Context<Self>) {
         let era = era_of(context.serial());
         let known = self.state.era.replace(era);
         if known.is_none() {
@@ -183,13 +183,13 @@ impl Kv {
         }
     }
 
-    fn tend_history(&mut self, context: &mut Context<Self>) {
+    fn maintain_history(&mut self, context: &mut Context<Self>) {
         let usual = self.limits.history_bytes();
         let history_bytes_max = match context.version() {
             1 => usual,
-            _ => room::history_bytes_max(usual, self.bytes(), self.limits.bytes_max),
+            _ => space_policy::history_bytes_max(usual, self.bytes(), self.limits.bytes_max),
         };
-        let room_bytes = self.limits.bytes_max.saturating_sub(self.bytes());
+        let free_bytes = self.limits.bytes_max.saturating_sub(self.bytes());
         let State {
             history, versions, ..
         } = &mut self.state;
@@ -200,8 +200,12 @@ impl Kv {
         {
             let kept_revisions = history.compact_half(oldest.revision).unwrap_or(0);
             if context.version() >= 4
-                && kept_revisions / 2 >= room::SPARED_REVISIONS
-                && room::is_outrun(versions.past_bytes(), history_bytes_max, room_bytes)
+                && kept_revisions / 2 >= space_policy::SPARED_REVISIONS
+                && space_policy::is_growing_too_fast(
+                    versions.past_bytes(),
+                    history_bytes_max,
+                    free_bytes,
+                )
             {
                 // Halved once more, it leaves room for the next whole grace.
                 let _ = history.compact(history.revision() - kept_revisions / 2);
@@ -209,17 +213,17 @@ impl Kv {
             }
         }
         // A floor that has passed a revision is at the next one before that is made.
-        let is_floor_heavy = context.version() >= 2
+        let is_floor_large = context.version() >= 2
             && history.floor() == history.revision()
             && history.compacted() == history.revision()
             && versions.history_bytes() > FLOOR_BYTES_MAX;
-        if context.has_events() && history.begin_grace(is_floor_heavy) {
+        if context.has_events() && history.begin_grace(is_floor_large) {
             set_timer(context, GRACE_END, grace);
         }
     }
 
     pub(super) fn compact(&mut self, caller: Caller<'_>, revision: u64) -> Result<u64, Refused> {
-        self.rights(caller)?.demand_root()?;
+        self.rights(caller)?.require_root()?;
         self.state.history.compact(revision)?;
         Ok(self.state.history.revision())
     }
@@ -227,7 +231,7 @@ impl Kv {
     /// Does a snapshot read the history, and is there room to wait for it?
     fn is_pinned(&self) -> bool {
         !self.state.added.pins.is_empty()
-            && !room::is_nearly_full(self.bytes(), self.limits.bytes_max)
+            && !space_policy::is_nearly_full(self.bytes(), self.limits.bytes_max)
     }
 
     fn reclaim(&mut self, context: &mut Context<Self>) {
@@ -240,7 +244,7 @@ impl Kv {
 }
 
 pub(super) fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
-    // There are four timers, and none is too far ahead. `around` makes up for a group that has none yet.
+    // There are four timers, and none is too far ahead. `run_callback` makes up for a group that has none yet.
     let _ = context.schedule(key, after, None);
 }
 
@@ -299,7 +303,7 @@ impl Machine for Kv {
         change: SessionChange,
         context: &mut Context<Self>,
     ) {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let State {
                 listeners,
                 staged,
@@ -316,13 +320,13 @@ impl Machine for Kv {
             if change == SessionChange::Opened
                 && added.arrival.start_leases(leases, context.time().number())
             {
-                kv.time_first_lease(context);
+                kv.arm_expiry_timer(context);
             }
         });
     }
 
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
-        self.around(context, |kv, context| match key {
+        self.run_callback(context, |kv, context| match key {
             EXPIRY => kv.expire(context, true),
             TOKEN_END => kv.expire_tokens(context),
             GRACE_END if kv.is_pinned() => set_timer(context, GRACE_END, PINNED_PAUSE),
@@ -360,7 +364,8 @@ impl Machine for Kv {
     }
 
     fn fullness(&self) -> Option<Fullness> {
-        let expiry_bytes = self.state.leases.large_key_count() * super::room::DELETION_BYTES;
+        let expiry_bytes =
+            self.state.leases.large_key_count() * super::space_policy::DELETION_BYTES;
         let fullness = Fullness::new(self.bytes()).limited(self.bytes(), self.limits.bytes_max);
         Some(fullness.reserving(expiry_bytes as u64))
     }
@@ -376,7 +381,7 @@ impl Apply<Compact> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Compact>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
+        self.run_callback(context, |kv, _| {
             kv.compact(Caller::Anonymous, commit.command.0)
         })
     }
@@ -389,11 +394,11 @@ impl Apply<FreeRoom> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, _: Commit<FreeRoom>, context: &mut Context<Self>) -> u64 {
-        self.around(context, |kv, context| {
-            if kv.paused.is_any() || kv.has_many_leased_keys() {
+        self.run_callback(context, |kv, context| {
+            if kv.paused.has_work() || kv.has_many_leased_keys() {
                 kv.pace_expiry(context);
             }
-            if kv.paused.is_any() {
+            if kv.paused.has_work() {
                 return 0;
             }
             if kv.has_history_to_free() {
@@ -413,7 +418,7 @@ impl Apply<Listen> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Listen>, context: &mut Context<Self>) -> u64 {
-        self.around(context, |kv, _| {
+        self.run_callback(context, |kv, _| {
             kv.state.listeners.remove(&session_of(&commit));
             if commit.command.0 {
                 kv.state.listeners.insert(session_of(&commit), ());
@@ -435,7 +440,7 @@ impl Residual for Kv {
         Self {
             state,
             limits,
-            paused: Paused::default(),
+            paused: PausedWork::default(),
         }
     }
 

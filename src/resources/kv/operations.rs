@@ -1,13 +1,13 @@
 //! The ids of all operations.
 
-use super::attending::{Attend, Attendance, GrantWithGrace};
 use super::auth::{
     As, Authorize, KeepTokens, KeepTokensFor, Login, Manage, Names, PasswordOf, Permissions, Salt,
 };
+use super::caller_operations::{Follow, Overview, Pin, PutAs, RenewAs};
 use super::commands::{
     Compact, FreeRoom, Grant, Listen, Remaining, Renew, Revoke, Stage, Staged, Transaction, Txn,
 };
-use super::guarded::{Follow, Overview, Pin, PutAs, RenewAs};
+use super::grace_operations::{Attend, Attendance, GrantWithGrace};
 use super::machine::Kv;
 use super::queries::{Attached, Changes, Check, Leases, Range, Status, Value};
 use super::uploads::{LaterSteps, Upload, Uploaded};

@@ -53,7 +53,7 @@ impl<'a> Rights<'a> {
         self.user.is_some_and(|it| it.has(role))
     }
 
-    pub(super) const fn demand_root(self) -> Result<(), Denial> {
+    pub(super) const fn require_root(self) -> Result<(), Denial> {
         match self.user {
             _ if self.is_root => Ok(()),
             Some(_) => Err(Denial::Forbidden),
@@ -61,22 +61,22 @@ impl<'a> Rights<'a> {
         }
     }
 
-    pub(super) fn demand(self, access: Access, keys: Keys<'_>) -> Result<(), Denial> {
-        Allowed::new(self, access).demand(keys)
+    pub(super) fn require(self, access: Access, keys: Keys<'_>) -> Result<(), Denial> {
+        AllowedKeys::new(self, access).require(keys)
     }
 
     /// The right to each key of a lease.
-    pub(super) fn demand_lease(
+    pub(super) fn require_lease(
         self,
         access: Access,
         leases: &LeaseTable,
         id: i64,
     ) -> Result<(), Denial> {
-        Allowed::new(self, access).demand_lease(leases, id)
+        AllowedKeys::new(self, access).require_lease(leases, id)
     }
 
     /// The rights to both branches, whichever is taken.
-    pub(super) fn demand_transaction(
+    pub(super) fn require_transaction(
         self,
         transaction: &Transaction<'_>,
         leases: &LeaseTable,
@@ -84,27 +84,27 @@ impl<'a> Rights<'a> {
         if self.is_root {
             return Ok(());
         }
-        let [read, write] = [Access::Read, Access::Write].map(|it| Allowed::new(self, it));
+        let [read, write] = [Access::Read, Access::Write].map(|it| AllowedKeys::new(self, it));
         let mut checked_leases = BTreeSet::new();
         transaction
             .reads
             .iter()
-            .try_for_each(|keys| read.demand(*keys))?;
+            .try_for_each(|keys| read.require(*keys))?;
         transaction
             .txn
             .steps
             .iter()
             .try_for_each(|step| match step {
                 Step::Put(put) => {
-                    write.demand(Keys::One(put.key))?;
+                    write.require(Keys::One(put.key))?;
                     let lease = put
                         .lease
                         .filter(|it| *it != 0 && checked_leases.insert(*it));
-                    lease.map_or(Ok(()), |id| write.demand_lease(leases, id))
+                    lease.map_or(Ok(()), |id| write.require_lease(leases, id))
                 }
-                Step::Delete(keys) => write.demand(*keys),
+                Step::Delete(keys) => write.require(*keys),
                 Step::If { compares, .. } => {
-                    compares.iter().try_for_each(|it| read.demand(it.keys))
+                    compares.iter().try_for_each(|it| read.require(it.keys))
                 }
                 Step::Read(_) => Ok(()),
             })
@@ -121,14 +121,14 @@ impl<'a> Rights<'a> {
 type Span<'a> = (&'a [u8], Option<Vec<u8>>);
 
 /// The keys that a caller may read, or write. One request may ask thousands of times about thousands of permissions.
-struct Allowed<'a> {
+struct AllowedKeys<'a> {
     rights: Rights<'a>,
     access: Access,
     /// The union of the permissions, in order and with gaps between them. Most requests do without it.
     spans: OnceCell<Vec<Span<'a>>>,
 }
 
-impl<'a> Allowed<'a> {
+impl<'a> AllowedKeys<'a> {
     const fn new(rights: Rights<'a>, access: Access) -> Self {
         Self {
             rights,
@@ -137,7 +137,7 @@ impl<'a> Allowed<'a> {
         }
     }
 
-    fn demand(&self, keys: Keys<'_>) -> Result<(), Denial> {
+    fn require(&self, keys: Keys<'_>) -> Result<(), Denial> {
         if self.rights.is_root || (self.spans.get().is_none() && self.is_in_nearest(keys)) {
             return Ok(());
         }
@@ -147,7 +147,7 @@ impl<'a> Allowed<'a> {
     }
 
     /// It takes a step for each span with keys of the lease, however many keys there are.
-    fn demand_lease(&self, leases: &LeaseTable, id: i64) -> Result<(), Denial> {
+    fn require_lease(&self, leases: &LeaseTable, id: i64) -> Result<(), Denial> {
         let mut from = (!self.rights.is_root).then_some(&[][..]);
         while let Some(key) = from.and_then(|from| leases.keys(id, from).next()) {
             from = self.reach(key.borrow())?;

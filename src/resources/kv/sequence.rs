@@ -10,9 +10,9 @@ const BLOCK_ITEMS: usize = 128;
 
 /// The number of an item. Numbers wrap around, so one that is kept for billions of pushes may name another item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Number(u32);
+pub(super) struct ItemNumber(u32);
 
-impl Number {
+impl ItemNumber {
     /// No item of a new sequence has it.
     pub(super) const NONE: Self = Self(u32::MAX);
 }
@@ -54,32 +54,32 @@ impl<T: Clone> Sequence<T> {
     }
 
     /// The number of the item at this place, counted from the first one.
-    pub(super) const fn number_at(&self, place: u32) -> Number {
-        Number(self.first.wrapping_add(place))
+    pub(super) const fn number_at(&self, index: u32) -> ItemNumber {
+        ItemNumber(self.first.wrapping_add(index))
     }
 
     /// The number that the next item gets.
-    pub(super) const fn end(&self) -> Number {
+    pub(super) const fn end(&self) -> ItemNumber {
         self.number_at(self.len)
     }
 
     /// A number that names no item.
-    pub(super) const fn none(&self) -> Number {
+    pub(super) const fn none(&self) -> ItemNumber {
         self.number_at(u32::MAX)
     }
 
     /// The place of a number; beyond all items if it names none.
-    pub(super) const fn place_of(&self, number: Number) -> u32 {
+    pub(super) const fn index_of(&self, number: ItemNumber) -> u32 {
         number.0.wrapping_sub(self.first)
     }
 
-    pub(super) const fn has(&self, number: Number) -> bool {
-        self.place_of(number) < self.len
+    pub(super) const fn has(&self, number: ItemNumber) -> bool {
+        self.index_of(number) < self.len
     }
 
-    pub(super) fn at(&self, place: u32) -> Option<&T> {
-        let Some(at) = (place as usize).checked_sub(self.front.len()) else {
-            return self.front.get(place as usize);
+    pub(super) fn at(&self, index: u32) -> Option<&T> {
+        let Some(at) = (index as usize).checked_sub(self.front.len()) else {
+            return self.front.get(index as usize);
         };
         match at.checked_sub(self.blocks.len() * BLOCK_ITEMS) {
             Some(at) => self.back.get(at),
@@ -87,9 +87,9 @@ impl<T: Clone> Sequence<T> {
         }
     }
 
-    pub(super) fn at_mut(&mut self, place: u32) -> Option<&mut T> {
-        let Some(at) = (place as usize).checked_sub(self.front.len()) else {
-            return self.front.get_mut(place as usize);
+    pub(super) fn at_mut(&mut self, index: u32) -> Option<&mut T> {
+        let Some(at) = (index as usize).checked_sub(self.front.len()) else {
+            return self.front.get_mut(index as usize);
         };
         match at.checked_sub(self.blocks.len() * BLOCK_ITEMS) {
             Some(at) => self.back.get_mut(at),
@@ -97,15 +97,15 @@ impl<T: Clone> Sequence<T> {
         }
     }
 
-    pub(super) fn get(&self, number: Number) -> Option<&T> {
-        self.at(self.place_of(number))
+    pub(super) fn get(&self, number: ItemNumber) -> Option<&T> {
+        self.at(self.index_of(number))
     }
 
     pub(super) fn last(&self) -> Option<&T> {
         self.at(self.len.checked_sub(1)?)
     }
 
-    pub(super) fn push(&mut self, item: T) -> Number {
+    pub(super) fn push(&mut self, item: T) -> ItemNumber {
         // So many items would take over a hundred gigabytes. A number that has left must not look like a new one.
         assert!(self.len < u32::MAX / 2, "a sequence has {} items", self.len);
         let number = self.end();

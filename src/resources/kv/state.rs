@@ -1,7 +1,7 @@
 //! The state of a store, and how older versions of the machine wrote it: without its last fields.
 
 use super::accounts::Accounts;
-use super::grace::Grace;
+use super::grace::LeaseGrace;
 use super::history::History;
 use super::leases::LeaseTable;
 use super::uploads::Uploads;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct State {
     pub(super) history: History,
-    #[serde(with = "super::stored")]
+    #[serde(with = "super::versions_encoding")]
     pub(super) versions: Versions,
     pub(super) leases: LeaseTable,
     pub(super) id: u64,
@@ -25,13 +25,13 @@ pub struct State {
     pub(super) listeners: shared::Map<u64, ()>,
     /// The ticket and the piece of each session.
     pub(super) staged: shared::Map<u64, (u64, SharedBytes)>,
-    pub(super) added: Added,
-    pub(super) grace: Grace,
+    pub(super) added: Version3State,
+    pub(super) grace: LeaseGrace,
 }
 
 /// What version 3 has added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Added {
+pub(super) struct Version3State {
     /// Queries are not told the version.
     pub(super) is_in_force: bool,
     pub(super) accounts: Accounts,
@@ -40,19 +40,19 @@ pub(super) struct Added {
     pub(super) pins: shared::Map<u64, ()>,
     /// The size of the last write that found the store full, unless one has fitted since.
     pub(super) refused_bytes: u64,
-    pub(super) arrival: Arrival,
+    pub(super) arrival: PendingImport,
 }
 
 /// What an imported store has yet to do.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Arrival {
+pub(super) struct PendingImport {
     /// The entry that opens the group does not raise the revision. Any later restore does.
     pub(super) keeps_revision: bool,
     /// The seconds that each lease has left. They begin with the first session: nobody could renew them before.
     pub(super) waiting: shared::Map<i64, u64>,
 }
 
-impl Arrival {
+impl PendingImport {
     /// Returns whether there were any.
     pub(super) fn start_leases(&mut self, leases: &mut LeaseTable, now_ns: u64) -> bool {
         let waiting = core::mem::take(&mut self.waiting);
@@ -89,7 +89,10 @@ impl State {
     pub(super) fn read_old(version: u32, bytes: &mut Stream) -> Result<Self, DecodeError> {
         let arena = Arena::default();
         let (first, added) = match version {
-            ..3 => (Decode::decode_from(bytes, &arena)?, Added::default()),
+            ..3 => (
+                Decode::decode_from(bytes, &arena)?,
+                Version3State::default(),
+            ),
             3.. => Decode::decode_from(bytes, &arena)?,
         };
         let (history, versions, leases, id, era, has_timers, listeners, staged) = first;
@@ -103,7 +106,7 @@ impl State {
             listeners,
             staged,
             added,
-            grace: Grace::default(),
+            grace: LeaseGrace::default(),
         })
     }
 }

@@ -1,10 +1,10 @@
 //! Transactions: which way one takes, whether it may, and its changes. A long one does that a slice at a time.
 
-use super::accounts::demand;
+use super::accounts::require;
 use super::bounds::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, LONG_KEY_BYTES_MAX, STEPS_MAX};
 use super::commands::{Committed, Compare, Field, Put, Refused, Relation, Step, Txn};
 use super::keys::{Keys, Position};
-use super::past::Version;
+use super::past_versions::Version;
 use super::state::State;
 use super::versions::version_bytes;
 use crate::shared_bytes::SharedBytes;
@@ -44,7 +44,7 @@ impl Bounds {
 
 /// How far a transaction is. It is checked whole, against the state before it, before it changes anything.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(super) struct TransactionRun {
     bounds: Bounds,
     /// The step to check next.
     next: usize,
@@ -69,9 +69,9 @@ pub(super) struct Run {
     position: Position,
 }
 
-impl Run {
+impl TransactionRun {
     pub(super) fn new(txn: &Txn<'_>, bounds: Bounds, revision: u64) -> Result<Self, Refused> {
-        demand(txn.steps.len() <= bounds.steps, Refused::TooLarge)?;
+        require(txn.steps.len() <= bounds.steps, Refused::TooLarge)?;
         Ok(Self {
             bounds,
             next: 0,
@@ -199,7 +199,7 @@ impl Run {
 
     fn count_key(&mut self) -> Result<(), Refused> {
         self.key_count += 1;
-        demand(self.key_count <= self.bounds.keys, Refused::TooLarge)
+        require(self.key_count <= self.bounds.keys, Refused::TooLarge)
     }
 
     /// `None` if the fuel has run out.
@@ -238,13 +238,13 @@ impl Run {
     }
 
     fn check_put(&mut self, state: &State, txn: &Txn<'_>, put: &Put<'_>) -> Result<(), Refused> {
-        demand(put.key.len() <= self.bounds.key_bytes, Refused::TooLarge)?;
+        require(put.key.len() <= self.bounds.key_bytes, Refused::TooLarge)?;
         let old = || state.versions.get(put.key);
         if let Some(lease) = put.lease.filter(|it| *it != 0) {
             let key_count = state.leases.key_count(lease).ok_or(Refused::NoLease)?;
             if old().is_none_or(|old| old.lease != lease) {
                 self.attachments += 1;
-                demand(
+                require(
                     key_count + self.attachments <= self.bounds.keys,
                     Refused::TooLarge,
                 )?;

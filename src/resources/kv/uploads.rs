@@ -1,6 +1,6 @@
 //! Transactions that are too long for one command, or whose results are too long for one output.
 
-use super::accounts::demand;
+use super::accounts::require;
 use super::bounds::{DIRECT_STEPS_MAX, UPLOAD_BYTES_MAX};
 use super::commands::Refused;
 use crate::shared_bytes::{SharedBytes, whole};
@@ -111,8 +111,8 @@ impl Uploads {
         }
         slot.pieces.push(piece.into());
         slot.changed_ns = now_ns;
-        demand(slot.bytes() <= UPLOAD_BYTES_MAX, Refused::TooLarge)?;
-        demand(
+        require(slot.bytes() <= UPLOAD_BYTES_MAX, Refused::TooLarge)?;
+        require(
             slot.bytes() + self.bytes() <= UPLOAD_BYTES_MAX,
             Refused::NotStaged,
         )?;

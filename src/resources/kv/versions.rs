@@ -9,9 +9,9 @@
 //! * A key is among the deleted ones if it does not live, and has a version in the past.
 
 use super::keys::{Keys, Position};
-use super::past::{Past, Version};
+use super::past_versions::{PastVersions, Version};
 use super::queries::Pair;
-use super::sequence::{Number, Sequence};
+use super::sequence::{ItemNumber, Sequence};
 use crate::key::Key;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
@@ -51,16 +51,16 @@ fn ranks<V: Clone>(map: &BytesMap<SharedBytes, V>, keys: Keys<'_>, from: &[u8]) 
 
 /// A change of a key.
 #[derive(Clone, Debug)]
-pub(super) struct Listed {
+pub(super) struct ChangeRecord {
     revision: u64,
     change: u32,
     /// Where its versions begin in the past. They end where those of the next change begin.
-    pub(super) owns_from: Number,
+    pub(super) owns_from: ItemNumber,
     pub(super) key: SharedBytes,
 }
 
-impl Listed {
-    pub(super) const fn new(position: Position, key: SharedBytes, owns_from: Number) -> Self {
+impl ChangeRecord {
+    pub(super) const fn new(position: Position, key: SharedBytes, owns_from: ItemNumber) -> Self {
         Self {
             revision: position.revision,
             change: position.change,
@@ -79,9 +79,9 @@ impl Listed {
 pub(super) struct Versions {
     pub(super) live: BytesMap<SharedBytes, Version>,
     /// The last deletion of each key that does not live.
-    pub(super) deleted: BytesMap<SharedBytes, Number>,
-    pub(super) past: Past,
-    pub(super) changes: Sequence<Listed>,
+    pub(super) deleted: BytesMap<SharedBytes, ItemNumber>,
+    pub(super) past: PastVersions,
+    pub(super) changes: Sequence<ChangeRecord>,
     pub(super) live_bytes: u64,
     pub(super) past_bytes: u64,
     /// The part of `past_bytes` that the changes of the floor's own revision hold. It does not count towards the limit:
@@ -113,28 +113,28 @@ impl Versions {
 
     /// Must be called when the floor has moved, before anything is reclaimed.
     pub(super) fn on_floor_moved(&mut self, floor: u64) {
-        let place = |position| self.changes.partition_point(|it| it.position() < position);
-        let places = place(Position::new(floor, 0))..place(Position::after(floor));
-        self.floor_bytes = places
+        let index = |position| self.changes.partition_point(|it| it.position() < position);
+        let indexes = index(Position::new(floor, 0))..index(Position::after(floor));
+        self.floor_bytes = indexes
             .flat_map(|it| self.owned_at(it))
             .map(|(key, it)| bytes_of(key, it))
             .sum();
     }
 
     /// Where the versions are in the past that the change at this place owns.
-    pub(super) fn places_owned_at(&self, place: u32) -> Range<u32> {
-        let [start, end] = [place, place + 1].map(|place| {
+    pub(super) fn indexes_owned_at(&self, index: u32) -> Range<u32> {
+        let [start, end] = [index, index + 1].map(|index| {
             self.changes
-                .at(place)
-                .map_or(self.past.len(), |it| self.past.place_of(it.owns_from))
+                .at(index)
+                .map_or(self.past.len(), |it| self.past.index_of(it.owns_from))
         });
         start..end
     }
 
     /// Those versions, with their key.
-    pub(super) fn owned_at(&self, place: u32) -> impl Iterator<Item = (&SharedBytes, &Version)> {
-        self.places_owned_at(place)
-            .filter_map(move |at| Some((&self.changes.at(place)?.key, &self.past.at(at)?.version)))
+    pub(super) fn owned_at(&self, index: u32) -> impl Iterator<Item = (&SharedBytes, &Version)> {
+        self.indexes_owned_at(index)
+            .filter_map(move |at| Some((&self.changes.at(index)?.key, &self.past.at(at)?.version)))
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Version> {
@@ -180,10 +180,10 @@ impl Versions {
             return None;
         }
         let (mut count, mut end) = (self.ranks(keys, from).len() as u64, self.past.len());
-        for listed in since.rev().filter_map(|it| self.changes.at(it)) {
+        for record in since.rev().filter_map(|it| self.changes.at(it)) {
             // A creation owns no version, a deletion two, and any other change one.
-            let start = self.past.place_of(listed.owns_from);
-            let (owned, key) = (mem::replace(&mut end, start) - start, listed.key.borrow());
+            let start = self.past.index_of(record.owns_from);
+            let (owned, key) = (mem::replace(&mut end, start) - start, record.key.borrow());
             if owned != 1 && keys.contains(key) && key >= from {
                 count = count + u64::from(owned) - 1;
             }
@@ -192,7 +192,7 @@ impl Versions {
     }
 
     /// The version before a living one. That one may be so old that the number names a version of another key by now.
-    fn before_living(&self, version: &Version) -> Number {
+    fn before_living(&self, version: &Version) -> ItemNumber {
         let is_listed = self
             .changes
             .at(0)
@@ -209,7 +209,7 @@ impl Versions {
         &'a self,
         keys: Keys<'k>,
         from: &'k [u8],
-    ) -> impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>, Number)> {
+    ) -> impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>, ItemNumber)> {
         let start = Key::of(keys.start().max(from));
         let deleted = self.deleted.range::<Key>((Included(start), Unbounded));
         let mut deleted = deleted
@@ -228,7 +228,7 @@ impl Versions {
     fn newest<'a>(
         &'a self,
         live: Option<&'a Version>,
-        past: Number,
+        past: ItemNumber,
         is_early: impl Fn(Position) -> bool + Copy,
     ) -> Option<&'a Version> {
         let is_meant = |it: &&Version| is_early(it.position());
@@ -273,7 +273,7 @@ impl Versions {
     pub(super) fn changes(&self, from: Position) -> impl Iterator<Item = (Position, &SharedBytes)> {
         let first = self.changes.partition_point(|it| it.position() < from);
         (first..)
-            .map_while(|place| self.changes.at(place))
+            .map_while(|index| self.changes.at(index))
             .map(|it| (it.position(), &it.key))
     }
 
@@ -291,18 +291,18 @@ impl Versions {
         first_of_each.min().unwrap_or(NEVER)
     }
 
-    fn list(&mut self, key: &SharedBytes, position: Position) {
-        let last = self.changes.last().map(Listed::position);
+    fn record_change(&mut self, key: &SharedBytes, position: Position) {
+        let last = self.changes.last().map(ChangeRecord::position);
         assert!(
             last < Some(position),
             "a change at {position:?} follows one at {last:?}"
         );
         self.changes
-            .push(Listed::new(position, key.clone(), self.past.end()));
+            .push(ChangeRecord::new(position, key.clone(), self.past.end()));
     }
 
     /// Moves a version that has lived to the past.
-    fn retire(&mut self, key: &SharedBytes, mut version: Version) -> Number {
+    fn retire(&mut self, key: &SharedBytes, mut version: Version) -> ItemNumber {
         version.previous = self.before_living(&version);
         self.live_bytes -= bytes_of(key, &version);
         self.past_bytes += bytes_of(key, &version);
@@ -317,7 +317,7 @@ impl Versions {
         lease: Option<i64>,
         position: Position,
     ) -> (i64, i64) {
-        self.list(key, position);
+        self.record_change(key, position);
         let known = self.live.get_mut(key);
         let old = known.as_deref();
         let old_lease = old.map_or(0, |it| it.lease);
@@ -353,7 +353,7 @@ impl Versions {
         let Some(old) = self.live.take(key) else {
             return 0;
         };
-        let (lease, deletion) = (old.lease, self.end_life(key, old, position));
+        let (lease, deletion) = (old.lease, self.record_deletion(key, old, position));
         self.deleted.insert(key.clone(), deletion);
         lease
     }
@@ -373,7 +373,7 @@ impl Versions {
             run.iter().for_each(|(key, _)| key.prefetch_counts());
             let deletions = Vec::from_iter(run.into_iter().map(|(key, old)| {
                 on_deleted(&key, old.lease);
-                let deletion = self.end_life(&key, old, *next);
+                let deletion = self.record_deletion(&key, old, *next);
                 next.change += 1;
                 (key, deletion)
             }));
@@ -383,13 +383,23 @@ impl Versions {
     }
 
     /// Records the deletion of a version that was taken from the living ones.
-    fn end_life(&mut self, key: &SharedBytes, old: Version, position: Position) -> Number {
-        self.list(key, position);
+    fn record_deletion(
+        &mut self,
+        key: &SharedBytes,
+        old: Version,
+        position: Position,
+    ) -> ItemNumber {
+        self.record_change(key, position);
         let previous = self.retire(key, old);
         self.add_deletion(key, position, previous)
     }
 
-    fn add_deletion(&mut self, key: &SharedBytes, position: Position, previous: Number) -> Number {
+    fn add_deletion(
+        &mut self,
+        key: &SharedBytes,
+        position: Position,
+        previous: ItemNumber,
+    ) -> ItemNumber {
         let deletion = Version {
             revision: position.revision,
             change: position.change,
@@ -412,7 +422,7 @@ impl Versions {
         } else if self.live.get(key).is_some() {
             self.delete(key, position);
         } else {
-            self.list(key, position);
+            self.record_change(key, position);
             let previous = self.deleted.get(key).copied();
             let deletion = self.add_deletion(key, position, previous.unwrap_or(self.past.none()));
             self.deleted.insert(key.clone(), deletion);
@@ -430,7 +440,7 @@ impl Versions {
     pub(super) fn reclaim(&mut self, revision: u64, mut count: usize) {
         while count > 0
             && self.has_changes_before(revision)
-            && let Some(Listed { key, .. }) = self.changes.pop()
+            && let Some(ChangeRecord { key, .. }) = self.changes.pop()
         {
             count -= 1;
             self.changes

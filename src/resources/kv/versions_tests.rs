@@ -3,7 +3,7 @@
 #![allow(clippy::cast_possible_truncation, reason = "the numbers are small")]
 
 use super::keys::{Keys, Position};
-use super::past::Version;
+use super::past_versions::Version;
 use super::sequence::Sequence;
 use super::versions::{Versions, version_bytes};
 use crate::shared_bytes::SharedBytes;
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 type Plain = (Position, u64, u64, i64, Vec<u8>);
 
 #[derive(Serialize, Deserialize)]
-struct Version4(#[serde(with = "super::stored")] Versions);
+struct Version4(#[serde(with = "super::versions_encoding")] Versions);
 
 fn plain(it: &Version) -> Plain {
     (

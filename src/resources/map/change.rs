@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 const OVERHEAD_BYTES: usize = 32;
 
 /// The most bytes of key and value that fit into an event.
-pub(super) const TOLD_BYTES_MAX: usize = EVENT_BYTES_MAX - OVERHEAD_BYTES;
+pub(super) const EVENT_PAYLOAD_BYTES_MAX: usize = EVENT_BYTES_MAX - OVERHEAD_BYTES;
 
 /// A change of a key that a session watches. A session gets each change once, however many of its watches cover it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ impl Change {
         new_version: u64,
         last_put: &'a mut Option<Self>,
     ) -> Cow<'a, Self> {
-        let Some(room) = TOLD_BYTES_MAX.checked_sub(new_key.len()) else {
+        let Some(space) = EVENT_PAYLOAD_BYTES_MAX.checked_sub(new_key.len()) else {
             return Cow::Owned(Self::Untold {
                 version: new_version,
             });
@@ -81,7 +81,7 @@ impl Change {
         };
         new_key.clone_into(key);
         *version = new_version;
-        match new_value.len() <= room {
+        match new_value.len() <= space {
             true => new_value.clone_into(value.get_or_insert_default()),
             false => *value = None,
         }

@@ -94,14 +94,14 @@ impl Answer<List<'_>> for Map {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         for (key, versioned) in self.with_prefix(query.prefix, query.after) {
             let value: &[u8] = versioned.value.borrow();
-            let told = value.len().min(query.value_bytes_max as usize);
+            let listed_bytes = value.len().min(query.value_bytes_max as usize);
             let listed = Listed {
                 key,
                 version: versioned.version,
                 value_bytes: value.len() as u64,
-                value: &value[..told],
+                value: &value[..listed_bytes],
             };
-            bytes += key.len() + told + LISTED_OVERHEAD_BYTES;
+            bytes += key.len() + listed_bytes + LISTED_OVERHEAD_BYTES;
             let is_full = entries.len() >= query.keys_max.max(1) as usize;
             if is_full || bytes > PAGE_BYTES_MAX && !entries.is_empty() {
                 let has_more = true;
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn of_a_value_as_much_comes_as_is_wanted() {
         let (host, session) = filled(&[b"k"], b"value");
-        let told = |value_bytes_max| {
+        let listed_bytes = |value_bytes_max| {
             let list = List {
                 prefix: b"",
                 after: None,
@@ -196,9 +196,9 @@ mod tests {
                 listed.value.to_vec()
             })
         };
-        assert_eq!(told(u32::MAX), b"value");
-        assert_eq!(told(5), b"value");
-        assert_eq!(told(3), b"val");
-        assert_eq!(told(0), b"");
+        assert_eq!(listed_bytes(u32::MAX), b"value");
+        assert_eq!(listed_bytes(5), b"value");
+        assert_eq!(listed_bytes(3), b"val");
+        assert_eq!(listed_bytes(0), b"");
     }
 }

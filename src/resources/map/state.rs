@@ -4,7 +4,7 @@
 //! piece, however large it is.
 
 use super::watchers::Watchers;
-use crate::pairs::Pairs;
+use crate::prefetched_map::PrefetchedMap;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::fmt;
@@ -42,7 +42,7 @@ const WATCHERS: u8 = 1;
 
 impl Serialize for State {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let entries = Pairs {
+        let entries = PrefetchedMap {
             count: self.entries.len(),
             pairs: || self.entries.iter(),
             prefetch: |key: &&SharedBytes, known: &&Versioned| {
@@ -57,9 +57,9 @@ impl Serialize for State {
     }
 }
 
-struct Parts;
+struct StateVisitor;
 
-impl<'de> Visitor<'de> for Parts {
+impl<'de> Visitor<'de> for StateVisitor {
     type Value = State;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -87,6 +87,6 @@ impl<'de> Visitor<'de> for Parts {
 
 impl<'de> Deserialize<'de> for State {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(3, Parts)
+        deserializer.deserialize_tuple(3, StateVisitor)
     }
 }

@@ -3,7 +3,7 @@
 //! A map keeps no old values. A watcher that was away finds what it missed by the versions of the keys that are there,
 //! and by the deletions that are remembered here.
 
-use super::change::TOLD_BYTES_MAX;
+use super::change::EVENT_PAYLOAD_BYTES_MAX;
 use crate::key::Key;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ const DELETED_OVERHEAD_BYTES: u64 = 64;
 
 /// Since version 4, a deleted key that fits into no event is remembered by this many bytes, so that it does not
 /// displace all others. Test: `one_long_key_does_not_displace_the_other_deletions`.
-pub(super) const CUT_KEY_BYTES: usize = TOLD_BYTES_MAX + 1;
+pub(super) const CUT_KEY_BYTES: usize = EVENT_PAYLOAD_BYTES_MAX + 1;
 
 /// Watches of an ended session that one callback removes, so that many sessions can end in one entry.
 const CLEARED_AT_ONCE: usize = 16;

@@ -1,13 +1,13 @@
 //! What each command and query does.
 
-use crate::queue::inquiries::{Identify, IsSuspect, ListDead};
-use crate::queue::machine::{Fate, Queues};
+use crate::queue::item_queries::{Identify, IsSuspect, ListDead};
+use crate::queue::machine::{Queues, Settlement};
 use crate::queue::operations::{
     Acknowledge, BATCH_ITEMS_MAX, Content, Delete, Extend, GiveBack, Item, LEASED_MAX, List,
     NAME_BYTES_MAX, Purge, Push, QUEUES_MAX, Read, Refused, Retried, Retry, Summary, TAKERS_MAX,
     Take, Taken,
 };
-use crate::queue::state::{Chore, Lane, Lease, Owner, Pile, Queue};
+use crate::queue::state::{DeferredTask, Lane, Lease, Owner, Pile, Queue};
 use crate::queue::store::{Key, Name, id_of};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -29,7 +29,7 @@ const RESIDUAL_BYTES_PER_ITEM: u64 = 40;
 /// While memory is tight, no more items are leased than this: each lease takes some.
 const TIGHT_LEASES_MAX: usize = 1_024;
 /// The room for items in the output of a take.
-const ROOM_BYTES: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
+const BATCH_BYTES_MAX: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
 
 operations! { Queues {
     described by crate::json;
@@ -50,7 +50,7 @@ operations! { Queues {
 } }
 
 /// The log time after a delay, which is cut to what a timer can wait.
-fn after(time: LogTime, delay: Duration) -> u64 {
+fn time_after(time: LogTime, delay: Duration) -> u64 {
     let delay_ns = u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX);
     time.number().saturating_add(delay_ns.min(TIMER_NS_MAX))
 }
@@ -78,22 +78,22 @@ fn batch_size(count: impl TryInto<usize>) -> usize {
 struct Batch {
     items: Vec<Item>,
     keys: Vec<Key>,
-    room_bytes: usize,
+    free_bytes: usize,
 }
 
 impl Batch {
     /// Returns whether the item has fitted.
     fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
-        let is_left_out = FRAMING_BYTES + bytes.len() > ROOM_BYTES;
+        let is_left_out = FRAMING_BYTES + bytes.len() > BATCH_BYTES_MAX;
         // The taker must fetch what is left out before its lease ends. So a batch has about a mebibyte of that.
         let (cost, bytes) = match is_left_out {
-            true => ((bytes.len() / 16).min(ROOM_BYTES), &[][..]),
+            true => ((bytes.len() / 16).min(BATCH_BYTES_MAX), &[][..]),
             false => (FRAMING_BYTES + bytes.len(), bytes),
         };
-        let Some(room_bytes) = self.room_bytes.checked_sub(cost) else {
+        let Some(free_bytes) = self.free_bytes.checked_sub(cost) else {
             return false;
         };
-        self.room_bytes = room_bytes;
+        self.free_bytes = free_bytes;
         self.keys.push(key);
         self.items.push(Item {
             id: key.id,
@@ -148,7 +148,7 @@ impl Queues {
         let run = self.state.run_of(&name, index.number());
         let queue = self.state.queues.get(&name);
         let cursors = queue.map(|queue| (queue.cursor, queue.last_due));
-        let due_ns = after(time, push.delay);
+        let due_ns = time_after(time, push.delay);
         let items = parts.map(|part| {
             let (id, bytes) = (id_of(index, part), push.items[usize::from(part)]);
             (Key { run, due_ns, id }, keep.part(part, bytes.into()))
@@ -161,13 +161,13 @@ impl Queues {
         let mut batch = Batch {
             items: Vec::new(),
             keys: Vec::new(),
-            room_bytes: ROOM_BYTES,
+            free_bytes: BATCH_BYTES_MAX,
         };
         let Some(mut queue) = self.state.queues.get(&lane.name).copied() else {
             return batch;
         };
-        let (pile, mut spots) = (queue.pile_mut(lane.dead), Vec::new());
-        for (spot @ (_, due_ns, key), tries) in self.state.pile(pile.id).take(count) {
+        let (pile, mut pile_keys) = (queue.pile_mut(lane.dead), Vec::new());
+        for (pile_key @ (_, due_ns, key), tries) in self.state.pile(pile.id).take(count) {
             let bytes = self.store.bytes(key);
             let is_alone = self.notes.suspects.contains_key(&key.id);
             let must_wait = is_alone && !batch.items.is_empty();
@@ -176,18 +176,18 @@ impl Queues {
                 || bytes.is_some_and(|bytes| !batch.try_add(key, tries, bytes))
             {
                 // An item that has returned is not overtaken by fresh ones.
-                batch.room_bytes *= usize::from(due_ns > now_ns);
+                batch.free_bytes *= usize::from(due_ns > now_ns);
                 break;
             }
-            spots.push(spot);
+            pile_keys.push(pile_key);
             if is_alone && bytes.is_some() {
-                batch.room_bytes = 0;
+                batch.free_bytes = 0;
                 break;
             }
         }
-        pile.count -= spots.len() as u64;
-        for spot in spots {
-            pile.delayed -= u64::from(self.state.unpile(&lane.name, spot));
+        pile.count -= pile_keys.len() as u64;
+        for pile_key in pile_keys {
+            pile.delayed -= u64::from(self.state.unpile(&lane.name, pile_key));
         }
         let piled = batch.items.len();
         let fresh_max = if lane.dead { 0 } else { count - piled };
@@ -209,21 +209,24 @@ impl Queues {
     }
 
     /// Leaves the items of a lane to the chores, and begins it anew. Returns their number.
-    fn empty(&mut self, Lane { name, dead }: Lane, context: &Context<Self>) -> Option<u64> {
+    fn purge_lane(&mut self, Lane { name, dead }: Lane, context: &Context<Self>) -> Option<u64> {
         let (index, now_ns) = (context.index().number(), context.time().number());
         let state = &mut self.state;
         let queue = state.queues.get_mut(&name)?;
         let pile = core::mem::replace(queue.pile_mut(dead), Pile::new(index, dead));
-        let chore = Chore::DropPile(name.clone(), pile.id);
-        state.chores.insert((now_ns, chore), ());
+        let task = DeferredTask::DropPile(name.clone(), pile.id);
+        state.tasks.insert((now_ns, task), ());
         if dead {
             return Some(pile.count);
         }
         let cursor = core::mem::replace(&mut queue.cursor, Key::start_of(index));
         queue.last_due = queue.cursor;
-        let (old, chore) = (Reverse(cursor.run), Chore::DropRun(name.clone(), cursor));
+        let (old, task) = (
+            Reverse(cursor.run),
+            DeferredTask::DropRun(name.clone(), cursor),
+        );
         state.old_runs.insert((name.clone(), old), ());
-        state.chores.insert((now_ns, chore), ());
+        state.tasks.insert((now_ns, task), ());
         self.store.spend_delayed(&name, u64::MAX);
         self.count_due(&name, now_ns);
         Some(pile.count + self.store.spend_fresh(&name, u64::MAX))
@@ -281,12 +284,12 @@ impl Apply<Take<'_>> for Queues {
         let (take, fence) = (commit.command, context.serial());
         let session = commit.session.map_or(0, SessionId::number);
         let lane = lane_of(take.queue, take.dead)?;
-        let room = LEASED_MAX.saturating_sub(self.state.leased.len());
-        if room == 0 {
+        let capacity = LEASED_MAX.saturating_sub(self.state.leased.len());
+        if capacity == 0 {
             return Err(Refused::TooManyLeased);
         }
         self.note_era(context);
-        let count = batch_size(take.count).min(room);
+        let count = batch_size(take.count).min(capacity);
         let Batch { items, keys, .. } = self.choose(&lane, count, commit.time.number());
         let state = &mut self.state;
         state.stop_waiting(session, &lane);
@@ -295,7 +298,7 @@ impl Apply<Take<'_>> for Queues {
                 lane: lane.clone(),
                 queue: queue.id,
                 session,
-                end_ns: after(commit.time, take.lease),
+                end_ns: time_after(commit.time, take.lease),
                 count: items.len(),
             };
             state.add_lease(fence, lease);
@@ -323,7 +326,7 @@ impl Apply<Acknowledge> for Queues {
 
     fn apply(&mut self, commit: Commit<Acknowledge>, context: &mut Context<Self>) -> Self::Output {
         check_batch(&commit.command.receipts)?;
-        Ok(self.settle(&commit.command.receipts, Fate::Done, context))
+        Ok(self.settle(&commit.command.receipts, Settlement::Acknowledged, context))
     }
 }
 
@@ -335,10 +338,10 @@ impl Apply<GiveBack> for Queues {
     fn apply(&mut self, commit: Commit<GiveBack>, context: &mut Context<Self>) -> Self::Output {
         let back = commit.command;
         check_batch(&back.receipts)?;
-        let (due_ns, was_tried) = (after(commit.time, back.delay), back.was_tried);
+        let (due_ns, was_tried) = (time_after(commit.time, back.delay), back.was_tried);
         let settled = self.settle(
             &back.receipts,
-            Fate::Back {
+            Settlement::Returned {
                 due_ns,
                 was_tried,
                 is_suspect: false,
@@ -361,7 +364,7 @@ impl Apply<Extend> for Queues {
             return false;
         };
         self.state.remove_lease(fence);
-        lease.end_ns = after(commit.time, time);
+        lease.end_ns = time_after(commit.time, time);
         self.state.add_lease(fence, lease);
         self.set_timer(context);
         true
@@ -378,17 +381,17 @@ impl Apply<Retry<'_>> for Queues {
         let state = &mut self.state;
         let mut queue = *state.queues.get(&lane.name)?;
         let dead = state.pile(queue.pile(true).id);
-        let spots: Vec<_> = dead.take(batch_size(commit.command.count)).collect();
-        for (spot, _) in &spots {
-            state.piled.remove(spot);
-            let returned = (queue.pile(false).id, commit.time.number(), spot.2);
+        let pile_keys: Vec<_> = dead.take(batch_size(commit.command.count)).collect();
+        for (pile_key, _) in &pile_keys {
+            state.piled.remove(pile_key);
+            let returned = (queue.pile(false).id, commit.time.number(), pile_key.2);
             state.piled.insert(returned, 0);
         }
-        let moved = spots.len() as u64;
+        let moved = pile_keys.len() as u64;
         queue.pile_mut(true).count -= moved;
         queue.pile_mut(false).count += moved;
         state.queues.insert(lane.name.clone(), queue);
-        self.wake(&lane, spots.len(), context);
+        self.wake(&lane, pile_keys.len(), context);
         self.set_timer(context);
         let left = queue.pile(true).count;
         Some(Retried { moved, left })
@@ -402,8 +405,8 @@ impl Apply<Purge<'_>> for Queues {
 
     fn apply(&mut self, commit: Commit<Purge<'_>>, context: &mut Context<Self>) -> Option<u64> {
         let Purge { queue, dead } = commit.command;
-        let count = self.empty(lane_of(queue, dead).ok()?, context)?;
-        self.work(context);
+        let count = self.purge_lane(lane_of(queue, dead).ok()?, context)?;
+        self.run_due_tasks(context);
         Some(count)
     }
 }
@@ -415,11 +418,12 @@ impl Apply<Delete<'_>> for Queues {
 
     fn apply(&mut self, commit: Commit<Delete<'_>>, context: &mut Context<Self>) -> Option<u64> {
         let lane = |dead| lane_of(commit.command.queue, dead).ok();
-        let count = self.empty(lane(false)?, context)? + self.empty(lane(true)?, context)?;
+        let count =
+            self.purge_lane(lane(false)?, context)? + self.purge_lane(lane(true)?, context)?;
         let queue = self.state.queues.take(&lane(false)?.name)?;
-        let chore = Chore::EndAllOf(Owner::Queue(queue.id));
-        self.state.chores.insert((commit.time.number(), chore), ());
-        self.work(context);
+        let task = DeferredTask::EndAllOf(Owner::Queue(queue.id));
+        self.state.tasks.insert((commit.time.number(), task), ());
+        self.run_due_tasks(context);
         Some(count + queue.leased)
     }
 }

@@ -1,7 +1,7 @@
 //! The machine: how items move between queue, lease and pile, and the work of its one timer.
 
 use crate::queue::operations::{BATCH_ITEMS_MAX, Limits, QUEUES_MAX, Ready, Receipt};
-use crate::queue::state::{Chore, Lane, Notes, Owner, Queue, State};
+use crate::queue::state::{DeferredTask, Lane, Notes, Owner, Queue, State};
 use crate::queue::store::{Key, Name, Store};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -38,9 +38,9 @@ pub struct Queues {
 
 /// What becomes of a leased item.
 #[derive(Clone, Copy)]
-pub(super) enum Fate {
-    Done,
-    Back {
+pub(super) enum Settlement {
+    Acknowledged,
+    Returned {
         due_ns: u64,
         was_tried: bool,
         is_suspect: bool,
@@ -52,7 +52,7 @@ impl Queues {
     pub(super) fn settle(
         &mut self,
         receipts: &[Receipt],
-        fate: Fate,
+        settlement: Settlement,
         context: &mut Context<Self>,
     ) -> Vec<bool> {
         let mut settled = Vec::with_capacity(receipts.len());
@@ -60,10 +60,10 @@ impl Queues {
             let lease = self.state.lease(of_lease[0].fence);
             let name = lease.map(|it| it.lane.name.clone());
             for receipt in of_lease {
-                let was_leased = self.unlease(*receipt, fate, context.time().number());
+                let was_leased = self.unlease(*receipt, settlement, context.time().number());
                 settled.push(was_leased && name.is_some());
             }
-            if let (Some(name), Fate::Back { .. }) = (name, fate) {
+            if let (Some(name), Settlement::Returned { .. }) = (name, settlement) {
                 for dead in [false, true] {
                     let name = name.clone();
                     self.wake(&Lane { name, dead }, of_lease.len(), context);
@@ -74,7 +74,12 @@ impl Queues {
     }
 
     /// Returns whether the item was under this lease. An item of a deleted queue is released, whatever its fate.
-    fn unlease(&mut self, Receipt { fence, id }: Receipt, fate: Fate, now_ns: u64) -> bool {
+    fn unlease(
+        &mut self,
+        Receipt { fence, id }: Receipt,
+        settlement: Settlement,
+        now_ns: u64,
+    ) -> bool {
         let state = &mut self.state;
         let Some((key, tries)) = state.leased.take(&(fence, id)) else {
             return false;
@@ -89,11 +94,11 @@ impl Queues {
         let queue = state.queues.get_mut(&lease.lane.name);
         if let Some(queue) = queue.filter(|it| it.id == lease.queue) {
             queue.leased -= 1;
-            if let Fate::Back {
+            if let Settlement::Returned {
                 due_ns,
                 was_tried,
                 is_suspect,
-            } = fate
+            } = settlement
             {
                 let tries = tries - u32::from(!was_tried);
                 let dead = lease.lane.dead || (1..=tries.into()).contains(&self.limits.tries_max);
@@ -108,8 +113,8 @@ impl Queues {
                 state.piled.insert((pile.id, due_ns, key), tries);
                 if due_ns > now_ns {
                     pile.delayed += 1;
-                    let chore = Chore::EndDelay(lease.lane.name, pile.id, id);
-                    state.chores.insert((due_ns, chore), ());
+                    let task = DeferredTask::EndDelay(lease.lane.name, pile.id, id);
+                    state.tasks.insert((due_ns, task), ());
                 }
                 return true;
             }
@@ -147,12 +152,12 @@ impl Queues {
             (queue.last_due, count) = (key, count + 1);
         }
         self.store.spend_delayed(name, count as u64);
-        let chore = |at_ns| (at_ns, Chore::CountDue(name.clone()));
+        let task = |at_ns| (at_ns, DeferredTask::CountDue(name.clone()));
         if let Some(before_ns) = core::mem::replace(&mut queue.next_due_ns, next_due_ns) {
-            self.state.chores.remove(&chore(before_ns));
+            self.state.tasks.remove(&task(before_ns));
         }
         if let Some(at_ns) = next_due_ns {
-            self.state.chores.insert(chore(at_ns), ());
+            self.state.tasks.insert(task(at_ns), ());
         }
         count
     }
@@ -197,33 +202,33 @@ impl Queues {
     }
 
     /// Does a slice of the chores that are due. One that is not finished goes behind the others.
-    pub(super) fn work(&mut self, context: &mut Context<Self>) {
+    pub(super) fn run_due_tasks(&mut self, context: &mut Context<Self>) {
         let (now_ns, mut left) = (context.time().number(), SLICE_ITEMS);
         while left > 0
-            && let Some((first, ())) = self.state.chores.first()
+            && let Some((first, ())) = self.state.tasks.first()
             && first.0 <= now_ns
         {
             let first = first.clone();
-            self.state.chores.remove(&first);
-            let (cost, is_finished) = self.work_on(&first.1, left, context);
+            self.state.tasks.remove(&first);
+            let (cost, is_finished) = self.run_task(&first.1, left, context);
             left = left.saturating_sub(cost.max(1));
             if !is_finished {
-                self.state.chores.insert((now_ns, first.1), ());
+                self.state.tasks.insert((now_ns, first.1), ());
             }
         }
         self.set_timer(context);
     }
 
     /// Returns how many items the step was worth, and whether the chore is finished.
-    fn work_on(
+    fn run_task(
         &mut self,
-        chore: &Chore,
+        task: &DeferredTask,
         left: usize,
         context: &mut Context<Self>,
     ) -> (usize, bool) {
-        match chore {
-            Chore::EndLease(fence) => (self.end_lease(*fence, context), true),
-            Chore::EndAllOf(owner) => {
+        match task {
+            DeferredTask::EndLease(fence) => (self.end_lease(*fence, context), true),
+            DeferredTask::EndAllOf(owner) => {
                 if let Some(fence) = self.state.first_lease(*owner) {
                     return (self.end_lease(fence, context), false);
                 }
@@ -236,27 +241,27 @@ impl Queues {
                 }
                 (1, true)
             }
-            Chore::Wake(lane) => {
+            DeferredTask::Wake(lane) => {
                 self.wake(lane, WOKEN_MAX, context);
                 (WOKEN_MAX, true)
             }
-            Chore::DropRun(name, cursor) => {
+            DeferredTask::DropRun(name, cursor) => {
                 let keys = self.store.after(*cursor).take(left);
                 let keys: Vec<Key> = keys.map(|(key, _)| key).collect();
                 keys.iter().for_each(|key| self.store.release(name, *key));
                 self.forget_empty_run(name, cursor.run);
                 (keys.len(), keys.len() < left)
             }
-            Chore::DropPile(name, pile) => {
-                let spots: Vec<_> = self.state.pile(*pile).take(left).collect();
-                for (spot, _) in &spots {
-                    self.state.unpile(name, *spot);
-                    self.release(name, spot.2);
+            DeferredTask::DropPile(name, pile) => {
+                let pile_keys: Vec<_> = self.state.pile(*pile).take(left).collect();
+                for (pile_key, _) in &pile_keys {
+                    self.state.unpile(name, *pile_key);
+                    self.release(name, pile_key.2);
                 }
-                (spots.len(), spots.len() < left)
+                (pile_keys.len(), pile_keys.len() < left)
             }
-            Chore::CountDue(name) => (self.count_due(name, context.time().number()), true),
-            Chore::EndDelay(name, pile, _) => {
+            DeferredTask::CountDue(name) => (self.count_due(name, context.time().number()), true),
+            DeferredTask::EndDelay(name, pile, _) => {
                 let queue = self.state.queues.get_mut(name);
                 if let Some(queue) = queue.filter(|it| it.pile(false).id == *pile) {
                     queue.pile_mut(false).delayed -= 1;
@@ -275,7 +280,7 @@ impl Queues {
         let (due_ns, was_tried) = (context.time().number(), !is_suspect || receipts.len() == 1);
         self.settle(
             &receipts,
-            Fate::Back {
+            Settlement::Returned {
                 due_ns,
                 was_tried,
                 is_suspect,
@@ -289,7 +294,7 @@ impl Queues {
     /// at each acknowledgement.
     pub(super) fn set_timer(&mut self, context: &mut Context<Self>) {
         let now_ns = context.time().number();
-        let Some(&(due_ns, _)) = self.state.chores.first().map(|(first, ())| first) else {
+        let Some(&(due_ns, _)) = self.state.tasks.first().map(|(first, ())| first) else {
             return;
         };
         if !(now_ns + 1..=due_ns).contains(&self.state.timer_ns) {
@@ -328,14 +333,14 @@ impl Machine for Queues {
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
         let (state, owner) = (&mut self.state, Owner::Session(session.number()));
         if state.first_lease(owner).is_some() || state.first_wait(session.number()).is_some() {
-            let chore = (context.time().number(), Chore::EndAllOf(owner));
-            state.chores.insert(chore, ());
+            let task = (context.time().number(), DeferredTask::EndAllOf(owner));
+            state.tasks.insert(task, ());
             self.set_timer(context);
         }
     }
 
     fn on_timer(&mut self, _: TimerKey, context: &mut Context<Self>) {
-        self.work(context);
+        self.run_due_tasks(context);
     }
 
     fn digest(&self, digest: &mut Digest) {

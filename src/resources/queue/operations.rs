@@ -447,9 +447,9 @@ fn each_whole<S: Serializer>(items: &[&[u8]], serializer: S) -> Result<S::Ok, S:
 
 /// Reads the bytes as one piece. By default, serde reads a vector byte by byte.
 fn copied<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-    struct Copied;
+    struct BytesVisitor;
 
-    impl Visitor<'_> for Copied {
+    impl Visitor<'_> for BytesVisitor {
         type Value = Vec<u8>;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -461,5 +461,5 @@ fn copied<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Erro
         }
     }
 
-    deserializer.deserialize_byte_buf(Copied)
+    deserializer.deserialize_byte_buf(BytesVisitor)
 }

@@ -1,9 +1,9 @@
 //! Queues: who gets which item and when, and what stays in the log and in a checkpoint.
 
-use super::inquiries::{Identify, IsSuspect, ListDead};
+use super::item_queries::{Identify, IsSuspect, ListDead};
 use super::machine::Queues;
 use super::operations::*;
-use super::state::Chore;
+use super::state::DeferredTask;
 use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -84,9 +84,9 @@ impl Queues {
             let piles = [false, true].map(|dead| queue.pile(dead));
             for pile in piles {
                 assert_eq!(pile.count, self.state.pile(pile.id).count() as u64);
-                let chores = self.state.chores.iter().map(|(it, ())| &it.1);
-                let delays =
-                    chores.filter(|it| matches!(it, Chore::EndDelay(_, id, _) if *id == pile.id));
+                let chores = self.state.tasks.iter().map(|(it, ())| &it.1);
+                let delays = chores
+                    .filter(|it| matches!(it, DeferredTask::EndDelay(_, id, _) if *id == pile.id));
                 assert_eq!(pile.delayed, delays.count() as u64);
             }
             let leases = self.state.leases.iter().filter(|it| it.1.queue == queue.id);
@@ -356,7 +356,7 @@ fn delayed_items_are_counted_apart_until_they_are_due_or_purged() {
     }
     assert_eq!(scene.call(&Purge::waiting(JOBS)), Some(4));
     assert_eq!(counts(&scene), (0, 0));
-    assert!(scene.host.machine().state.chores.first().is_none());
+    assert!(scene.host.machine().state.tasks.first().is_none());
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub(super) struct Lane {
 pub(super) struct Pile {
     pub(super) id: u64,
     pub(super) count: u64,
-    /// Those of them that have a [`Chore::EndDelay`].
+    /// Those of them that have a [`DeferredTask::EndDelay`].
     pub(super) delayed: u64,
 }
 
@@ -37,7 +37,7 @@ impl Pile {
 }
 
 /// The pile of an item, the log time from which it can be taken again, and its key.
-pub(super) type Spot = (u64, u64, Key);
+pub(super) type PileKey = (u64, u64, Key);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Queue {
@@ -47,7 +47,7 @@ pub(super) struct Queue {
     pub(super) cursor: Key,
     /// The items behind this key count as delayed. It is never before the cursor.
     pub(super) last_due: Key,
-    /// The time of its one [`Chore::CountDue`].
+    /// The time of its one [`DeferredTask::CountDue`].
     pub(super) next_due_ns: Option<u64>,
     /// The returned items, and the dead ones.
     piles: [Pile; 2],
@@ -95,7 +95,7 @@ pub(super) enum Owner {
 
 /// Work that waits for its time, or is too much for one callback.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Chore {
+pub(super) enum DeferredTask {
     /// The lease with this fence has run out.
     EndLease(u64),
     /// A session has ended, or a queue was deleted.
@@ -119,7 +119,7 @@ pub struct State {
     /// The runs that have ended and still have items, the newest of a name first.
     pub(super) old_runs: shared::Map<(Name, Reverse<u64>), ()>,
     /// The tries of each returned or dead item.
-    pub(super) piled: shared::Map<Spot, u32>,
+    pub(super) piled: shared::Map<PileKey, u32>,
     /// By fence.
     pub(super) leases: shared::Map<u64, Lease>,
     /// Key and tries of each leased item, by fence and id.
@@ -130,26 +130,28 @@ pub struct State {
     pub(super) takers: shared::Map<(Lane, u64), u64>,
     /// That index, by session and lane.
     pub(super) waits: shared::Map<(u64, Lane), u64>,
-    /// The time of the one [`Chore::Wake`] of a lane.
+    /// The time of the one [`DeferredTask::Wake`] of a lane.
     pub(super) alarms: shared::Map<Lane, u64>,
     /// By the log time at which they are due.
-    pub(super) chores: shared::Map<(u64, Chore), ()>,
+    pub(super) tasks: shared::Map<(u64, DeferredTask), ()>,
     /// The log time for which the timer was last set.
     pub(super) timer_ns: u64,
 }
 
 impl State {
     /// The items of a pile in their order, with their tries.
-    pub(super) fn pile(&self, id: u64) -> impl Iterator<Item = (Spot, u32)> {
+    pub(super) fn pile(&self, id: u64) -> impl Iterator<Item = (PileKey, u32)> {
         let all = (id, 0, Key::default())..(id + 1, 0, Key::default());
-        self.piled.range(all).map(|(spot, tries)| (*spot, *tries))
+        self.piled
+            .range(all)
+            .map(|(pile_key, tries)| (*pile_key, *tries))
     }
 
     /// Takes an item out of its pile. Returns whether it has still counted as delayed.
-    pub(super) fn unpile(&mut self, name: &Name, spot @ (pile, due_ns, key): Spot) -> bool {
-        self.piled.remove(&spot);
-        let chore = Chore::EndDelay(name.clone(), pile, key.id);
-        self.chores.take(&(due_ns, chore)).is_some()
+    pub(super) fn unpile(&mut self, name: &Name, pile_key @ (pile, due_ns, key): PileKey) -> bool {
+        self.piled.remove(&pile_key);
+        let task = DeferredTask::EndDelay(name.clone(), pile, key.id);
+        self.tasks.take(&(due_ns, task)).is_some()
     }
 
     /// The run to which the push at `index` went.
@@ -196,8 +198,8 @@ impl State {
         for owner in [Owner::Session(lease.session), Owner::Queue(lease.queue)] {
             self.owned.insert((owner, fence), ());
         }
-        let end = (lease.end_ns, Chore::EndLease(fence));
-        self.chores.insert(end, ());
+        let end = (lease.end_ns, DeferredTask::EndLease(fence));
+        self.tasks.insert(end, ());
         self.leases.insert(fence, lease);
     }
 
@@ -206,18 +208,21 @@ impl State {
         for owner in [Owner::Session(lease.session), Owner::Queue(lease.queue)] {
             self.owned.remove(&(owner, fence));
         }
-        self.chores.remove(&(lease.end_ns, Chore::EndLease(fence)));
+        self.tasks
+            .remove(&(lease.end_ns, DeferredTask::EndLease(fence)));
         Some(lease)
     }
 
     /// Replaces the alarm of a lane.
     pub(super) fn set_alarm(&mut self, lane: &Lane, at_ns: Option<u64>) {
         if let Some(before_ns) = self.alarms.take(lane) {
-            self.chores.remove(&(before_ns, Chore::Wake(lane.clone())));
+            self.tasks
+                .remove(&(before_ns, DeferredTask::Wake(lane.clone())));
         }
         if let Some(at_ns) = at_ns {
             self.alarms.insert(lane.clone(), at_ns);
-            self.chores.insert((at_ns, Chore::Wake(lane.clone())), ());
+            self.tasks
+                .insert((at_ns, DeferredTask::Wake(lane.clone())), ());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The operations on keys and leases that name their caller. They need version 3 of the machine.
 
-use super::accounts::demand;
+use super::accounts::require;
 use super::auth::{Access, As, Caller};
 use super::bounds::{DIRECT_STEPS_MAX, PUTS_MAX, RENEWALS_MAX};
 use super::commands::{
@@ -9,7 +9,7 @@ use super::commands::{
 use super::keys::{Keys, Position};
 use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
 use super::queries::{Attached, ChangePage, Changes, Leases, Page, Range, Standing, Value};
-use super::reading::{PAGE_VISITS_MAX, Previous};
+use super::query_answers::{PAGE_VISITS_MAX, PreviousVersion};
 use super::rights::Rights;
 use super::transaction::Bounds;
 use alloc::vec::Vec;
@@ -114,7 +114,7 @@ impl Kv {
         }
         Ok(self
             .rights(caller)?
-            .demand_transaction(transaction, &self.state.leases)?)
+            .require_transaction(transaction, &self.state.leases)?)
     }
 
     pub(super) fn commit_as(
@@ -123,7 +123,7 @@ impl Kv {
         transaction: &Transaction<'_>,
         context: &mut Context<Self>,
     ) -> Result<Committed, Refused> {
-        if !self.paused.is_any() {
+        if !self.paused.has_work() {
             self.admit(caller, transaction)?;
         }
         self.commit(&transaction.txn, Bounds::WIDE, context)
@@ -148,9 +148,9 @@ impl Apply<As<'_, Transaction<'_>>> for Kv {
         commit: Commit<As<'_, Transaction<'_>>>,
         context: &mut Context<Self>,
     ) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let As(caller, transaction) = &commit.command;
-            demand(
+            require(
                 transaction.txn.steps.len() <= DIRECT_STEPS_MAX,
                 Refused::TooLarge,
             )?;
@@ -165,9 +165,9 @@ impl Apply<PutAs<'_>> for Kv {
     const SINCE: u32 = 4;
 
     fn apply(&mut self, commit: Commit<PutAs<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let PutAs(puts) = &commit.command;
-            demand(puts.len() <= PUTS_MAX, Refused::TooLarge)?;
+            require(puts.len() <= PUTS_MAX, Refused::TooLarge)?;
             let mut transaction = Transaction::from(Txn::default());
             let mut revisions = Vec::with_capacity(puts.len());
             for puts in puts.chunks(PREFETCHED_KEYS) {
@@ -178,7 +178,7 @@ impl Apply<PutAs<'_>> for Kv {
                     transaction.txn.steps.clear();
                     transaction.txn.steps.push(Step::Put(put));
                     let committed = kv.commit_as(caller, &transaction, context);
-                    assert!(!kv.paused.is_any(), "one put fits into a slice");
+                    assert!(!kv.paused.has_work(), "one put fits into a slice");
                     revisions.push(committed.map(|it| it.revision));
                 }
             }
@@ -198,7 +198,7 @@ impl Apply<As<'_, Grant>> for Kv {
         context: &mut Context<Self>,
     ) -> Self::Output {
         let As(caller, grant) = commit.command;
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             kv.note_door(caller, context);
             kv.grant(caller, grant, context)
         })
@@ -225,7 +225,7 @@ impl Apply<As<'_, Revoke>> for Kv {
         context: &mut Context<Self>,
     ) -> Self::Output {
         let As(caller, Revoke(id)) = commit.command;
-        self.around(context, |kv, context| kv.revoke(caller, id, context))
+        self.run_callback(context, |kv, context| kv.revoke(caller, id, context))
     }
 }
 
@@ -235,14 +235,14 @@ impl Apply<RenewAs<'_>> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<RenewAs<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let RenewAs(leases) = &commit.command;
-            demand(leases.len() <= RENEWALS_MAX, Refused::TooLarge)?;
+            require(leases.len() <= RENEWALS_MAX, Refused::TooLarge)?;
             kv.note_door(leases.first().map_or(Caller::Owner, |it| it.0), context);
             let revision = kv.state.history.revision();
             let renew = |&(caller, id): &(Caller<'_>, i64)| {
                 kv.rights(caller)?
-                    .demand_lease(Access::Write, &kv.state.leases, id)?;
+                    .require_lease(Access::Write, &kv.state.leases, id)?;
                 Ok(kv.renew(id, context))
             };
             Ok((revision, leases.iter().map(renew).collect()))
@@ -262,7 +262,7 @@ impl Apply<As<'_, Compact>> for Kv {
         context: &mut Context<Self>,
     ) -> Self::Output {
         let As(caller, Compact(revision)) = commit.command;
-        self.around(context, |kv, _| kv.compact(caller, revision))
+        self.run_callback(context, |kv, _| kv.compact(caller, revision))
     }
 }
 
@@ -273,9 +273,9 @@ impl Apply<As<'_, Pin>> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<As<'_, Pin>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
+        self.run_callback(context, |kv, _| {
             let As(caller, Pin(is_pinned)) = commit.command;
-            kv.rights(caller)?.demand_root()?;
+            kv.rights(caller)?.require_root()?;
             kv.state.added.pins.remove(&session_of(&commit));
             if is_pinned {
                 kv.state.added.pins.insert(session_of(&commit), ());
@@ -294,7 +294,7 @@ impl Answer<As<'_, Range<'_>>> for Kv {
     type Output<'a> = Result<Page<'a>, Refused>;
 
     fn answer<'a>(&'a self, As(caller, range): As<'_, Range<'_>>, _: &View) -> Self::Output<'a> {
-        self.rights(caller)?.demand(Access::Read, range.keys)?;
+        self.rights(caller)?.require(Access::Read, range.keys)?;
         self.range(&range, usize::MAX)
     }
 }
@@ -303,8 +303,8 @@ impl Answer<As<'_, Changes<'_>>> for Kv {
     type Output<'a> = Result<ChangePage<'a>, Refused>;
 
     fn answer<'a>(&'a self, As(caller, query): As<'_, Changes<'_>>, _: &View) -> Self::Output<'a> {
-        self.rights(caller)?.demand(Access::Read, query.keys)?;
-        self.changes(&query, Previous::OfChange)
+        self.rights(caller)?.require(Access::Read, query.keys)?;
+        self.changes(&query, PreviousVersion::OfChange)
     }
 }
 
@@ -314,7 +314,7 @@ impl Answer<Follow<'_>> for Kv {
     fn answer<'a>(&'a self, Follow(query): Follow<'_>, _: &View) -> Self::Output<'a> {
         (
             self.state.added.accounts.epoch(),
-            self.changes(&query, Previous::OfRevision),
+            self.changes(&query, PreviousVersion::OfRevision),
         )
     }
 }
@@ -324,7 +324,7 @@ impl Answer<As<'_, Value<'_>>> for Kv {
 
     fn answer<'a>(&'a self, As(caller, query): As<'_, Value<'_>>, _: &View) -> Self::Output<'a> {
         self.rights(caller)?
-            .demand(Access::Read, Keys::One(query.key))?;
+            .require(Access::Read, Keys::One(query.key))?;
         self.value(&query)
     }
 }
@@ -353,7 +353,7 @@ impl Answer<As<'_, Leases>> for Kv {
     ) -> Self::Output<'a> {
         let (rights, leases) = (self.rights(caller)?, &self.state.leases);
         let check = |(id, ttl_seconds): (i64, u64)| {
-            rights.demand_lease(Access::Read, leases, id)?;
+            rights.require_lease(Access::Read, leases, id)?;
             Ok((id, ttl_seconds))
         };
         leases.from(from).take(PAGE_VISITS_MAX).map(check).collect()
@@ -365,7 +365,7 @@ impl Answer<As<'_, Attached<'_>>> for Kv {
 
     fn answer<'a>(&'a self, As(caller, query): As<'_, Attached<'_>>, _: &View) -> Self::Output<'a> {
         self.rights(caller)?
-            .demand_lease(Access::Read, &self.state.leases, query.0)?;
+            .require_lease(Access::Read, &self.state.leases, query.0)?;
         Ok(self.attached(query))
     }
 }
@@ -381,7 +381,7 @@ impl Answer<Overview> for Kv {
             has_users: added.accounts.is_enabled,
             account_changes: added.accounts.changes,
             rights_epoch: added.accounts.epoch(),
-            is_full: self.check_room(added.refused_bytes).is_err(),
+            is_full: self.check_capacity(added.refused_bytes).is_err(),
         }
     }
 }

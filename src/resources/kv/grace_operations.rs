@@ -44,7 +44,7 @@ impl Apply<As<'_, GrantWithGrace>> for Kv {
         context: &mut Context<Self>,
     ) -> Self::Output {
         let As(caller, GrantWithGrace(grant)) = commit.command;
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let granted = kv.grant(caller, grant, context);
             granted.inspect(|it| kv.state.grace.entitle(it.id))
         })
@@ -59,7 +59,7 @@ impl Apply<Attend> for Kv {
 
     fn apply(&mut self, commit: Commit<Attend>, context: &mut Context<Self>) -> u64 {
         let now_ns = context.time().number();
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             kv.move_deadlines(context, |kv| {
                 let state = &mut kv.state;
                 state

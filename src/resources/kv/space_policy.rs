@@ -4,9 +4,9 @@ use super::versions::Versions;
 use margay_machine::Shortage;
 
 /// A store with less room than this share of its limit is nearly full.
-const NEARLY_FULL_SHARE: u64 = 10;
+const NEARLY_FULL_DIVISOR: u64 = 10;
 /// History up to this share of the limit stays until a put is refused.
-const SLIVER_SHARE: u64 = 100;
+const KEPT_HISTORY_DIVISOR: u64 = 100;
 /// A history up to this size stays when the nodes are full.
 const KEPT_HISTORY_BYTES_MAX: u64 = 512 << 10;
 /// While memory is tight, deletions wait for the cleanup of a larger history that has more versions than this.
@@ -36,19 +36,23 @@ pub(super) fn is_worth_cleaning(versions: &Versions, floor: u64) -> bool {
 /// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
 /// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
 pub(super) fn history_bytes_max(usual: u64, used_bytes: u64, bytes_max: u64) -> u64 {
-    let room = bytes_max.saturating_sub(used_bytes);
+    let free_bytes = bytes_max.saturating_sub(used_bytes);
     match is_nearly_full(used_bytes, bytes_max) {
-        true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
+        true => usual.min(free_bytes.max(bytes_max / KEPT_HISTORY_DIVISOR)),
         false => usual,
     }
 }
 
 /// Might history fill the store during another whole grace? With slow writers it is halved right at its limit. So a
 /// history well above the limit has grown faster than the last compaction has freed it.
-pub(super) const fn is_outrun(history_bytes: u64, history_bytes_max: u64, room_bytes: u64) -> bool {
-    history_bytes - history_bytes / 8 > history_bytes_max && history_bytes > room_bytes
+pub(super) const fn is_growing_too_fast(
+    history_bytes: u64,
+    history_bytes_max: u64,
+    free_bytes: u64,
+) -> bool {
+    history_bytes - history_bytes / 8 > history_bytes_max && history_bytes > free_bytes
 }
 
 pub(super) const fn is_nearly_full(used_bytes: u64, bytes_max: u64) -> bool {
-    bytes_max.saturating_sub(used_bytes) < bytes_max / NEARLY_FULL_SHARE
+    bytes_max.saturating_sub(used_bytes) < bytes_max / NEARLY_FULL_DIVISOR
 }

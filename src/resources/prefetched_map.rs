@@ -9,17 +9,17 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
 /// About as many as the processor can wait for at once.
-const AHEAD: usize = 8;
+const PREFETCH_DISTANCE: usize = 8;
 
 /// A map of `count` pairs. None of them may leave out a field.
-pub(crate) struct Pairs<P, F> {
+pub(crate) struct PrefetchedMap<P, F> {
     pub(crate) count: usize,
     pub(crate) pairs: P,
     pub(crate) prefetch: F,
 }
 
 impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, P: Fn() -> I, F: Fn(&K, &V)> Serialize
-    for Pairs<P, F>
+    for PrefetchedMap<P, F>
 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // The search for fields that were left out would find none.
@@ -27,10 +27,10 @@ impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, P: Fn() -> I, F: Fn
             return serializer.serialize_map(Some(0))?.end();
         }
         let mut map = serializer.serialize_map(Some(self.count))?;
-        let (mut waiting, mut count) = (VecDeque::with_capacity(AHEAD), 0);
+        let (mut waiting, mut count) = (VecDeque::with_capacity(PREFETCH_DISTANCE), 0);
         for (key, value) in (self.pairs)() {
             (self.prefetch)(&key, &value);
-            if waiting.len() == AHEAD
+            if waiting.len() == PREFETCH_DISTANCE
                 && let Some((key, value)) = waiting.pop_front()
             {
                 map.serialize_entry(&key, &value)?;

@@ -18,10 +18,10 @@
 //! The past is read in that order and then sorted in place, so that a start needs little more memory than the state.
 
 use super::keys::{Keys, Position};
-use super::past::{Old, Past, Version};
-use super::sequence::{Number, Sequence};
-use super::versions::{Listed, Versions};
-use crate::pairs::Pairs;
+use super::past_versions::{PastVersion, PastVersions, Version};
+use super::sequence::{ItemNumber, Sequence};
+use super::versions::{ChangeRecord, Versions};
+use crate::prefetched_map::PrefetchedMap;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -43,7 +43,7 @@ const FIELDS: [&str; 6] = [
 
 impl Serialize for Versions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let past = Pairs {
+        let past = PrefetchedMap {
             count: self.past_count(),
             pairs: || {
                 self.all(Keys::From(&[]), &[]).flat_map(|(key, _, newest)| {
@@ -54,7 +54,7 @@ impl Serialize for Versions {
             },
             prefetch: |_: &(&SharedBytes, Position), version: &&Version| version.value.prefetch(),
         };
-        let changes = Pairs {
+        let changes = PrefetchedMap {
             count: self.changes.len() as usize,
             pairs: || self.changes(Position::default()),
             prefetch: |_: &Position, key: &&SharedBytes| key.prefetch(),
@@ -71,9 +71,11 @@ impl Serialize for Versions {
 }
 
 /// Reads a map, and gives each pair to the function. The trial of a checkpoint keeps none.
-struct Each<'a, K, V>(&'a mut dyn FnMut(K, V));
+struct ForEachEntry<'a, K, V>(&'a mut dyn FnMut(K, V));
 
-impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> DeserializeSeed<'de> for Each<'_, K, V> {
+impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> DeserializeSeed<'de>
+    for ForEachEntry<'_, K, V>
+{
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -81,7 +83,7 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> DeserializeSeed<'de> for Eac
     }
 }
 
-impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for Each<'_, K, V> {
+impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for ForEachEntry<'_, K, V> {
     type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -104,13 +106,13 @@ type Owner = (u64, u32, Reverse<u32>);
 
 /// The past, as it is read.
 #[derive(Default)]
-struct Unsorted {
-    past: Past,
+struct UnsortedPast {
+    past: PastVersions,
     owners: Vec<Owner>,
     last: Option<(SharedBytes, Position)>,
 }
 
-impl Unsorted {
+impl UnsortedPast {
     fn push(&mut self, key: SharedBytes, version: Version, live: &BytesMap<SharedBytes, Version>) {
         let newer = self
             .last
@@ -126,24 +128,24 @@ impl Unsorted {
         self.owners
             .push((owner.revision, owner.change, Reverse(self.past.len())));
         self.last = Some((key, version.position()));
-        self.past.push(Old::new(version));
+        self.past.push(PastVersion::new(version));
     }
 
     /// Puts the versions in the order of their owners, one cycle of the permutation after the other.
     fn sort(&mut self) -> Option<()> {
         self.owners.sort_unstable();
         for start in 0..self.past.len() {
-            let (mut place, first) = (start, self.past.at(start)?.clone());
+            let (mut index, first) = (start, self.past.at(start)?.clone());
             loop {
                 let Reverse(source) =
-                    core::mem::replace(&mut self.owners[place as usize].2, Reverse(place));
-                if source == start || source == place {
+                    core::mem::replace(&mut self.owners[index as usize].2, Reverse(index));
+                if source == start || source == index {
                     break;
                 }
-                *self.past.at_mut(place)? = self.past.at(source)?.clone();
-                place = source;
+                *self.past.at_mut(index)? = self.past.at(source)?.clone();
+                index = source;
             }
-            *self.past.at_mut(place)? = first;
+            *self.past.at_mut(index)? = first;
         }
         Some(())
     }
@@ -152,8 +154,8 @@ impl Unsorted {
 /// Gives each change its versions. `None` if a version is left over.
 fn assign(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
     let mut next = 0;
-    for place in 0..versions.changes.len() {
-        let listed = versions.changes.at_mut(place)?;
+    for index in 0..versions.changes.len() {
+        let listed = versions.changes.at_mut(index)?;
         listed.owns_from = versions.past.number_at(next);
         let is_owner = |it: &Owner| Position::new(it.0, it.1) == listed.position();
         while owners.get(next as usize).is_some_and(is_owner) {
@@ -165,8 +167,8 @@ fn assign(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
 
 /// Links the versions of each key.
 fn link(versions: &mut Versions) -> Option<()> {
-    for place in 0..versions.changes.len() {
-        for owned in versions.places_owned_at(place) {
+    for index in 0..versions.changes.len() {
+        for owned in versions.indexes_owned_at(index) {
             let Versions {
                 live,
                 deleted,
@@ -174,14 +176,14 @@ fn link(versions: &mut Versions) -> Option<()> {
                 changes,
                 ..
             } = versions;
-            let key = &changes.at(place)?.key;
+            let key = &changes.at(index)?.key;
             let (mut version, number) = (past.at(owned)?.version.clone(), past.number_at(owned));
             version.previous = match live.get_mut(key) {
                 Some(living) => core::mem::replace(&mut living.previous, number),
                 None => {
                     let previous = deleted.get(key).copied();
                     deleted.insert(key.clone(), number);
-                    previous.unwrap_or(Number::NONE)
+                    previous.unwrap_or(ItemNumber::NONE)
                 }
             };
             *past.at_mut(owned)? = past.linked(version, owned);
@@ -194,7 +196,7 @@ fn link(versions: &mut Versions) -> Option<()> {
 type Change<K, V> = (K, [Option<V>; 2]);
 
 fn live_of(versions: &Versions) -> impl Serialize {
-    Pairs {
+    PrefetchedMap {
         count: versions.live.len(),
         pairs: || versions.live.iter(),
         prefetch: |key: &&SharedBytes, version: &&Version| {
@@ -209,11 +211,11 @@ pub(super) fn serialize<S: Serializer>(
     versions: &Versions,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    let change = |(place, (position, key))| {
-        let mut owned = versions.owned_at(place).map(|(_, it)| it);
+    let change = |(index, (position, key))| {
+        let mut owned = versions.owned_at(index).map(|(_, it)| it);
         (position, (key, [owned.next(), owned.next()]))
     };
-    let history = Pairs {
+    let history = PrefetchedMap {
         count: versions.changes.len() as usize,
         pairs: || (0..).zip(versions.changes(Position::default())).map(change),
         prefetch: |_: &Position, (key, [old, _]): &Change<&SharedBytes, &Version>| {
@@ -237,12 +239,12 @@ impl<'de> Deserialize<'de> for History {
         let mut read = Versions::default();
         let on_change = &mut |position, (key, owned): Change<SharedBytes, Version>| {
             read.changes
-                .push(Listed::new(position, key, read.past.end()));
+                .push(ChangeRecord::new(position, key, read.past.end()));
             for version in owned.into_iter().flatten() {
-                read.past.push(Old::new(version));
+                read.past.push(PastVersion::new(version));
             }
         };
-        Each(on_change).deserialize(deserializer)?;
+        ForEachEntry(on_change).deserialize(deserializer)?;
         Ok(Self(read))
     }
 }
@@ -264,9 +266,9 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     Ok(versions)
 }
 
-struct Fields;
+struct VersionsVisitor;
 
-impl<'de> Visitor<'de> for Fields {
+impl<'de> Visitor<'de> for VersionsVisitor {
     type Value = Versions;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -276,16 +278,17 @@ impl<'de> Visitor<'de> for Fields {
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Versions, A::Error> {
         let missing = || A::Error::custom("a field is missing");
         let live = fields.next_element()?.ok_or_else(missing)?;
-        let (mut read, mut changes) = (Unsorted::default(), Sequence::default());
+        let (mut read, mut changes) = (UnsortedPast::default(), Sequence::default());
         let on_past =
             &mut |(key, _): (SharedBytes, Position), version| read.push(key, version, &live);
         fields
-            .next_element_seed(Each(on_past))?
+            .next_element_seed(ForEachEntry(on_past))?
             .ok_or_else(missing)?;
-        let on_change =
-            &mut |position, key| _ = changes.push(Listed::new(position, key, Number::NONE));
+        let on_change = &mut |position, key| {
+            _ = changes.push(ChangeRecord::new(position, key, ItemNumber::NONE))
+        };
         fields
-            .next_element_seed(Each(on_change))?
+            .next_element_seed(ForEachEntry(on_change))?
             .ok_or_else(missing)?;
         let mut size = || fields.next_element()?.ok_or_else(missing);
         let sorted = read.sort();
@@ -309,6 +312,6 @@ impl<'de> Visitor<'de> for Fields {
 
 impl<'de> Deserialize<'de> for Versions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_struct(NAME, &FIELDS, Fields)
+        deserializer.deserialize_struct(NAME, &FIELDS, VersionsVisitor)
     }
 }

@@ -6,9 +6,9 @@ use super::keys::Keys;
 use super::machine::{
     COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, PAUSED, RECLAIMED_AT_ONCE, session_of,
 };
-use super::room::{DELETION_BYTES, must_compact_first};
+use super::space_policy::{DELETION_BYTES, must_compact_first};
 use super::state::State;
-use super::transaction::{Bounds, Run, SLICE_KEYS};
+use super::transaction::{Bounds, SLICE_KEYS, TransactionRun};
 use alloc::boxed::Box;
 use core::borrow::Borrow;
 use margay_machine::{Apply, Commit, Context, Decode, Shortage};
@@ -17,9 +17,9 @@ impl Kv {
     /// Which way a transaction would take. A query cannot pause, so it has the plain limits.
     pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
         let revision = self.state.history.revision();
-        let mut run = Run::new(txn, Bounds::PLAIN, revision)?;
+        let mut run = TransactionRun::new(txn, Bounds::PLAIN, revision)?;
         run.plan(&self.state, txn, &mut { usize::MAX })?;
-        self.check_room(run.bytes())?;
+        self.check_capacity(run.bytes())?;
         Ok(run.into_output(revision))
     }
 
@@ -32,7 +32,7 @@ impl Kv {
     ) -> Result<Committed, Refused> {
         let mut run = match self.paused.transaction.take() {
             Some(run) => *run,
-            None => Run::new(txn, bounds, self.state.history.revision())?,
+            None => TransactionRun::new(txn, bounds, self.state.history.revision())?,
         };
         while !self.run_slice(&mut run, txn, context.version())? {
             if context.pause() {
@@ -56,14 +56,19 @@ impl Kv {
     }
 
     /// Returns whether the transaction has made all its changes.
-    fn run_slice(&mut self, run: &mut Run, txn: &Txn<'_>, version: u32) -> Result<bool, Refused> {
+    fn run_slice(
+        &mut self,
+        run: &mut TransactionRun,
+        txn: &Txn<'_>,
+        version: u32,
+    ) -> Result<bool, Refused> {
         // A long transaction is decoded again after each pause, which should not take most of its time.
         let fuel = &mut SLICE_KEYS.max(txn.steps.len() / 16);
         if !run.plan(&self.state, txn, fuel)? {
             return Ok(false);
         }
         if !run.has_begun()
-            && let Err(full) = self.take_room(run.bytes())
+            && let Err(full) = self.admit_write(run.bytes())
         {
             let State {
                 history, versions, ..
@@ -115,7 +120,7 @@ impl Apply<Txn<'_>> for Kv {
     }
 
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             kv.admit_anonymous()?;
             kv.commit(&commit.command, Bounds::PLAIN, context)
         })
@@ -127,7 +132,7 @@ impl Apply<Stage<'_>> for Kv {
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
 
     fn apply(&mut self, commit: Commit<Stage<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let (staged, session) = (&mut kv.state.staged, session_of(&commit));
             if staged.len() >= STAGED_MAX && !staged.contains_key(&session) {
                 return Err(Refused::NotStaged);
@@ -143,9 +148,9 @@ impl Apply<Staged<'_>> for Kv {
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
 
     fn apply(&mut self, commit: Commit<Staged<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let Staged(ticket, rest) = commit.command;
-            let bytes = kv.paused.joined.take().or_else(|| {
+            let bytes = kv.paused.upload_bytes.take().or_else(|| {
                 let (_, first) = kv
                     .state
                     .staged
@@ -157,7 +162,7 @@ impl Apply<Staged<'_>> for Kv {
             kv.admit_anonymous()?;
             let txn = Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?;
             let committed = kv.commit(&txn, Bounds::PLAIN, context);
-            kv.paused.joined = kv.paused.is_any().then_some(bytes);
+            kv.paused.upload_bytes = kv.paused.has_work().then_some(bytes);
             committed
         })
     }

@@ -1,6 +1,6 @@
 //! Applies and answers the operations about users and roles.
 
-use super::accounts::demand;
+use super::accounts::require;
 use super::auth::{
     Access, As, Authorize, Denial, KeepTokens, KeepTokensFor, Login, Manage, Names, PasswordOf,
     Permission, Permissions, Salt,
@@ -42,10 +42,10 @@ impl Kv {
     /// The hash with which a user can log in.
     fn hash_of(&self, user: &str) -> Result<&[u8], Refused> {
         let accounts = &self.state.added.accounts;
-        demand(accounts.is_enabled, Denial::NotEnabled)?;
+        require(accounts.is_enabled, Denial::NotEnabled)?;
         let user = accounts.users.get(user).ok_or(Denial::WrongPassword)?;
         let hash = user.hash.as_deref().ok_or(Denial::NoPassword)?;
-        demand(hash.len() > SALTED_BYTES, Denial::WrongPassword).map(|()| hash)
+        require(hash.len() > SALTED_BYTES, Denial::WrongPassword).map(|()| hash)
     }
 }
 
@@ -69,9 +69,9 @@ impl Apply<As<'_, Manage<'_>>> for Kv {
         commit: Commit<As<'_, Manage<'_>>>,
         context: &mut Context<Self>,
     ) -> Self::Output {
-        self.around(context, |kv, _| {
+        self.run_callback(context, |kv, _| {
             let As(caller, change) = &commit.command;
-            kv.rights(*caller)?.demand_root()?;
+            kv.rights(*caller)?.require_root()?;
             kv.state.added.accounts.manage(change)?;
             if *change == Manage::Disarm {
                 kv.state.added.refused_bytes = 0;
@@ -89,9 +89,9 @@ impl Apply<Login<'_>> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Login<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let Login(user, hash, token) = commit.command;
-            demand(kv.hash_of(user)? == hash, Denial::WrongPassword)?;
+            require(kv.hash_of(user)? == hash, Denial::WrongPassword)?;
             kv.state.added.accounts.tokens.add(
                 token,
                 user.into(),
@@ -110,7 +110,7 @@ impl Apply<KeepTokens> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<KeepTokens>, context: &mut Context<Self>) {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let deadline_ns = commit.time.number().saturating_add(IDLE_NS);
             kv.state
                 .added
@@ -132,7 +132,7 @@ impl Apply<KeepTokensFor> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<KeepTokensFor>, context: &mut Context<Self>) {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let KeepTokensFor(seconds, tokens) = &commit.command;
             let idle_ns = (u64::from(*seconds) * SECOND_NS).min(TIMER_NS_MAX);
             let deadline_ns = commit.time.number().saturating_add(idle_ns);
@@ -153,9 +153,9 @@ impl Apply<As<'_, PasswordOf<'_>>> for Kv {
         commit: Commit<As<'_, PasswordOf<'_>>>,
         context: &mut Context<Self>,
     ) -> Self::Output {
-        self.around(context, |kv, _| {
+        self.run_callback(context, |kv, _| {
             let As(caller, PasswordOf(user)) = commit.command;
-            kv.rights(caller)?.demand_root()?;
+            kv.rights(caller)?.require_root()?;
             Ok(kv.state.added.accounts.user(user)?.hash.clone())
         })
     }
@@ -176,8 +176,8 @@ impl Answer<As<'_, Authorize<'_>>> for Kv {
         let rights = self.rights(caller)?;
         match what {
             Authorize::Any => {}
-            Authorize::Root => rights.demand_root()?,
-            Authorize::Read(keys) => rights.demand(Access::Read, keys)?,
+            Authorize::Root => rights.require_root()?,
+            Authorize::Read(keys) => rights.require(Access::Read, keys)?,
         }
         Ok(rights.name().map(String::from))
     }
@@ -196,7 +196,7 @@ impl Answer<As<'_, Names<'_>>> for Kv {
         }
         let (accounts, rights) = (&self.state.added.accounts, self.rights(caller)?);
         if !matches!(names, Names::RolesOf(user) if rights.name() == Some(user)) {
-            rights.demand_root()?;
+            rights.require_root()?;
         }
         Ok(match names {
             Names::UsersAfter(after) => page(&accounts.users, after),
@@ -221,7 +221,7 @@ impl Answer<As<'_, Permissions<'_>>> for Kv {
     ) -> Self::Output<'a> {
         let rights = self.rights(caller)?;
         if !rights.has_role(role) {
-            rights.demand_root()?;
+            rights.require_root()?;
         }
         Ok(self
             .state

@@ -10,7 +10,7 @@
 //! even if one key has all the history.
 
 use super::keys::Position;
-use super::sequence::{Number, Sequence};
+use super::sequence::{ItemNumber, Sequence};
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::iter;
@@ -29,7 +29,7 @@ pub(super) struct Version {
     pub(super) change: u32,
     /// The version before it, which may be a deletion, or reclaimed.
     #[serde(skip, default = "unlinked")]
-    pub(super) previous: Number,
+    pub(super) previous: ItemNumber,
     pub(super) created: u64,
     /// 0 for a deletion.
     pub(super) number: u64,
@@ -39,8 +39,8 @@ pub(super) struct Version {
 
 const _: () = assert!(size_of::<Version>() == 64);
 
-const fn unlinked() -> Number {
-    Number::NONE
+const fn unlinked() -> ItemNumber {
+    ItemNumber::NONE
 }
 
 impl Version {
@@ -59,14 +59,14 @@ impl Version {
 
 /// A version in the past.
 #[derive(Clone, Debug)]
-pub(super) struct Old {
+pub(super) struct PastVersion {
     pub(super) version: Version,
     /// The version of its key that is `span` before it.
-    jump: Number,
+    jump: ItemNumber,
     span: u32,
 }
 
-impl Old {
+impl PastVersion {
     /// It knows no way back but its `previous`.
     pub(super) const fn new(version: Version) -> Self {
         Self {
@@ -77,14 +77,14 @@ impl Old {
     }
 }
 
-pub(super) type Past = Sequence<Old>;
+pub(super) type PastVersions = Sequence<PastVersion>;
 
-impl Past {
+impl PastVersions {
     /// The version, as it belongs at a place behind all earlier ones of its key.
-    pub(super) fn linked(&self, version: Version, place: u32) -> Old {
-        let distance = place.wrapping_sub(self.place_of(version.previous));
+    pub(super) fn linked(&self, version: Version, index: u32) -> PastVersion {
+        let distance = index.wrapping_sub(self.index_of(version.previous));
         if distance > LINKED_DISTANCE_MIN.max(self.len() / LONG_STEPS_MAX) {
-            return Old::new(version);
+            return PastVersion::new(version);
         }
         let near = self.get(version.previous);
         let far = near.and_then(|near| {
@@ -92,32 +92,32 @@ impl Past {
                 .filter(|far| far.span == near.span && self.has(far.jump))
         });
         match far {
-            Some(far) => Old {
+            Some(far) => PastVersion {
                 version,
                 jump: far.jump,
                 span: 2 * far.span + 1,
             },
-            None => Old::new(version),
+            None => PastVersion::new(version),
         }
     }
 
-    pub(super) fn append(&mut self, version: Version) -> Number {
+    pub(super) fn append(&mut self, version: Version) -> ItemNumber {
         self.push(self.linked(version, self.len()))
     }
 
     /// This version of a key, and all before it.
-    pub(super) fn back_from(&self, newest: Number) -> impl Iterator<Item = &Version> {
+    pub(super) fn back_from(&self, newest: ItemNumber) -> impl Iterator<Item = &Version> {
         iter::successors(self.get(newest), |it| self.get(it.version.previous)).map(|it| &it.version)
     }
 
     /// The versions that a search looks at, until one is early enough.
     pub(super) fn search(
         &self,
-        newest: Number,
+        newest: ItemNumber,
         is_early: impl Fn(Position) -> bool + Copy,
     ) -> impl Iterator<Item = &Version> {
-        let is_late = move |it: &&Old| !is_early(it.version.position());
-        let next = move |it: &&Old| {
+        let is_late = move |it: &&PastVersion| !is_early(it.version.position());
+        let next = move |it: &&PastVersion| {
             let late = Some(*it).filter(is_late)?;
             self.get(late.jump)
                 .filter(is_late)

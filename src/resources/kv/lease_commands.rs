@@ -5,8 +5,8 @@ use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS
 use super::commands::{Grant, Lease, Refused, Remaining, Renew, Renewed, Revoke};
 use super::keys::Position;
 use super::leases::LEASE_BYTES;
-use super::machine::{EXPIRY, Ending, Kv, OUTPUT_BYTES, PAUSED, set_timer};
-use super::room::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
+use super::machine::{EXPIRY, Kv, LeaseEndProgress, OUTPUT_BYTES, PAUSED, set_timer};
+use super::space_policy::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
 use super::state::State;
 use super::transaction::SLICE_KEYS;
 use crate::shared_bytes::SharedBytes;
@@ -37,10 +37,10 @@ impl Kv {
             history, versions, ..
         } = &self.state;
         let is_being_freed = history.is_in_grace() || versions.has_changes_before(history.floor());
-        if self.paused.is_any() || !(is_being_freed && self.has_history_to_free()) {
+        if self.paused.has_work() || !(is_being_freed && self.has_history_to_free()) {
             self.expire_up_to(KEYS_AT_ONCE_MAX / 2, context, true);
         }
-        if !self.paused.is_any() {
+        if !self.paused.has_work() {
             set_timer(context, EXPIRY, EXPIRY_PAUSE);
         }
     }
@@ -52,7 +52,7 @@ impl Kv {
             && deadline_ns <= context.time().number()
         {
             let State { grace, leases, .. } = &mut self.state;
-            if grace.spare(leases, id, context.time().number()) {
+            if grace.extend_if_unserved(leases, id, context.time().number()) {
                 ended += 1;
                 continue;
             }
@@ -61,7 +61,7 @@ impl Kv {
             };
             ended += 1 + key_count;
         }
-        self.time_first_lease(context);
+        self.arm_expiry_timer(context);
     }
 
     /// Deletes the keys of a lease in one revision, and the lease. Returns the number of keys, unless it has paused.
@@ -90,7 +90,7 @@ impl Kv {
                 break;
             }
             if pause() {
-                self.paused.ending = Some(Ending {
+                self.paused.ending = Some(LeaseEndProgress {
                     deleted: next.change,
                     ended_before,
                 });
@@ -112,14 +112,14 @@ impl Kv {
         context: &mut Context<Self>,
     ) -> Result<u64, Refused> {
         self.rights(caller)?
-            .demand_lease(Access::Write, &self.state.leases, id)?;
+            .require_lease(Access::Write, &self.state.leases, id)?;
         self.state.leases.key_count(id).ok_or(Refused::NoLease)?;
         self.end_lease(id, 0, || context.pause()).ok_or(PAUSED)?;
         Ok(self.state.history.revision())
     }
 
     /// Renewals leave the timer alone: if it comes too early, it is set again.
-    pub(super) fn time_first_lease(&self, context: &mut Context<Self>) {
+    pub(super) fn arm_expiry_timer(&self, context: &mut Context<Self>) {
         if let Some((deadline_ns, _)) = self.state.leases.first() {
             let left_ns = deadline_ns.saturating_sub(context.time().number());
             set_timer(context, EXPIRY, Duration::from_nanos(left_ns));
@@ -135,7 +135,7 @@ impl Kv {
         let had_waiting = self.state.grace.has_waiting();
         let output = change(self);
         if had_waiting {
-            self.time_first_lease(context);
+            self.arm_expiry_timer(context);
         }
         output
     }
@@ -145,7 +145,7 @@ impl Kv {
         let State { grace, leases, .. } = &mut self.state;
         if grace.has_waiting() && caller != Caller::Owner {
             grace.attend(leases, None, context.time().number());
-            self.time_first_lease(context);
+            self.arm_expiry_timer(context);
         }
     }
 
@@ -167,7 +167,7 @@ impl Kv {
         if grant.ttl_seconds > TTL_SECONDS_MAX {
             return Err(Refused::TtlTooLong);
         }
-        self.take_room(LEASE_BYTES)?;
+        self.admit_write(LEASE_BYTES)?;
         let mut id = grant.id;
         while id == 0 || (grant.id == 0 && self.state.leases.key_count(id).is_some()) {
             id = (context.random() >> 1).cast_signed();
@@ -176,7 +176,7 @@ impl Kv {
         self.state
             .leases
             .grant(id, ttl_seconds, context.time().number())?;
-        self.time_first_lease(context);
+        self.arm_expiry_timer(context);
         Ok(self.lease(id, context))
     }
 
@@ -187,7 +187,7 @@ impl Kv {
             history,
             ..
         } = &mut self.state;
-        grace.spare(leases, id, context.time().number());
+        grace.extend_if_unserved(leases, id, context.time().number());
         let remaining = leases.remaining(id, context.time().number());
         Lease {
             revision: history.revision(),
@@ -203,7 +203,7 @@ impl Apply<Grant> for Kv {
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
 
     fn apply(&mut self, commit: Commit<Grant>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             kv.grant(Caller::Anonymous, commit.command, context)
         })
     }
@@ -224,7 +224,7 @@ impl Apply<Revoke> for Kv {
     }
 
     fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             kv.revoke(Caller::Anonymous, commit.command.0, context)
         })
     }
@@ -235,7 +235,7 @@ impl Apply<Renew> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let Renew(ids) = &commit.command;
             kv.admit_anonymous()?;
             if ids.len() > RENEWALS_MAX {
@@ -256,6 +256,6 @@ impl Apply<Remaining> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Remaining>, context: &mut Context<Self>) -> Lease {
-        self.around(context, |kv, context| kv.lease(commit.command.0, context))
+        self.run_callback(context, |kv, context| kv.lease(commit.command.0, context))
     }
 }

@@ -6,7 +6,7 @@ use margay_machine::shared::prefetch_ends;
 
 use super::keys::Position;
 use super::machine::Kv;
-use super::past::Version;
+use super::past_versions::Version;
 use super::queries::{
     At, Attached, Change, ChangePage, Changes, Check, Leases, Page, Pair, Range, Standing, Status,
     Value,
@@ -86,8 +86,8 @@ fn fill<'a>(
         let Some(version) = version else { continue };
         page.count += 1;
         if page.count <= range.pairs_max {
-            let room = head_bytes.min(PAGE_BYTES_MAX + VALUE_HEAD_BYTES_MAX - bytes);
-            let pair = pair(key, version, range.has_values.then_some(room));
+            let space = head_bytes.min(PAGE_BYTES_MAX + VALUE_HEAD_BYTES_MAX - bytes);
+            let pair = pair(key, version, range.has_values.then_some(space));
             prefetch_ends(pair.value);
             bytes += pair_bytes(&pair);
             page.pairs.push(pair);
@@ -97,7 +97,7 @@ fn fill<'a>(
 
 /// Which version a change comes with.
 #[derive(Clone, Copy)]
-pub(super) enum Previous {
+pub(super) enum PreviousVersion {
     /// The one that it has replaced.
     OfChange,
     /// The one before its revision.
@@ -139,7 +139,7 @@ impl Kv {
     pub(super) fn changes(
         &self,
         query: &Changes<'_>,
-        previous: Previous,
+        previous: PreviousVersion,
     ) -> Result<ChangePage<'_>, Refused> {
         let (history, versions) = (&self.state.history, &self.state.versions);
         history.check_position(query.from)?;
@@ -170,8 +170,8 @@ impl Kv {
             let version = version.expect("a change above the floor has its version");
             let previous = match previous {
                 _ if !query.has_previous => None,
-                Previous::OfChange => versions.replaced_by(version),
-                Previous::OfRevision => versions.before_revision_of(version),
+                PreviousVersion::OfChange => versions.replaced_by(version),
+                PreviousVersion::OfRevision => versions.before_revision_of(version),
             };
             let change = Change {
                 pair: pair(key, version, head_bytes),
@@ -243,7 +243,7 @@ impl Answer<Changes<'_>> for Kv {
 
     fn answer<'a>(&'a self, query: Changes<'_>, _: &View) -> Self::Output<'a> {
         self.admit_anonymous()?;
-        self.changes(&query, Previous::OfChange)
+        self.changes(&query, PreviousVersion::OfChange)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::auth::As;
 use super::commands::{Committed, Refused, Transaction};
 use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
-use super::room::DELETION_BYTES;
+use super::space_policy::DELETION_BYTES;
 use super::uploads::{LaterSteps, Upload, Uploaded};
 use alloc::vec::Vec;
 use margay_machine::{Answer, Apply, Commit, Context, Decode, SessionId, Shortage, View};
@@ -18,7 +18,7 @@ impl Apply<Upload<'_>> for Kv {
     }
 
     fn apply(&mut self, commit: Commit<Upload<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let now = (context.serial(), commit.time.number());
             kv.state
                 .added
@@ -43,16 +43,16 @@ impl Apply<As<'_, Uploaded>> for Kv {
         commit: Commit<As<'_, Uploaded>>,
         context: &mut Context<Self>,
     ) -> Self::Output {
-        self.around(context, |kv, context| {
+        self.run_callback(context, |kv, context| {
             let (As(caller, Uploaded(ticket, _)), session) = (commit.command, session_of(&commit));
-            let bytes = match kv.paused.joined.take() {
+            let bytes = match kv.paused.upload_bytes.take() {
                 Some(bytes) => bytes,
                 None => kv.state.added.uploads.take(session, ticket)?,
             };
             let transaction = Transaction::decode(&bytes).map_err(|_| Refused::NotStaged)?;
             let mut committed = kv.commit_as(caller, &transaction, context);
-            if kv.paused.is_any() {
-                kv.paused.joined = Some(bytes);
+            if kv.paused.has_work() {
+                kv.paused.upload_bytes = Some(bytes);
             } else if let Ok(Committed { steps, .. }) = &mut committed {
                 kv.state
                     .added

@@ -1,7 +1,7 @@
 //! What a store does while its nodes are full.
 
 use super::kv_tests::{ALL, Store, put};
-use super::room::DELETION_BYTES;
+use super::space_policy::DELETION_BYTES;
 use super::*;
 use core::time::Duration;
 use margay_machine::Apply;

@@ -5,11 +5,11 @@ use rustix::process::{Resource, getrlimit};
 /// A connection or a call that takes nothing of a room may still hold this much, with its buffers.
 const CALL_BYTES: usize = 128 << 10;
 /// This share of the descriptors is kept for the connections to the cluster, and for files.
-const KEPT_SHARE: u64 = 8;
-const KEPT_MIN: u64 = 32;
-const KEPT_MAX: u64 = 1_024;
+const SPARE_FDS_DIVISOR: u64 = 8;
+const SPARE_FDS_MIN: u64 = 32;
+const SPARE_FDS_MAX: u64 = 1_024;
 /// Each further thread keeps these, for its runtime and its two clients.
-const KEPT_BY_THREAD: u64 = 16;
+const SPARE_FDS_PER_THREAD: u64 = 16;
 
 /// The memory that callers can make a door or a gateway use. Its process needs about 128 MiB more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,9 +57,9 @@ impl Budget {
     /// The same for connections, each of which also needs a descriptor. So many threads have clients of their own.
     pub(crate) fn connections(self, most: usize, threads: usize) -> usize {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let kept = (descriptors / KEPT_SHARE).clamp(KEPT_MIN, KEPT_MAX);
-        let left =
-            descriptors.saturating_sub(kept + threads.saturating_sub(1) as u64 * KEPT_BY_THREAD);
+        let kept = (descriptors / SPARE_FDS_DIVISOR).clamp(SPARE_FDS_MIN, SPARE_FDS_MAX);
+        let left = descriptors
+            .saturating_sub(kept + threads.saturating_sub(1) as u64 * SPARE_FDS_PER_THREAD);
         self.calls(most)
             .min(usize::try_from(left).unwrap_or(usize::MAX))
             .max(1)

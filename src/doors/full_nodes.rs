@@ -9,11 +9,11 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 /// The time that the nodes have to answer. It delays a refusal.
-const PATIENCE: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// For this long, their answers serve all refusals.
 const FRESH_NS: u64 = 2_000_000_000;
 /// The log repeats them after this long.
-const TOLD_NS: u64 = 60_000_000_000;
+const LOG_INTERVAL_NS: u64 = 60_000_000_000;
 /// Further nodes are only counted, because the text becomes a header.
 const NAMED_MAX: usize = 5;
 
@@ -22,11 +22,11 @@ const NAMED_MAX: usize = 5;
 pub(crate) struct FullNodes {
     /// Behind forwarded ports, nodes answer only here.
     endpoints: String,
-    known: Arc<Mutex<Known>>,
+    cache: Arc<Mutex<CachedReport>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct CachedReport {
     /// The addresses in the last map that came in time.
     mapped: Vec<String>,
     text: String,
@@ -39,34 +39,34 @@ impl FullNodes {
     pub(crate) fn new(endpoints: &str) -> Self {
         Self {
             endpoints: endpoints.to_owned(),
-            known: Arc::default(),
+            cache: Arc::default(),
         }
     }
 
     /// Each full node with its figures. Other callers wait for this one, so poll it to its end or drop it.
     pub(crate) async fn describe(&self, client: &Client) -> String {
-        let mut known = Arc::clone(&self.known).lock_owned().await;
-        if now_ns() < known.fresh_until_ns {
-            return known.text.clone();
+        let mut cache = Arc::clone(&self.cache).lock_owned().await;
+        if now_ns() < cache.fresh_until_ns {
+            return cache.text.clone();
         }
-        let map = client.within(PATIENCE).driver().refresh_map().await;
+        let map = client.within(ANSWER_TIMEOUT).driver().refresh_map().await;
         if let Ok(map) = map {
-            known.mapped = map.nodes.into_iter().map(|it| it.address).collect();
+            cache.mapped = map.nodes.into_iter().map(|it| it.address).collect();
         }
-        let mapped = known.mapped.iter().cloned();
+        let mapped = cache.mapped.iter().cloned();
         let addresses: Vec<String> = mapped
             .chain(self.endpoints.split(',').map(|it| it.trim().to_owned()))
             .collect();
         // The lock goes along, so that callers who give up cannot start one survey each.
-        spawn_blocking(move || known.ask(&addresses))
+        spawn_blocking(move || cache.ask(&addresses))
             .await
             .unwrap_or_default()
     }
 }
 
-impl Known {
+impl CachedReport {
     fn ask(&mut self, addresses: &[String]) -> String {
-        let nodes = full_nodes(addresses, PATIENCE).unwrap_or_default();
+        let nodes = full_nodes(addresses, ANSWER_TIMEOUT).unwrap_or_default();
         let named = nodes.iter().take(NAMED_MAX).map(ToString::to_string);
         let more =
             (nodes.len() > NAMED_MAX).then(|| format!("{} more nodes", nodes.len() - NAMED_MAX));
@@ -77,7 +77,7 @@ impl Known {
         self.fresh_until_ns = now_ns() + FRESH_NS;
         if now_ns() >= self.quiet_until_ns {
             tracing::warn!(full = self.text, "writes are refused for lack of space");
-            self.quiet_until_ns = now_ns() + TOLD_NS;
+            self.quiet_until_ns = now_ns() + LOG_INTERVAL_NS;
         }
         self.text.clone()
     }

@@ -1,6 +1,6 @@
 //! The threads of a door, and the loop that accepts its connections.
 
-use crate::endings::Endings;
+use crate::disconnects::Disconnects;
 use margay_client::clock::now_ns;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(crate) struct Activity {
 
 /// A call that is under way.
 #[derive(Debug)]
-pub(crate) struct Busy {
+pub(crate) struct CallGuard {
     _calls: Arc<()>,
 }
 
@@ -60,9 +60,9 @@ impl Default for Activity {
 }
 
 impl Activity {
-    pub(crate) fn begin_call(&self) -> Busy {
+    pub(crate) fn begin_call(&self) -> CallGuard {
         self.last_call_ns.store(now_ns(), Relaxed);
-        Busy {
+        CallGuard {
             _calls: Arc::clone(&self.calls),
         }
     }
@@ -75,7 +75,7 @@ impl Activity {
 
 /// The places for connections.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct ConnectionSlots {
     count: usize,
     free: Arc<Semaphore>,
     /// The connections that have not sent a byte yet. The oldest makes way for a new one.
@@ -84,10 +84,10 @@ pub(crate) struct Places {
     /// Wakes all connections, so that the idle ones end.
     search: Notify,
     searched_ns: AtomicU64,
-    endings: Endings,
+    disconnects: Disconnects,
 }
 
-impl Places {
+impl ConnectionSlots {
     pub(crate) fn new(count: usize) -> Arc<Self> {
         Arc::new(Self {
             count,
@@ -96,7 +96,7 @@ impl Places {
             crowded: Notify::new(),
             search: Notify::new(),
             searched_ns: AtomicU64::new(0),
-            endings: Endings::default(),
+            disconnects: Disconnects::default(),
         })
     }
 
@@ -117,8 +117,8 @@ impl Places {
     }
 
     #[cfg(feature = "etcd")]
-    pub(crate) const fn endings(&self) -> &Endings {
-        &self.endings
+    pub(crate) const fn disconnects(&self) -> &Disconnects {
+        &self.disconnects
     }
 
     /// Closes the silent connections, and waits for the end of the others.
@@ -131,7 +131,7 @@ impl Places {
     }
 
     /// Waits until this connection is idle while a new one lacks a place.
-    pub(crate) async fn displace(&self, activity: &Activity) {
+    pub(crate) async fn await_eviction(&self, activity: &Activity) {
         self.search.notified().await;
         while !activity.is_idle() {
             self.search.notified().await;
@@ -139,8 +139,8 @@ impl Places {
     }
 
     async fn take(&self) -> Option<OwnedSemaphorePermit> {
-        if let Ok(place) = Arc::clone(&self.free).try_acquire_owned() {
-            return Some(place);
+        if let Ok(slot) = Arc::clone(&self.free).try_acquire_owned() {
+            return Some(slot);
         }
         // Those that were accepted just before may have their first bytes by now.
         yield_now().await;
@@ -159,58 +159,66 @@ impl Places {
     }
 
     /// Waits for the first byte of a connection. No protocol times a connection before that.
-    async fn hear(&self, socket: &TcpStream, client: SocketAddr, patience: Duration) -> bool {
+    async fn await_first_byte(
+        &self,
+        socket: &TcpStream,
+        client: SocketAddr,
+        first_byte_timeout: Duration,
+    ) -> bool {
         let (mut silent, mut first) = (self.silent.subscribe(), [0]);
         let (cause, reason) = tokio::select! {
             biased;
-            heard = timeout(patience, socket.peek(&mut first)) => match heard {
+            heard = timeout(first_byte_timeout, socket.peek(&mut first)) => match heard {
                 Ok(heard) => return matches!(heard, Ok(1)),
                 Err(_) => ("timeout", "it has sent nothing"),
             },
             () = self.crowded.notified() => ("displaced", "it has sent nothing, and another needs its place"),
             _ = silent.changed() => return false,
         };
-        self.endings.note(client, cause, reason);
+        self.disconnects.note(client, cause, reason);
         false
     }
 }
 
 /// Gives each connection a task, which holds one of the places. One that finds no place is closed at once, and one that
-/// says nothing after `patience`.
+/// says nothing after `first_byte_timeout`.
 pub(crate) async fn accept<F: Future<Output: Send> + Send + 'static>(
     listener: TcpListener,
-    places: Arc<Places>,
-    patience: Duration,
-    greet: impl Fn(TcpStream) -> F + Send + Sync + 'static,
+    slots: Arc<ConnectionSlots>,
+    first_byte_timeout: Duration,
+    serve: impl Fn(TcpStream) -> F + Send + Sync + 'static,
 ) {
-    let (greet, mut told_ns) = (Arc::new(greet), None::<u64>);
+    let (serve, mut warned_ns) = (Arc::new(serve), None::<u64>);
     loop {
         let (socket, client) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                if told_ns.is_none_or(|it| now_ns() - it > WARNING_PAUSE_NS) {
-                    told_ns = Some(now_ns());
+                if warned_ns.is_none_or(|it| now_ns() - it > WARNING_PAUSE_NS) {
+                    warned_ns = Some(now_ns());
                     tracing::warn!("cannot take a connection: {error}");
                 }
                 sleep(PAUSE).await;
                 continue;
             }
         };
-        let Some(place) = places.take().await else {
+        let Some(slot) = slots.take().await else {
             let reason = format!(
                 "all {} places are taken; see --memory-budget and ulimit -n",
-                places.count
+                slots.count
             );
-            places.endings.note(client, "full", reason);
+            slots.disconnects.note(client, "full", reason);
             continue;
         };
         let _ = socket.set_nodelay(true);
-        let (places, greet) = (Arc::clone(&places), Arc::clone(&greet));
+        let (slots, serve) = (Arc::clone(&slots), Arc::clone(&serve));
         tokio::spawn(async move {
-            if places.hear(&socket, client, patience).await {
-                Box::pin(greet(socket)).await;
+            if slots
+                .await_first_byte(&socket, client, first_byte_timeout)
+                .await
+            {
+                Box::pin(serve(socket)).await;
             }
-            drop(place);
+            drop(slot);
         });
     }
 }

@@ -1,6 +1,6 @@
 //! Answers probes in plain text on a port that has TLS. A kubelet or a balancer shows no certificate.
 
-use crate::tls::HANDSHAKE_TIME;
+use crate::tls::HANDSHAKE_TIMEOUT;
 use bytes::Bytes;
 use http_body_util::Empty;
 use hyper::body::Incoming;
@@ -36,6 +36,6 @@ pub(crate) async fn answer_if_plain(
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
     // An error is the client's.
-    let _ = timeout(HANDSHAKE_TIME, Box::pin(served)).await;
+    let _ = timeout(HANDSHAKE_TIMEOUT, Box::pin(served)).await;
     None
 }

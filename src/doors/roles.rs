@@ -15,10 +15,10 @@ use std::thread;
 use std::time::Duration;
 use tokio::sync::watch;
 
-const PAUSE: Duration = Duration::from_millis(500);
-const PATIENCE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The log tells of each so many failures in a row.
-const FAILED_TOLD: u64 = 30;
+const FAILURES_PER_WARNING: u64 = 30;
 /// The members are read again after so many turns.
 const MAP_TURNS: usize = 23;
 /// After a denial is logged, others are not for this time.
@@ -27,12 +27,12 @@ const DENIALS_PAUSE_NS: u64 = 1_000_000_000;
 /// The grants of a cluster, kept up to date.
 #[derive(Debug)]
 pub struct Roles {
-    known: watch::Sender<Known>,
+    grants: watch::Sender<Grants>,
     quiet_until_ns: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Grants {
     table: AccessTable,
     /// The forced recoveries of group 0 before that table. After one, the revisions may be lower.
     recovery_count: usize,
@@ -49,7 +49,7 @@ pub(crate) struct Principal {
 }
 
 /// The nodes of the cluster, however they come and go.
-struct Nodes {
+struct GrantPoller {
     cluster: ClusterId,
     endpoints: Vec<String>,
     members: Vec<String>,
@@ -63,21 +63,21 @@ impl Roles {
     ///
     /// # Errors
     /// No node has told them in time.
-    pub fn follow(endpoints: Vec<String>, patience: Duration) -> Result<Arc<Self>, OperatorError> {
-        let deadline = Deadline::after(patience);
+    pub fn follow(endpoints: Vec<String>, timeout: Duration) -> Result<Arc<Self>, OperatorError> {
+        let deadline = Deadline::after(timeout);
         let map = ask_cluster(&endpoints, &MapRequest, deadline)?;
         let first = ask_cluster(&endpoints, &CallersRequest::default(), deadline)?;
-        let known = Known {
+        let grants = Grants {
             table: first.table.unwrap_or_default(),
             recovery_count: 0,
             administrators: first.administrators,
         };
         let roles = Arc::new(Self {
-            known: watch::Sender::new(known),
+            grants: watch::Sender::new(grants),
             quiet_until_ns: AtomicU64::new(0),
         });
         let members = map.nodes.into_iter().map(|it| it.address).collect();
-        let nodes = Nodes {
+        let nodes = GrantPoller {
             cluster: map.cluster,
             members,
             endpoints,
@@ -100,30 +100,33 @@ impl Roles {
     }
 }
 
-impl Nodes {
+impl GrantPoller {
     fn poll(mut self, roles: &Weak<Roles>) {
         let mut failed_count = 0;
-        while let Some(asked) = roles.upgrade().map(|it| self.ask_next(&it.known)) {
+        while let Some(asked) = roles.upgrade().map(|it| self.ask_next(&it.grants)) {
             failed_count = if asked.is_ok() { 0 } else { failed_count + 1 };
-            if let Some(error) = asked.err().filter(|_| failed_count % FAILED_TOLD == 0) {
+            if let Some(error) = asked
+                .err()
+                .filter(|_| failed_count % FAILURES_PER_WARNING == 0)
+            {
                 tracing::warn!(
                     "callers keep their last roles, because no node tells the grants: {error}"
                 );
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn ask_next(&mut self, known: &watch::Sender<Known>) -> Result<(), OperatorError> {
-        let deadline = Deadline::after(PATIENCE);
+    fn ask_next(&mut self, grants: &watch::Sender<Grants>) -> Result<(), OperatorError> {
+        let deadline = Deadline::after(POLL_TIMEOUT);
         let (mut line, mut asked) = (self.next_line(deadline)?, CallersRequest::default());
         let before = {
-            let known = known.borrow();
-            (known.recovery_count, known.table.revision)
+            let grants = grants.borrow();
+            (grants.recovery_count, grants.table.revision)
         };
         asked.known = Some(before.1);
-        let told = line.ask(&asked, deadline)?;
-        if let Some(table) = told.table {
+        let response = line.ask(&asked, deadline)?;
+        if let Some(table) = response.table {
             let recovery_count = line
                 .ask(&KnownNodesRequest, deadline)?
                 .table
@@ -133,16 +136,16 @@ impl Nodes {
                 .len();
             // Older grants are those of a node that is behind, or that a recovery has given up.
             if (recovery_count, table.revision) > before {
-                known.send_modify(|it| (it.recovery_count, it.table) = (recovery_count, table));
+                grants.send_modify(|it| (it.recovery_count, it.table) = (recovery_count, table));
             }
         }
-        let mut administrators = told.administrators.clone();
+        let mut administrators = response.administrators.clone();
         administrators.retain(|name| self.lines.values().all(|(_, named)| named.contains(name)));
-        known.send_if_modified(|it| {
+        grants.send_if_modified(|it| {
             std::mem::replace(&mut it.administrators, administrators) != it.administrators
         });
         self.lines
-            .insert(line.address().to_owned(), (line, told.administrators));
+            .insert(line.address().to_owned(), (line, response.administrators));
         Ok(())
     }
 
@@ -172,9 +175,9 @@ impl Nodes {
 impl Principal {
     /// Has it the role `backup`, whatever else it has?
     #[cfg(feature = "etcd")]
-    pub(crate) fn may_save(&self) -> bool {
+    pub(crate) fn has_backup_role(&self) -> bool {
         self.roles
-            .known
+            .grants
             .borrow()
             .table
             .of(&self.name)
@@ -182,10 +185,10 @@ impl Principal {
     }
 
     fn role_in(&self, keyspace: &str) -> Option<Role> {
-        self.role_by(&self.roles.known.borrow(), keyspace)
+        self.role_by(&self.roles.grants.borrow(), keyspace)
     }
 
-    fn role_by(&self, callers: &Known, keyspace: &str) -> Option<Role> {
+    fn role_by(&self, callers: &Grants, keyspace: &str) -> Option<Role> {
         match callers.administrators.contains(&self.name) {
             true => Some(Role::Admin),
             false => callers.table.role_in(&self.name, keyspace),
@@ -193,7 +196,7 @@ impl Principal {
     }
 
     /// Checks for a role; every role includes the lowest, `backup`. The error and the log say what is lacking.
-    pub(crate) fn demand(&self, role: Role, keyspace: &str) -> Result<(), String> {
+    pub(crate) fn require_role(&self, role: Role, keyspace: &str) -> Result<(), String> {
         if self.role_in(keyspace) >= Some(role) {
             return Ok(());
         }
@@ -218,8 +221,8 @@ impl Principal {
 
     /// Ends when it has less than this role.
     pub(crate) async fn falls_below(&self, role: Role, keyspace: &str) {
-        let mut known = self.roles.known.subscribe();
-        let _ = known
+        let mut grants = self.roles.grants.subscribe();
+        let _ = grants
             .wait_for(|it| self.role_by(it, keyspace) < Some(role))
             .await;
     }
@@ -227,12 +230,12 @@ impl Principal {
     /// Ends when it has a lower role than at some time since the call.
     #[cfg(feature = "etcd")]
     pub(crate) async fn loses_role(&self, keyspace: &str) {
-        let (mut known, mut before) = (self.roles.known.subscribe(), None);
-        let has_lost = |it: &Known| {
+        let (mut grants, mut before) = (self.roles.grants.subscribe(), None);
+        let has_lost = |it: &Grants| {
             let now = self.role_by(it, keyspace);
             now < std::mem::replace(&mut before, now)
         };
-        let _ = known.wait_for(has_lost).await;
+        let _ = grants.wait_for(has_lost).await;
         tracing::info!(
             principal = self.name,
             "a connection is closed, because its role was revoked or lowered"

@@ -13,14 +13,14 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 /// The time for a handshake of TLS. Then its connection is closed, and its place is free.
-pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After a refused handshake is logged, others are only counted for this time. Connections look as often whether their
 /// authority is still trusted.
 const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
 
 /// What a client has shown, and the epoch of the credentials that have vouched for it.
-pub(crate) struct Trusted {
+pub(crate) struct VerifiedClient {
     pub(crate) chain: Chain,
     epoch: u64,
 }
@@ -87,18 +87,18 @@ impl Handshakes {
     pub(crate) async fn accept(
         &self,
         socket: TcpStream,
-    ) -> Option<(TlsStream<TcpStream>, Trusted)> {
+    ) -> Option<(TlsStream<TcpStream>, VerifiedClient)> {
         let (credentials, client) = (self.store.current(), unmapped(socket.peer_addr().ok()?));
         let server = match self.takes_tls12 {
             true => credentials.server_from_tls12(self.protocols),
             false => credentials.server(ClientCertificates::Required, self.protocols),
         };
         let accept = TlsAcceptor::from(server).accept(socket);
-        let task = self.thread.spawn(timeout(HANDSHAKE_TIME, accept));
+        let task = self.thread.spawn(timeout(HANDSHAKE_TIMEOUT, accept));
         let error = match task.await.ok()?.ok()? {
             Ok(stream) => {
                 let (chain, epoch) = (Chain::of(stream.get_ref().1), credentials.epoch());
-                return Some((stream, Trusted { chain, epoch }));
+                return Some((stream, VerifiedClient { chain, epoch }));
             }
             Err(error) => error,
         };
@@ -118,7 +118,7 @@ impl Handshakes {
     }
 
     /// Ends when no authority vouches for this client any more.
-    pub(crate) async fn distrust(&self, mut client: Trusted) {
+    pub(crate) async fn await_distrust(&self, mut client: VerifiedClient) {
         loop {
             sleep(REFUSALS_PAUSE).await;
             let credentials = self.store.current();

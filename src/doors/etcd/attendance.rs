@@ -1,6 +1,6 @@
 //! Tells the store that a door is serving. Leases then expire on time, or get one more TTL after an outage.
 
-use super::limits::LEADERLESS;
+use super::limits::LEADERLESS_TIMEOUT;
 use super::store::Store;
 use margay_client::clock::now_ns;
 use margay_client::{ClientError, Refusal};
@@ -15,14 +15,14 @@ const PAUSE: Duration = Duration::from_millis(250);
 const DENIED_PAUSE: Duration = Duration::from_mins(1);
 
 /// A door attends from this long before the first deadline.
-const NOTICE_NS: u64 = 1_000_000_000;
+const LEAD_TIME_NS: u64 = 1_000_000_000;
 
 /// A door that has had no answer for this long has not served.
-const BREAK_NS: u64 = 1_250_000_000;
+const OUTAGE_NS: u64 = 1_250_000_000;
 
 /// A time in which this door has served without a break.
 #[derive(Clone, Copy, Debug)]
-struct Service {
+struct ServingPeriod {
     /// The log time since which doors have served: this one, and those that served when it began.
     since_ns: u64,
     /// The log time of its last command, and its own time before that. Log time never runs faster than its own.
@@ -32,10 +32,10 @@ struct Service {
     answered_ns: u64,
 }
 
-impl Service {
+impl ServingPeriod {
     /// The store has answered again. `None` after a break.
     fn continued(self, stored_since_ns: u64, answered_ns: u64) -> Option<Self> {
-        (answered_ns - self.answered_ns < BREAK_NS).then_some(Self {
+        (answered_ns - self.answered_ns < OUTAGE_NS).then_some(Self {
             since_ns: self.since_ns.min(stored_since_ns),
             answered_ns,
             ..self
@@ -44,41 +44,41 @@ impl Service {
 
     /// Is a lease about to end, or has a door that has just begun told the store of a break?
     fn must_attend(&self, stored_since_ns: u64, due_ns: Option<u64>) -> bool {
-        let soon_ns = self.logged_ns + (self.answered_ns - self.sent_ns) + NOTICE_NS;
+        let soon_ns = self.logged_ns + (self.answered_ns - self.sent_ns) + LEAD_TIME_NS;
         stored_since_ns > self.since_ns || due_ns.is_some_and(|it| it <= soon_ns)
     }
 }
 
 /// Runs for ever.
 pub(super) async fn attend(store: &Store) {
-    let mut service: Option<Service> = None;
+    let mut period: Option<ServingPeriod> = None;
     loop {
-        let next = Box::pin(attend_once(store, service)).await;
+        let next = Box::pin(attend_once(store, period)).await;
         let is_denied = matches!(next, Err(ClientError::Refused(Refusal::DENIED)));
-        service = next.ok().flatten();
+        period = next.ok().flatten();
         sleep(if is_denied { DENIED_PAUSE } else { PAUSE }).await;
     }
 }
 
 async fn attend_once(
     store: &Store,
-    before: Option<Service>,
-) -> Result<Option<Service>, ClientError> {
+    before: Option<ServingPeriod>,
+) -> Result<Option<ServingPeriod>, ClientError> {
     let Some(attended) = store.attendance().await? else {
         return Ok(None);
     };
     let answered_ns = now_ns();
-    let service = before.and_then(|it| it.continued(attended.since_ns, answered_ns));
-    if service.is_some_and(|it| !it.must_attend(attended.since_ns, attended.due_ns)) {
-        return Ok(service);
+    let period = before.and_then(|it| it.continued(attended.since_ns, answered_ns));
+    if period.is_some_and(|it| !it.must_attend(attended.since_ns, attended.due_ns)) {
+        return Ok(period);
     }
-    let since_ns = service.map(|it| it.since_ns);
+    let since_ns = period.map(|it| it.since_ns);
     let logged_ns = store
         .renewals()
-        .within(LEADERLESS)
+        .within(LEADERLESS_TIMEOUT)
         .call(&Attend(since_ns))
         .await?;
-    Ok(Some(Service {
+    Ok(Some(ServingPeriod {
         since_ns: since_ns.unwrap_or(logged_ns),
         logged_ns,
         sent_ns: answered_ns,
@@ -90,7 +90,7 @@ async fn attend_once(
 mod tests {
     use super::*;
 
-    const BEGUN: Service = Service {
+    const BEGUN: ServingPeriod = ServingPeriod {
         since_ns: 90,
         logged_ns: 90,
         sent_ns: 0,
@@ -101,9 +101,9 @@ mod tests {
     fn a_door_vouches_for_those_before_it_until_it_has_a_break() {
         let heir = BEGUN.continued(7, 1).unwrap();
         assert!(!heir.must_attend(7, None));
-        let later = heir.continued(99, BREAK_NS).unwrap();
+        let later = heir.continued(99, OUTAGE_NS).unwrap();
         assert!(later.must_attend(99, None) && later.since_ns == 7);
-        assert!(later.continued(7, 2 * BREAK_NS).is_none());
+        assert!(later.continued(7, 2 * OUTAGE_NS).is_none());
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
             BEGUN
                 .continued(90, now_ns)
                 .unwrap()
-                .must_attend(90, Some(100 + NOTICE_NS))
+                .must_attend(90, Some(100 + LEAD_TIME_NS))
         };
         assert_eq!([9, 10].map(attends), [false, true]);
     }

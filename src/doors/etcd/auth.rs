@@ -1,6 +1,5 @@
 //! etcd's service for users and roles.
 
-use super::acting::{Acting, Source};
 use super::failure::{
     Code, Failure, NO_AUTHENTICATION, NO_PERMISSION, NO_ROLE, NO_USER, NOT_FINALIZED, Result,
 };
@@ -10,8 +9,9 @@ use super::protocol::accounts::{
     RolesResponse, UserAddRequest, UsersResponse,
 };
 use super::protocol::messages::{Empty, HeaderResponse, ResponseHeader};
+use super::store_access::{ReadSource, StoreAccess};
 use super::tokens;
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use margay_client::QueryLevel::Linearizable;
@@ -47,18 +47,18 @@ impl accounts::Permission {
 }
 
 pub(super) async fn authenticate(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: &PasswordRequest,
 ) -> Result<AuthenticateResponse> {
     // Clients that were given a password go on without it after this answer.
-    acting.demand_version_3().await.map_err(|it| {
+    access.require_version_3().await.map_err(|it| {
         if it == NOT_FINALIZED {
             NO_AUTHENTICATION
         } else {
             it
         }
     })?;
-    let (store, sessions) = (acting.store, acting.store.sessions());
+    let (store, sessions) = (access.store, access.store.sessions());
     // No user has a longer name, or the empty one.
     let name = Some(request.name.as_str())
         .filter(|it| it.len() <= NAME_BYTES_MAX)
@@ -69,7 +69,7 @@ pub(super) async fn authenticate(
             .passwords
             .hash_like(&request.password, salted.value()??)
             .await?,
-        tokens::draw()?,
+        tokens::generate()?,
     );
     let revision = sessions
         .writes
@@ -85,77 +85,81 @@ pub(super) async fn authenticate(
 }
 
 pub(super) async fn status(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     _: Empty,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<AuthStatusResponse> {
-    let now = acting.store.look().await?;
+    let now = access.store.read_situation().await?;
     Ok(AuthStatusResponse {
-        header: acting.store.header(now.standing.revision),
+        header: access.store.header(now.standing.revision),
         enabled: now.has_users,
         auth_revision: now.account_changes.saturating_add(1),
     })
 }
 
-pub(super) async fn manage(acting: Acting<'_>, change: Manage<'_>) -> Result<HeaderResponse> {
-    acting.demand_version_3().await?;
-    let revision = acting
+pub(super) async fn manage(access: StoreAccess<'_>, change: Manage<'_>) -> Result<HeaderResponse> {
+    access.require_version_3().await?;
+    let revision = access
         .store
         .sessions()
         .writes
-        .call(&As(acting.caller, change))
+        .call(&As(access.caller, change))
         .await??;
     Ok(HeaderResponse {
-        header: acting.store.header(revision),
+        header: access.store.header(revision),
     })
 }
 
 /// Only a caller who may set a password can keep the door busy with one.
-async fn new_hash(acting: Acting<'_>, password: &str) -> Result<Vec<u8>> {
-    acting.authorize(Authorize::Root).await?;
-    acting.store.passwords.hash_new(password).await
+async fn new_hash(access: StoreAccess<'_>, password: &str) -> Result<Vec<u8>> {
+    access.authorize(Authorize::Root).await?;
+    access.store.passwords.hash_new(password).await
 }
 
 pub(super) async fn add_user(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: UserAddRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let hash = match request.options.is_some_and(|it| it.no_password) {
         true => None,
-        false => Some(new_hash(acting, &request.password).await?),
+        false => Some(new_hash(access, &request.password).await?),
     };
-    manage(acting, Manage::AddUser(&request.name, hash.as_deref())).await
+    manage(access, Manage::AddUser(&request.name, hash.as_deref())).await
 }
 
 pub(super) async fn set_password(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: PasswordRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let hash = match request.password.is_empty() {
         true => STANDARD
             .decode(&request.hashed_password)
             .map_err(|_| Failure::new(Code::InvalidArgument, "hashedPassword is not in base64"))?,
-        false => new_hash(acting, &request.password).await?,
+        false => new_hash(access, &request.password).await?,
     };
-    manage(acting, Manage::SetPassword(&request.name, &hash)).await
+    manage(access, Manage::SetPassword(&request.name, &hash)).await
 }
 
 pub(super) async fn grant_permission(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: GrantPermissionRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let permission = request
         .perm
         .and_then(|it| it.for_machine())
         .ok_or(NO_PERMISSION)?;
-    manage(acting, Manage::GrantPermission(&request.name, permission)).await
+    manage(access, Manage::GrantPermission(&request.name, permission)).await
 }
 
-pub(super) async fn enable(acting: Acting<'_>, _: Empty, _: &mut Share) -> Result<HeaderResponse> {
-    let enabled = manage(acting, Manage::Enable).await?;
+pub(super) async fn enable(
+    access: StoreAccess<'_>,
+    _: Empty,
+    _: &mut Reservation,
+) -> Result<HeaderResponse> {
+    let enabled = manage(access, Manage::Enable).await?;
     // Those doors cannot read the refusal, and so cannot tell their own operator.
     tracing::warn!(
         "users are enabled; a door that is too old for them answers only `request timed out` until it is upgraded"
@@ -163,104 +167,110 @@ pub(super) async fn enable(acting: Acting<'_>, _: Empty, _: &mut Share) -> Resul
     Ok(enabled)
 }
 
-pub(super) async fn disable(acting: Acting<'_>, _: Empty, _: &mut Share) -> Result<HeaderResponse> {
-    manage(acting, Manage::Disable).await
+pub(super) async fn disable(
+    access: StoreAccess<'_>,
+    _: Empty,
+    _: &mut Reservation,
+) -> Result<HeaderResponse> {
+    manage(access, Manage::Disable).await
 }
 
 pub(super) async fn delete_user(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: Name,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    manage(acting, Manage::DeleteUser(&request.name)).await
+    manage(access, Manage::DeleteUser(&request.name)).await
 }
 
 pub(super) async fn grant_role(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: GrantRoleRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    manage(acting, Manage::GrantRole(&request.user, &request.role)).await
+    manage(access, Manage::GrantRole(&request.user, &request.role)).await
 }
 
 pub(super) async fn revoke_role(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: RevokeRoleRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    manage(acting, Manage::RevokeRole(&request.name, &request.role)).await
+    manage(access, Manage::RevokeRole(&request.name, &request.role)).await
 }
 
 pub(super) async fn add_role(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: Name,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    manage(acting, Manage::AddRole(&request.name)).await
+    manage(access, Manage::AddRole(&request.name)).await
 }
 
 pub(super) async fn delete_role(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: RoleName,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    manage(acting, Manage::DeleteRole(&request.role)).await
+    manage(access, Manage::DeleteRole(&request.role)).await
 }
 
 pub(super) async fn revoke_permission(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: RevokePermissionRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     manage(
-        acting,
+        access,
         Manage::RevokePermission(&request.role, &request.key, &request.range_end),
     )
     .await
 }
 
 /// The header of an answer about accounts, and whether the store can have any.
-async fn look(acting: Acting<'_>) -> Result<(Option<ResponseHeader>, bool)> {
-    let now = acting.store.look().await?;
+async fn header_and_account_support(
+    access: StoreAccess<'_>,
+) -> Result<(Option<ResponseHeader>, bool)> {
+    let now = access.store.read_situation().await?;
     Ok((
-        acting.store.header(now.standing.revision),
+        access.store.header(now.standing.revision),
         now.takes_callers,
     ))
 }
 
 pub(super) async fn names(
-    acting: Acting<'_>,
-    source: Source<'_>,
+    access: StoreAccess<'_>,
+    source: ReadSource<'_>,
     names: Names<'_>,
 ) -> Result<Vec<String>> {
-    let answer = source.ask(&As(acting.caller, names)).await?;
+    let answer = source.ask(&As(access.caller, names)).await?;
     Ok(answer.value()??.into_iter().map(str::to_owned).collect())
 }
 
 /// All pages of users or roles.
 pub(super) async fn all_names(
-    acting: Acting<'_>,
-    source: Source<'_>,
+    access: StoreAccess<'_>,
+    source: ReadSource<'_>,
     after: fn(&str) -> Names<'_>,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<Vec<String>> {
     let mut all = Vec::<String>::new();
     loop {
-        let page = names(acting, source, after(all.last().map_or("", String::as_str))).await?;
+        let page = names(access, source, after(all.last().map_or("", String::as_str))).await?;
         if page.is_empty() {
             return Ok(all);
         }
-        share.grow(page.iter().map(|it| size_of::<String>() + it.len()).sum())?;
+        reservation.grow(page.iter().map(|it| size_of::<String>() + it.len()).sum())?;
         all.extend(page);
     }
 }
 
 pub(super) async fn permissions(
-    acting: Acting<'_>,
-    source: Source<'_>,
+    access: StoreAccess<'_>,
+    source: ReadSource<'_>,
     role: &str,
 ) -> Result<Vec<accounts::Permission>> {
-    let answer = source.ask(&As(acting.caller, Permissions(role))).await?;
+    let answer = source.ask(&As(access.caller, Permissions(role))).await?;
     Ok(answer
         .value()??
         .into_iter()
@@ -269,17 +279,17 @@ pub(super) async fn permissions(
 }
 
 pub(super) async fn users(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     _: Empty,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<UsersResponse> {
-    let (header, may_have) = look(acting).await?;
+    let (header, may_have) = header_and_account_support(access).await?;
     let users = if may_have {
         all_names(
-            acting,
-            Source::Session(&acting.store.sessions().reads),
+            access,
+            ReadSource::Session(&access.store.sessions().reads),
             |it| Names::UsersAfter(it),
-            share,
+            reservation,
         )
         .await?
     } else {
@@ -289,17 +299,17 @@ pub(super) async fn users(
 }
 
 pub(super) async fn roles(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     _: Empty,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<RolesResponse> {
-    let (header, may_have) = look(acting).await?;
+    let (header, may_have) = header_and_account_support(access).await?;
     let roles = if may_have {
         all_names(
-            acting,
-            Source::Session(&acting.store.sessions().reads),
+            access,
+            ReadSource::Session(&access.store.sessions().reads),
             |it| Names::RolesAfter(it),
-            share,
+            reservation,
         )
         .await?
     } else {
@@ -309,18 +319,18 @@ pub(super) async fn roles(
 }
 
 pub(super) async fn user(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: Name,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<RolesResponse> {
-    let (header, true) = look(acting).await? else {
+    let (header, true) = header_and_account_support(access).await? else {
         return Err(NO_USER);
     };
     Ok(RolesResponse {
         header,
         roles: names(
-            acting,
-            Source::Session(&acting.store.sessions().reads),
+            access,
+            ReadSource::Session(&access.store.sessions().reads),
             Names::RolesOf(&request.name),
         )
         .await?,
@@ -328,16 +338,16 @@ pub(super) async fn user(
 }
 
 pub(super) async fn role(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: RoleName,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<PermissionsResponse> {
-    let (header, true) = look(acting).await? else {
+    let (header, true) = header_and_account_support(access).await? else {
         return Err(NO_ROLE);
     };
     let mut perm = permissions(
-        acting,
-        Source::Session(&acting.store.sessions().reads),
+        access,
+        ReadSource::Session(&access.store.sessions().reads),
         &request.role,
     )
     .await?;

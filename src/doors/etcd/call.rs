@@ -1,22 +1,22 @@
 //! One call, from its head to its end: its caller, its place among the others, and its deadline.
 
-use super::acting::{Acting, Credential};
 use super::election::{self, Candidate};
 use super::failure::{
     Code, Failure, GONE, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY, WRONG_PASSWORD,
 };
 use super::lease::Renewer;
-use super::limits::{SMALL_BYTES_MAX, STALL, UNREAD_SHARE};
+use super::limits::{SMALL_BYTES_MAX, STALL_TIMEOUT, UNREAD_DIVISOR};
 use super::maintenance::{self, SERVICE_UNKNOWN, SERVING};
 use super::metrics::Method;
 use super::protocol::accounts::PasswordRequest;
 use super::protocol::messages::{
     CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse, TxnRequest,
 };
-use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
+use super::protocol::{self, Body, Dialect, Message, RequestReader, ResponseWriter};
 use super::routes::{Connection, Routes};
-use super::{auth, needs, range, snapshot, tokens, txn, watch};
-use crate::room::Share;
+use super::store_access::{Credential, StoreAccess};
+use super::{auth, range, required_roles, snapshot, tokens, txn, watch};
+use crate::memory_pool::Reservation;
 use futures_util::FutureExt;
 use hyper::body::Incoming;
 use hyper::{HeaderMap, Response};
@@ -31,11 +31,11 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-pub(super) type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send>>;
+pub(super) type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send>>;
 
 /// The calls whose answer is a stream.
 #[derive(Clone, Copy)]
-pub(super) enum Streamed {
+pub(super) enum StreamKind {
     Range,
     Watch,
     KeepAlive,
@@ -50,11 +50,11 @@ pub(super) struct Call {
     /// A token has taken the place of its certificate's name.
     connection: Connection,
     dialect: Dialect,
-    inlet: Inlet,
+    reader: RequestReader,
     /// The client would rather fail than wait for a leader.
     needs_leader: bool,
     /// How long the client waits.
-    patience: Option<Duration>,
+    client_timeout: Option<Duration>,
 }
 
 impl Call {
@@ -65,14 +65,14 @@ impl Call {
         headers: &HeaderMap,
         body: Incoming,
     ) -> Self {
-        let (mut needs_leader, mut patience) = (false, None);
+        let (mut needs_leader, mut client_timeout) = (false, None);
         for (name, value) in headers
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_bytes()))
         {
             match name {
                 "hasleader" | "grpc-metadata-hasleader" => needs_leader = value == b"true",
-                "grpc-timeout" => patience = read_timeout(value),
+                "grpc-timeout" => client_timeout = read_timeout(value),
                 "token" | "authorization" | "grpc-metadata-token" if !value.is_empty() => {
                     let token = value.strip_prefix(b"Bearer ").unwrap_or(value);
                     connection.credential = Credential::Token(tokens::hash(token));
@@ -80,87 +80,97 @@ impl Call {
                 _ => {}
             }
         }
-        let share = routes.store.room.share_of_copies(dialect.copies());
-        let inlet = Inlet::new(body, dialect, routes.store.settings.limits(), share);
+        let reservation = routes.store.pool.reserve_copies(dialect.copies());
+        let reader = RequestReader::new(body, dialect, routes.store.settings.limits(), reservation);
         Self {
             routes,
             connection,
             dialect,
-            inlet,
+            reader,
             needs_leader,
-            patience,
+            client_timeout,
         }
     }
 
     pub(super) async fn single<Q: Message, A: Message>(
         mut self,
         method: Method,
-        serve: impl AsyncFnOnce(Acting<'_>, Q, &mut Share) -> Result<A>,
+        serve: impl AsyncFnOnce(StoreAccess<'_>, Q, &mut Reservation) -> Result<A>,
     ) -> Result<Response<Body>> {
         let (routes, began_ns) = (Arc::clone(&self.routes), now_ns());
         let (store, dialect) = (&routes.store, self.dialect);
         // A large range of gRPC is encoded while it is sent.
         let is_once =
             dialect == Dialect::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
-        let mut share = store
-            .room
-            .share_of_copies(if is_once { 1 } else { dialect.copies() });
+        let mut reservation = store
+            .pool
+            .reserve_copies(if is_once { 1 } else { dialect.copies() });
         // Most deadlines are beyond the door's own, and need no timer.
-        let patience = self.patience.filter(|it| *it < store.settings.timeout);
+        let client_timeout = self
+            .client_timeout
+            .filter(|it| *it < store.settings.timeout);
         let answer = tokio::select! {
             biased;
             answer = async {
                 self.admit(method)?;
-                let _place = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
-                if !self.connection.unread.allows_call(store.settings.budget.bytes() / UNREAD_SHARE) {
+                let _permit = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
+                let unread_bytes_max = store.settings.budget.bytes() / UNREAD_DIVISOR;
+                if !self.connection.unread.allows_call(unread_bytes_max) {
                     return Err(TOO_MANY);
                 }
                 let (request, caller) = (self.request().await?, self.connection.credential.caller());
-                let answer = serve(Acting { store, caller }, request, &mut share).await;
+                let answer = serve(StoreAccess { store, caller }, request, &mut reservation).await;
                 routes.metrics.note_request(method, Duration::from_nanos(now_ns() - began_ns));
                 if !matches!(code_of(&answer), Some(Code::Unauthenticated | Code::InvalidArgument)) {
                     store.used_tokens.note(caller);
                 }
                 answer
             } => answer,
-            late = deadline(patience) => Err(late),
+            late = deadline(client_timeout) => Err(late),
         };
         routes.metrics.note_handled(method, code_of(&answer));
-        Ok(protocol::answer(dialect, answer?, share))
+        Ok(protocol::answer(dialect, answer?, reservation))
     }
 
     pub(super) fn txn(self, method: Method) -> impl Future<Output = Result<Response<Body>>> {
         let principal = self.connection.principal.clone();
         self.single(
             method,
-            async move |acting: Acting<'_>, request: TxnRequest, share: &mut Share| {
+            async move |access: StoreAccess<'_>,
+                        request: TxnRequest,
+                        reservation: &mut Reservation| {
                 if let Some(principal) = &principal {
-                    needs::demand_for_txn(principal, &request, &acting.store.settings.keyspace)?;
+                    required_roles::require_role_for_txn(
+                        principal,
+                        &request,
+                        &access.store.settings.keyspace,
+                    )?;
                 }
-                txn::txn(acting, request, share).await
+                txn::txn(access, request, reservation).await
             },
         )
     }
 
     pub(super) async fn members(self, method: Method) -> Result<Response<Body>> {
         let own_address = self.connection.own_address;
-        let serve = async move |acting: Acting<'_>, _: Empty, _: &mut Share| {
-            acting.demand_login().await?;
-            Ok(maintenance::members(acting.store, own_address))
+        let serve = async move |access: StoreAccess<'_>, _: Empty, _: &mut Reservation| {
+            access.require_login().await?;
+            Ok(maintenance::members(access.store, own_address))
         };
         self.single(method, serve).await
     }
 
     pub(super) async fn log_in(self, method: Method) -> Result<Response<Body>> {
         let login = Arc::clone(&self.connection.login);
-        let serve = async move |acting: Acting<'_>, request: PasswordRequest, _: &mut Share| {
-            let _turn = login.lock().await;
-            let answer = auth::authenticate(acting, &request).await;
-            if answer.as_ref().err() == Some(&WRONG_PASSWORD) {
-                acting.store.passwords.note_failure(&request.name);
-            }
-            answer
-        };
+        let serve =
+            async move |access: StoreAccess<'_>, request: PasswordRequest, _: &mut Reservation| {
+                let _turn = login.lock().await;
+                let answer = auth::authenticate(access, &request).await;
+                if answer.as_ref().err() == Some(&WRONG_PASSWORD) {
+                    access.store.passwords.note_failure(&request.name);
+                }
+                answer
+            };
         self.single(method, serve).await
     }
 
@@ -169,37 +179,38 @@ impl Call {
         self,
         method: Method,
     ) -> Result<Response<Body>> {
-        let (routes, dialect, patience) = (Arc::clone(&self.routes), self.dialect, self.patience);
+        let (routes, dialect, client_timeout) =
+            (Arc::clone(&self.routes), self.dialect, self.client_timeout);
         let led = tokio::select! {
             led = self.wait_to_lead(method) => led,
-            late = deadline(patience) => Err(late),
+            late = deadline(client_timeout) => Err(late),
         };
         routes.metrics.note_handled(method, code_of(&led));
         Ok(protocol::answer(
             dialect,
             A::from(led?),
-            routes.store.room.share(),
+            routes.store.pool.reserve(),
         ))
     }
 
     async fn wait_to_lead(mut self, method: Method) -> Result<CampaignResponse> {
         self.admit(method)?;
         let routes = Arc::clone(&self.routes);
-        let place = Arc::clone(&routes.watch_streams).try_acquire_owned();
-        let (place, request) = (place.map_err(|_| TOO_MANY)?, self.request().await?);
+        let permit = Arc::clone(&routes.watch_streams).try_acquire_owned();
+        let (permit, request) = (permit.map_err(|_| TOO_MANY)?, self.request().await?);
         let (credential, (mut sender, answer)) = (self.user().await?, oneshot::channel());
-        let inlet = self.inlet;
+        let reader = self.reader;
         self.routes.store.threads.watching().spawn(async move {
-            let acting = Acting {
+            let access = StoreAccess {
                 store: &routes.store,
                 caller: credential.caller(),
             };
             let campaign = async {
-                let entered = Candidate::enter(acting, request).await;
+                let entered = Candidate::enter(access, request).await;
                 // It has paid for the request.
-                drop(inlet);
+                drop(reader);
                 entered?
-                    .campaign(acting, &routes.hub, sender.closed())
+                    .campaign(access, &routes.hub, sender.closed())
                     .await
             };
             let led = tokio::select! {
@@ -208,12 +219,12 @@ impl Call {
                 led = Box::pin(campaign) => led,
             };
             let _ = sender.send(led);
-            drop(place);
+            drop(permit);
         });
         answer.await.unwrap_or(Err(GONE))
     }
 
-    pub(super) fn stream(self, method: Method, kind: Streamed) -> Answer {
+    pub(super) fn stream(self, method: Method, kind: StreamKind) -> ResponseFuture {
         Box::pin(async move {
             let routes = Arc::clone(&self.routes);
             let opened = self.open(method, kind).await;
@@ -221,50 +232,54 @@ impl Call {
         })
     }
 
-    async fn open(mut self, method: Method, kind: Streamed) -> Result<Response<Body>> {
+    async fn open(mut self, method: Method, kind: StreamKind) -> Result<Response<Body>> {
         match kind {
             _ if self.dialect == Dialect::Json => {}
-            Streamed::Watch => {
-                let brake = self.connection.brake.clone();
-                self.inlet
-                    .read_ahead(&self.routes.watch_backlogs, Some(brake));
+            StreamKind::Watch => {
+                let throttle = self.connection.throttle.clone();
+                self.reader
+                    .read_ahead(&self.routes.watch_backlogs, Some(throttle));
             }
-            Streamed::KeepAlive => self.inlet.read_ahead(&self.routes.lease_backlogs, None),
-            Streamed::Range | Streamed::Observe | Streamed::Health | Streamed::Snapshot => {}
+            StreamKind::KeepAlive => self.reader.read_ahead(&self.routes.lease_backlogs, None),
+            StreamKind::Range | StreamKind::Observe | StreamKind::Health | StreamKind::Snapshot => {
+            }
         }
         self.admit(method)?;
         let routes = Arc::clone(&self.routes);
-        let (calls, room, thread) = match kind {
-            Streamed::Range | Streamed::Snapshot => {
-                (&routes.requests, &routes.store.room, Handle::current())
+        let (calls, pool, thread) = match kind {
+            StreamKind::Range | StreamKind::Snapshot => {
+                (&routes.requests, &routes.store.pool, Handle::current())
             }
-            Streamed::Watch | Streamed::Observe | Streamed::Health => (
+            StreamKind::Watch | StreamKind::Observe | StreamKind::Health => (
                 &routes.watch_streams,
-                &routes.hub.room,
+                &routes.hub.pool,
                 routes.store.threads.watching().clone(),
             ),
-            Streamed::KeepAlive => {
-                self.inlet.limit(SMALL_BYTES_MAX);
-                (&routes.lease_streams, &routes.store.room, Handle::current())
+            StreamKind::KeepAlive => {
+                self.reader.limit(SMALL_BYTES_MAX);
+                (&routes.lease_streams, &routes.store.pool, Handle::current())
             }
         };
-        let place = Arc::clone(calls)
+        let permit = Arc::clone(calls)
             .try_acquire_owned()
             .map_err(|_| TOO_MANY)?;
-        let (mut outlet, response) =
-            protocol::stream(self.dialect, room, Arc::clone(&self.connection.hang_up));
-        if let (Streamed::KeepAlive, Dialect::Json) = (kind, self.dialect)
+        let (mut writer, response) =
+            protocol::stream(self.dialect, pool, Arc::clone(&self.connection.hang_up));
+        if let (StreamKind::KeepAlive, Dialect::Json) = (kind, self.dialect)
             && let Some(first) = self.renew_first().await?
         {
-            outlet.send(first).await?;
+            writer.send(first).await?;
         }
         thread.spawn(async move {
-            let (closed, needs_leader, late) =
-                (outlet.closed(), self.needs_leader, deadline(self.patience));
+            let (closed, needs_leader, late) = (
+                writer.closed(),
+                self.needs_leader,
+                deadline(self.client_timeout),
+            );
             let result: Result<()> = tokio::select! {
                 biased;
                 why = interruption(&routes) => Err(why),
-                result = Box::pin(self.serve(kind, &mut outlet)) => result,
+                result = Box::pin(self.serve(kind, &mut writer)) => result,
                 () = closed => return routes.metrics.note_handled(method, Some(Code::Canceled)),
                 () = routes.store.leader_lost(), if needs_leader => Err(NO_LEADER),
                 late = late => Err(late),
@@ -273,8 +288,8 @@ impl Call {
             if let Err(Failure { code, .. }) = result {
                 routes.metrics.note_failure(code);
             }
-            outlet.end(result).await;
-            drop(place);
+            writer.end(result).await;
+            drop(permit);
         });
         Ok(response)
     }
@@ -282,7 +297,7 @@ impl Call {
     /// Clients of JSON take the status 200 without a time to live for the end of their lease. So the head of the
     /// response waits for the first renewal, and nothing may end the stream before that answer.
     async fn renew_first(&mut self) -> Result<Option<LeaseResponse>> {
-        let Some(LeaseId { id }) = timeout(STALL, self.inlet.next())
+        let Some(LeaseId { id }) = timeout(STALL_TIMEOUT, self.reader.next())
             .await
             .map_err(|_| TIMED_OUT)??
         else {
@@ -293,40 +308,40 @@ impl Call {
         renewer.once(id).await.map(Some)
     }
 
-    async fn serve(&mut self, kind: Streamed, outlet: &mut Outlet) -> Result<()> {
+    async fn serve(&mut self, kind: StreamKind, writer: &mut ResponseWriter) -> Result<()> {
         let (routes, credential) = (Arc::clone(&self.routes), self.connection.credential.clone());
         let (store, hub) = (&routes.store, &routes.hub);
-        let acting = Acting {
+        let access = StoreAccess {
             store,
             caller: credential.caller(),
         };
         match kind {
-            Streamed::Range => {
-                range::range_stream(acting, self.request().await?, outlet).await?;
-                store.used_tokens.note(acting.caller);
+            StreamKind::Range => {
+                range::range_stream(access, self.request().await?, writer).await?;
+                store.used_tokens.note(access.caller);
                 Ok(())
             }
-            Streamed::KeepAlive => {
+            StreamKind::KeepAlive => {
                 let renewer = Renewer::new(store, &routes.renewals, &credential);
-                renewer.keep_alive(&mut self.inlet, outlet).await
+                renewer.keep_alive(&mut self.reader, writer).await
             }
-            Streamed::Watch => watch::serve(acting, hub, &mut self.inlet, outlet).await,
-            Streamed::Observe => {
+            StreamKind::Watch => watch::serve(access, hub, &mut self.reader, writer).await,
+            StreamKind::Observe => {
                 let (request, user) = (self.request().await?, self.user().await?);
                 election::observe(
-                    Acting {
+                    StoreAccess {
                         store,
                         caller: user.caller(),
                     },
                     hub,
                     request,
-                    outlet,
+                    writer,
                 )
                 .await
             }
-            Streamed::Health => {
+            StreamKind::Health => {
                 let HealthRequest { service } = self.request().await?;
-                outlet
+                writer
                     .send(if service.is_empty() {
                         SERVING
                     } else {
@@ -335,9 +350,9 @@ impl Call {
                     .await?;
                 pending().await
             }
-            Streamed::Snapshot => {
+            StreamKind::Snapshot => {
                 self.request::<Empty>().await?;
-                snapshot::send(acting, outlet).await
+                snapshot::send(access, writer).await
             }
         }
     }
@@ -347,7 +362,7 @@ impl Call {
         let (store, credential) = (&self.routes.store, &self.connection.credential);
         let user = match credential {
             Credential::Token(_) => {
-                Acting {
+                StoreAccess {
                     store,
                     caller: credential.caller(),
                 }
@@ -364,10 +379,11 @@ impl Call {
         let store = &self.routes.store;
         self.routes.metrics.note_started(method);
         if let Some(principal) = &self.connection.principal
-            && let Err(denied) = needs::demand(principal, method, &store.settings.keyspace)
+            && let Err(denied) =
+                required_roles::require_role(principal, method, &store.settings.keyspace)
         {
             // `etcdctl endpoint health` takes a denial for health.
-            return store.demand_health().and(Err(denied));
+            return store.require_health().and(Err(denied));
         }
         match self.needs_leader && store.situation().is_none() {
             true => Err(NO_LEADER),
@@ -376,12 +392,12 @@ impl Call {
     }
 
     async fn request<Q: Message>(&mut self) -> Result<Q> {
-        let mut request = pin!(self.inlet.only(&self.routes.decoder));
+        let mut request = pin!(self.reader.read_unary(&self.routes.worker));
         // Nearly every request has come with its head, and needs no timer.
         if let Some(request) = request.as_mut().now_or_never() {
             return request;
         }
-        Box::pin(timeout(STALL, request))
+        Box::pin(timeout(STALL_TIMEOUT, request))
             .await
             .map_err(|_| TIMED_OUT)?
     }
@@ -396,8 +412,8 @@ async fn interruption(routes: &Routes) -> Failure {
     }
 }
 
-async fn deadline(patience: Option<Duration>) -> Failure {
-    match patience {
+async fn deadline(client_timeout: Option<Duration>) -> Failure {
+    match client_timeout {
         Some(time) => Box::pin(sleep(time)).await,
         None => pending().await,
     }

@@ -1,8 +1,8 @@
 //! Compacts the store by age, as etcd's `--auto-compaction-retention` does. Several doors may do so side by side.
 
-use super::acting::Acting;
 use super::failure::COMPACTED;
 use super::store::Store;
+use super::store_access::StoreAccess;
 use margay_resources::kv::Compact;
 use std::collections::VecDeque;
 use std::future::pending;
@@ -37,7 +37,7 @@ pub(super) async fn compact(store: &Store) {
             samples.push_back(now.standing.revision.saturating_sub(revisions_kept));
             let due = (samples.len() > samples_kept).then(|| samples.pop_front());
             if let Some(revision) = due.flatten().filter(|it| *it > now.standing.compacted) {
-                let compacted = Acting::as_owner(store).call(Compact(revision)).await;
+                let compacted = StoreAccess::as_owner(store).call(Compact(revision)).await;
                 let compacted = compacted.and_then(|it| Ok(it?));
                 if let Some(failure) = compacted.err().filter(|it| *it != COMPACTED) {
                     tracing::warn!(revision, "cannot compact: {}", failure.message);

@@ -3,18 +3,18 @@
 //! Each candidate has the key `NAME/LEASE`, which ends with its lease. The oldest key leads. Libraries that do this by
 //! themselves use the same keys, so both kinds of client can share a lock.
 
-use super::acting::Acting;
 use super::failure::{COMPACTED, Code, Failure, GONE, Result, TOO_LARGE, TOO_MANY};
-use super::protocol::Outlet;
+use super::protocol::ResponseWriter;
 use super::protocol::messages::{
     CampaignRequest, CampaignResponse, DeleteRangeRequest, HeaderResponse, KeyValue, LeaderKey,
     LeaderRequest, LeaderResponse, LockResponse, ProclaimRequest, PutRequest, RangeRequest,
     RangeResponse, UnlockRequest,
 };
 use super::range::{BY_CREATION, range};
+use super::store_access::StoreAccess;
 use super::txn;
 use super::watch::{Hub, RETRY, next_change};
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use margay_resources::kv::{
     Compare, Field, Grant, Keys, LONG_KEY_BYTES_MAX, Put, Relation, Step, Txn,
@@ -36,10 +36,10 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    pub(super) async fn enter(acting: Acting<'_>, request: CampaignRequest) -> Result<Self> {
+    pub(super) async fn enter(access: StoreAccess<'_>, request: CampaignRequest) -> Result<Self> {
         let CampaignRequest { name, lease, value } = request;
         let lease = match lease {
-            0 => acting.call(Grant::new(TTL_SECONDS)).await??.id,
+            0 => access.call(Grant::new(TTL_SECONDS)).await??.id,
             lease => lease,
         };
         let suffix = format!(
@@ -55,7 +55,7 @@ impl Candidate {
             prev_kv: true,
             ..PutRequest::default()
         };
-        let put = txn::put(acting, put, &mut acting.store.room.share()).await?;
+        let put = txn::put(access, put, &mut access.store.pool.reserve()).await?;
         Ok(Self {
             name: key.slice(..name.len()),
             key,
@@ -68,23 +68,23 @@ impl Candidate {
     /// Waits until it leads. When its client `has_gone`, it leaves the queue.
     pub(super) async fn campaign(
         self,
-        acting: Acting<'_>,
+        access: StoreAccess<'_>,
         hub: &Hub,
         has_gone: impl Future<Output = ()>,
     ) -> Result<CampaignResponse> {
         let led = tokio::select! {
-            led = Box::pin(self.wait(acting, hub)) => led,
+            led = Box::pin(self.wait(access, hub)) => led,
             () = has_gone => Err(GONE),
         };
         if led.is_err() {
             // If this fails, the key ends with its lease.
-            let _ = Box::pin(self.leave(acting)).await;
+            let _ = Box::pin(self.leave(access)).await;
         }
         let (
             Self {
                 name, key, lease, ..
             },
-            Place {
+            QueuePosition {
                 revision, created, ..
             },
         ) = (self, led?);
@@ -95,34 +95,34 @@ impl Candidate {
             lease,
         });
         Ok(CampaignResponse {
-            header: acting.store.header(revision),
+            header: access.store.header(revision),
             leader,
         })
     }
 
-    async fn wait(&self, acting: Acting<'_>, hub: &Hub) -> Result<Place> {
+    async fn wait(&self, access: StoreAccess<'_>, hub: &Hub) -> Result<QueuePosition> {
         loop {
-            let place = self.place(acting).await?;
-            let Some(ahead) = &place.ahead else {
-                return Ok(place);
+            let position = self.read_position(access).await?;
+            let Some(ahead) = &position.ahead else {
+                return Ok(position);
             };
             // Only the next in the queue wakes when one leaves.
             let keys = [&ahead.key, &self.key].map(|it| (it.clone(), Bytes::new()));
-            next_change(acting.store, hub, keys.into(), place.revision).await?;
+            next_change(access.store, hub, keys.into(), position.revision).await?;
         }
     }
 
-    async fn place(&self, acting: Acting<'_>) -> Result<Place> {
+    async fn read_position(&self, access: StoreAccess<'_>) -> Result<QueuePosition> {
         let request = RangeRequest {
             keys_only: true,
             ..candidates(&self.name)
         };
-        let (revision, mut queue) = read_patiently(acting, &request).await?;
+        let (revision, mut queue) = read_with_retry(access, &request).await?;
         let own = queue.iter().position(|it| it.key == self.key);
         let own = own.ok_or_else(|| Failure::new(Code::Unknown, "mutex: session is expired"))?;
         let created = queue[own].create_revision;
         queue.truncate(own);
-        Ok(Place {
+        Ok(QueuePosition {
             revision,
             created,
             ahead: queue.pop(),
@@ -131,10 +131,10 @@ impl Candidate {
 
     /// Deletes the key, unless another call with this lease may have been told that it leads. A later one has put the
     /// key again. An earlier one cannot have led while a key is ahead.
-    async fn leave(&self, acting: Acting<'_>) -> Result<()> {
+    async fn leave(&self, access: StoreAccess<'_>) -> Result<()> {
         let ahead = match self.is_new {
             true => None,
-            false => Some(self.place(acting).await?.ahead.ok_or(GONE)?),
+            false => Some(self.read_position(access).await?.ahead.ok_or(GONE)?),
         };
         let mut txn = only_if(
             &self.key,
@@ -144,13 +144,13 @@ impl Candidate {
         if let Some(ahead) = &ahead {
             txn = only_if(&ahead.key, Field::Created(ahead.create_revision), txn);
         }
-        txn::commit(acting, txn.into()).await?;
+        txn::commit(access, txn.into()).await?;
         Ok(())
     }
 }
 
 /// How a candidate stood at a revision.
-struct Place {
+struct QueuePosition {
     revision: u64,
     created: i64,
     /// The one before it in the queue.
@@ -165,24 +165,24 @@ impl From<CampaignResponse> for LockResponse {
 }
 
 pub(super) async fn unlock(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: UnlockRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let delete = DeleteRangeRequest {
         key: request.key,
         ..DeleteRangeRequest::default()
     };
-    let header = txn::delete(acting, delete, share).await?.header;
+    let header = txn::delete(access, delete, reservation).await?.header;
     Ok(HeaderResponse { header })
 }
 
 pub(super) async fn proclaim(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: ProclaimRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    let leader = given(request.leader)?;
+    let leader = require_leader_key(request.leader)?;
     let mut put = Put::new(&leader.key, &request.value);
     put.lease = None;
     let txn = only_if(
@@ -190,8 +190,8 @@ pub(super) async fn proclaim(
         Field::Created(leader.rev),
         Step::Put(put).into(),
     );
-    let committed = txn::commit(acting, txn.into()).await?;
-    let header = acting.store.header(committed.revision);
+    let committed = txn::commit(access, txn.into()).await?;
+    let header = access.store.header(committed.revision);
     match committed.has_succeeded() {
         true => Ok(HeaderResponse { header }),
         false => Err(Failure::new(Code::Unknown, "election: not leader")),
@@ -200,22 +200,22 @@ pub(super) async fn proclaim(
 
 /// The request has no value.
 pub(super) async fn resign(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: ProclaimRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    let LeaderKey { key, rev, .. } = given(request.leader)?;
+    let LeaderKey { key, rev, .. } = require_leader_key(request.leader)?;
     let txn = only_if(&key, Field::Created(rev), Txn::delete(Keys::One(&key)));
-    let header = acting
+    let header = access
         .store
-        .header(txn::commit(acting, txn.into()).await?.revision);
+        .header(txn::commit(access, txn.into()).await?.revision);
     Ok(HeaderResponse { header })
 }
 
 pub(super) async fn leader(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: LeaderRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<LeaderResponse> {
     let first = RangeRequest {
         limit: 1,
@@ -223,7 +223,7 @@ pub(super) async fn leader(
     };
     let RangeResponse {
         header, mut kvs, ..
-    } = range(acting, first, share).await?;
+    } = range(access, first, reservation).await?;
     let kv = Some(
         kvs.pop()
             .ok_or_else(|| Failure::new(Code::Unknown, "election: no leader"))?,
@@ -233,10 +233,10 @@ pub(super) async fn leader(
 
 /// Tells of the leader, and of each later leader and value.
 pub(super) async fn observe(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     hub: &Hub,
     request: LeaderRequest,
-    outlet: &mut Outlet,
+    writer: &mut ResponseWriter,
 ) -> Result<()> {
     let mut first = RangeRequest {
         limit: 1,
@@ -246,9 +246,9 @@ pub(super) async fn observe(
         return Err(TOO_LARGE);
     }
     drop(request);
-    let mut told = None;
+    let mut last_sent = None;
     loop {
-        let (revision, mut found) = match read_patiently(acting, &first).await {
+        let (revision, mut found) = match read_with_retry(access, &first).await {
             Err(failure) if failure == COMPACTED => {
                 first.revision = 0;
                 continue;
@@ -256,22 +256,22 @@ pub(super) async fn observe(
             read => read?,
         };
         if let Some(kv) = found.pop()
-            && told.replace((kv.key.clone(), kv.mod_revision))
+            && last_sent.replace((kv.key.clone(), kv.mod_revision))
                 != Some((kv.key.clone(), kv.mod_revision))
         {
-            let mut share = hub.room.share();
-            while share.resize(kv.value.len()).is_err() {
+            let mut reservation = hub.pool.reserve();
+            while reservation.resize(kv.value.len()).is_err() {
                 sleep(RETRY).await;
             }
-            outlet
+            writer
                 .send(LeaderResponse {
-                    header: acting.store.header(revision),
+                    header: access.store.header(revision),
                     kv: Some(kv),
                 })
                 .await?;
         }
         let all = vec![(first.key.clone(), first.range_end.clone())];
-        first.revision = next_change(acting.store, hub, all, revision)
+        first.revision = next_change(access.store, hub, all, revision)
             .await?
             .cast_signed();
     }
@@ -288,12 +288,12 @@ fn candidates(name: &[u8]) -> RangeRequest {
 }
 
 /// The revision that was read, and its pairs. Whoever waits for a leader of its own also waits for that of the store.
-async fn read_patiently(
-    acting: Acting<'_>,
+async fn read_with_retry(
+    access: StoreAccess<'_>,
     request: &RangeRequest,
 ) -> Result<(u64, Vec<KeyValue>)> {
     loop {
-        match range(acting, request.clone(), &mut acting.store.room.share()).await {
+        match range(access, request.clone(), &mut access.store.pool.reserve()).await {
             Err(failure) if failure.code == Code::Unavailable || failure == TOO_MANY => {
                 sleep(RETRY).await
             }
@@ -316,6 +316,6 @@ fn only_if<'a>(key: &'a [u8], field: Field<'a>, then: Txn<'a>) -> Txn<'a> {
     Txn::when(vec![compare], then, Txn::default())
 }
 
-fn given(leader: Option<LeaderKey>) -> Result<LeaderKey> {
+fn require_leader_key(leader: Option<LeaderKey>) -> Result<LeaderKey> {
     leader.ok_or_else(|| Failure::new(Code::Unknown, "\"leader\" field must be provided"))
 }

@@ -1,6 +1,6 @@
 //! Why a call fails, in gRPC's codes and etcd's words. Clients match those words exactly.
 
-use crate::room::Lack;
+use crate::memory_pool::ReserveError;
 use hyper::StatusCode;
 use margay_client::{ClientError, Conclusion, Refusal, SubmitError};
 use margay_resources::kv::{Denial, Refused};
@@ -113,11 +113,11 @@ impl Failure {
     }
 }
 
-impl From<Lack> for Failure {
-    fn from(lack: Lack) -> Self {
-        match lack {
-            Lack::TooLarge => TOO_LARGE,
-            Lack::Taken => TOO_MANY,
+impl From<ReserveError> for Failure {
+    fn from(error: ReserveError) -> Self {
+        match error {
+            ReserveError::TooLarge => TOO_LARGE,
+            ReserveError::Exhausted => TOO_MANY,
         }
     }
 }

@@ -1,15 +1,15 @@
 //! Leases. The renewals of all clients share commands.
 
-use super::acting::{Acting, Credential, Source};
 use super::failure::{Failure, GONE, Result};
 use super::limits::RENEWAL_COMMANDS_MAX;
 use super::protocol::messages::{
     Empty, HeaderResponse, LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use super::protocol::{Inlet, Outlet};
+use super::protocol::{RequestReader, ResponseWriter};
 use super::store::Store;
-use crate::room::Share;
+use super::store_access::{Credential, ReadSource, StoreAccess};
+use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use margay_client::QueryLevel;
@@ -27,13 +27,13 @@ pub(super) const UNDER_WAY_MAX: usize = RENEWAL_COMMANDS_MAX * RENEWALS_MAX;
 pub(super) struct Renewal {
     id: i64,
     credential: Credential,
-    answers: mpsc::UnboundedSender<Answer>,
+    answers: mpsc::UnboundedSender<RenewalResult>,
 }
 
 /// What became of a renewal. It is small, because a client that does not read leaves thousands.
-type Answer = std::result::Result<Renewed, Box<Failure>>;
+type RenewalResult = std::result::Result<RenewedLease, Box<Failure>>;
 
-struct Renewed {
+struct RenewedLease {
     id: i64,
     ttl_seconds: u64,
     revision: u64,
@@ -44,8 +44,8 @@ pub(super) struct Renewer<'a> {
     store: &'a Store,
     renewals: &'a mpsc::Sender<Renewal>,
     credential: &'a Credential,
-    sender: mpsc::UnboundedSender<Answer>,
-    answers: mpsc::UnboundedReceiver<Answer>,
+    sender: mpsc::UnboundedSender<RenewalResult>,
+    answers: mpsc::UnboundedReceiver<RenewalResult>,
     /// Bounds that channel.
     under_way: usize,
 }
@@ -75,20 +75,24 @@ impl<'a> Renewer<'a> {
     }
 
     /// Serves the stream. A client renews all its leases at once, and need not wait for one answer before the next.
-    pub(super) async fn keep_alive(mut self, inlet: &mut Inlet, outlet: &mut Outlet) -> Result<()> {
+    pub(super) async fn keep_alive(
+        mut self,
+        reader: &mut RequestReader,
+        writer: &mut ResponseWriter,
+    ) -> Result<()> {
         let mut is_open = true;
         while is_open || self.under_way > 0 {
-            let has_room = is_open && self.under_way < UNDER_WAY_MAX;
+            let has_capacity = is_open && self.under_way < UNDER_WAY_MAX;
             tokio::select! {
                 biased;
                 mut next = self.answers.recv() => {
                     while let Some(answer) = next {
-                        outlet.queue(self.response(answer)?).await?;
+                        writer.queue(self.response(answer)?).await?;
                         next = self.answers.try_recv().ok();
                     }
-                    outlet.flush().await?;
+                    writer.flush().await?;
                 }
-                request = inlet.next::<LeaseId>(), if has_room => match request? {
+                request = reader.next::<LeaseId>(), if has_capacity => match request? {
                     None => is_open = false,
                     Some(LeaseId { id }) => self.begin(id).await?,
                 },
@@ -111,7 +115,7 @@ impl<'a> Renewer<'a> {
         sent.map_err(|_| GONE)
     }
 
-    fn response(&mut self, answer: Answer) -> Result<LeaseResponse> {
+    fn response(&mut self, answer: RenewalResult) -> Result<LeaseResponse> {
         self.under_way -= 1;
         let renewed = answer.map_err(|it| *it)?;
         Ok(LeaseResponse {
@@ -123,50 +127,50 @@ impl<'a> Renewer<'a> {
 }
 
 pub(super) async fn grant(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: LeaseGrantRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
-    let lease = match acting.store.has_version_4().await? {
+    let lease = match access.store.has_version_4().await? {
         true => {
-            let sessions = acting.store.sessions();
+            let sessions = access.store.sessions();
             sessions
                 .writes
-                .call(&As(acting.caller, GrantWithGrace(grant)))
+                .call(&As(access.caller, GrantWithGrace(grant)))
                 .await??
         }
-        false => acting.call(grant).await??,
+        false => access.call(grant).await??,
     };
     Ok(LeaseResponse {
-        header: acting.store.header(lease.revision),
+        header: access.store.header(lease.revision),
         id: lease.id,
         ttl: lease.ttl_seconds.cast_signed(),
     })
 }
 
 pub(super) async fn revoke(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: LeaseId,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    let header = acting.store.header(acting.call(Revoke(request.id)).await??);
+    let header = access.store.header(access.call(Revoke(request.id)).await??);
     Ok(HeaderResponse { header })
 }
 
 pub(super) async fn time_to_live(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: LeaseTimeToLiveRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<LeaseTimeToLiveResponse> {
-    acting.authorize(Authorize::Any).await?;
-    let (store, sessions, mut keys) = (acting.store, acting.store.sessions(), Vec::new());
+    access.authorize(Authorize::Any).await?;
+    let (store, sessions, mut keys) = (access.store, access.store.sessions(), Vec::new());
     let lease = sessions.writes.call(&Remaining(request.id)).await?;
     let mut next = (request.keys && lease.remaining_seconds.is_some()).then(Vec::new);
     while let Some(from) = &next {
-        let page = attached(acting, Attached(request.id, from)).await?;
-        share.grow(page.iter().map(|key| size_of::<Bytes>() + key.len()).sum())?;
+        let page = attached(access, Attached(request.id, from)).await?;
+        reservation.grow(page.iter().map(|key| size_of::<Bytes>() + key.len()).sum())?;
         next = page.last().map(|last| [last, [0].as_slice()].concat());
         keys.extend(page);
     }
@@ -179,14 +183,14 @@ pub(super) async fn time_to_live(
     })
 }
 
-async fn attached(acting: Acting<'_>, query: Attached<'_>) -> Result<Vec<Bytes>> {
-    let (sessions, level) = (acting.store.sessions(), QueryLevel::Linearizable);
+async fn attached(access: StoreAccess<'_>, query: Attached<'_>) -> Result<Vec<Bytes>> {
+    let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
     let copy = |keys: Vec<&[u8]>| keys.into_iter().map(Bytes::copy_from_slice).collect();
-    Ok(match acting.store.takes_callers() {
+    Ok(match access.store.takes_callers() {
         true => copy(
             sessions
                 .reads
-                .ask(&As(acting.caller, query), level)
+                .ask(&As(access.caller, query), level)
                 .await?
                 .value()??,
         ),
@@ -195,17 +199,17 @@ async fn attached(acting: Acting<'_>, query: Attached<'_>) -> Result<Vec<Bytes>>
 }
 
 pub(super) async fn leases(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     _: Empty,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<LeaseLeasesResponse> {
-    let header = acting
+    let header = access
         .store
-        .header(acting.store.look().await?.standing.revision);
+        .header(access.store.read_situation().await?.standing.revision);
     let leases = all(
-        acting,
-        Source::Session(&acting.store.sessions().reads),
-        share,
+        access,
+        ReadSource::Session(&access.store.sessions().reads),
+        reservation,
     )
     .await?
     .into_iter()
@@ -216,14 +220,14 @@ pub(super) async fn leases(
 
 /// The id of each lease, in ascending order. Its time to live is 0 if the store is too old to tell.
 pub(super) async fn all(
-    acting: Acting<'_>,
-    source: Source<'_>,
-    share: &mut Share,
+    access: StoreAccess<'_>,
+    source: ReadSource<'_>,
+    reservation: &mut Reservation,
 ) -> Result<Vec<(i64, u64)>> {
     let (mut leases, mut next) = (Vec::new(), Some(i64::MIN));
     while let Some(query) = next.map(Leases) {
-        let page = match acting.store.takes_callers() {
-            true => source.ask(&As(acting.caller, query)).await?.value()??,
+        let page = match access.store.takes_callers() {
+            true => source.ask(&As(access.caller, query)).await?.value()??,
             false => source
                 .ask(&query)
                 .await?
@@ -232,7 +236,7 @@ pub(super) async fn all(
                 .map(|id| (id, 0))
                 .collect(),
         };
-        share.grow(size_of_val(&page[..]))?;
+        reservation.grow(size_of_val(&page[..]))?;
         next = page.last().and_then(|(last, _)| last.checked_add(1));
         leases.extend(page);
     }
@@ -251,7 +255,7 @@ pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) 
             let answer = command.and_then(|(revision, ttls)| {
                 let ttl_seconds = ttls.get(at % RENEWALS_MAX).copied().unwrap_or(Ok(0))?;
                 store.used_tokens.note(renewal.credential.caller());
-                Ok(Renewed {
+                Ok(RenewedLease {
                     id: renewal.id,
                     ttl_seconds,
                     revision: *revision,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(super) use crate::room::SMALL_BYTES_MAX;
+pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 
 /// The limits of one request, from the two flags that etcd has for them.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +50,7 @@ pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(1);
 /// A stream of watches or renewals that gets this far ahead ends, and its client opens another.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// The backlogs of each kind have this part of the budget to themselves, and room for two full ones at least.
-pub(super) const BACKLOG_SHARE: usize = 64;
+pub(super) const BACKLOG_DIVISOR: usize = 64;
 /// After this many frames of open streams, a connection lets its calls take them.
 pub(super) const FRAMES_PER_TURN: usize = 256;
 /// One read of HTTP/2. With the frames of a turn, that stays below the 2,000 at which the library ends a connection.
@@ -59,30 +59,30 @@ pub(super) const READ_BYTES_MAX: usize = 17 << 10;
 /// About the memory of a value, a comparison or an operation that is decoded.
 pub(super) const ITEM_BYTES: usize = 64;
 /// A request with more of them is decoded by another thread, like a large one.
-pub(super) const ITEMS_HERE_MAX: usize = 512;
+pub(super) const INLINE_ITEMS_MAX: usize = 512;
 
 /// Large requests and answers share this part of the budget. Without room, a request gets `too many requests`.
-pub(super) const ROOM_SHARE: usize = 2;
+pub(super) const POOL_DIVISOR: usize = 2;
 /// The same for events on their way to watchers. Without room, a watcher waits.
-pub(super) const WATCH_ROOM_SHARE: usize = 4;
+pub(super) const WATCH_POOL_DIVISOR: usize = 4;
 /// When small answers that nobody reads take this part, their connections get `too many requests`.
-pub(super) const UNREAD_SHARE: usize = 16;
+pub(super) const UNREAD_DIVISOR: usize = 16;
 /// The events that are fetched for all watchers have this part.
-pub(super) const PULL_SHARE: usize = 8;
+pub(super) const PULL_DIVISOR: usize = 8;
 /// The newest events have this part at most, and so have the keys of watchers.
-pub(super) const RING_SHARE: usize = 16;
+pub(super) const RING_DIVISOR: usize = 16;
 /// An event is in memory as it was fetched, and encoded.
 pub(super) const EVENT_COPIES: usize = 2;
 
 /// A client that takes this long for a request, or for the next piece of a large answer, loses its stream. A stream of
 /// messages may take any time.
-pub(super) const STALL: Duration = Duration::from_secs(30);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time for such a piece, also of a stream or its backlog, while another client lacks the room that it holds.
-pub(super) const CROWDED_STALL: Duration = Duration::from_secs(1);
+pub(super) const CONTENDED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection that has no call for this long is closed, unless it speaks HTTP/2.
-pub(super) const IDLE: Duration = Duration::from_secs(300);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// With a small budget or few descriptors, fewer. Further connections are closed.
 pub(super) const CONNECTIONS_MAX: usize = 16_384;
@@ -93,15 +93,15 @@ pub(super) const THREADS_MAX: usize = 64;
 pub(super) const THREADS_DEFAULT_MAX: usize = 8;
 
 /// What a connection gathers for one write.
-pub(super) const GATHERED_BYTES_MAX: usize = 16 << 10;
+pub(super) const WRITE_BUFFER_BYTES: usize = 16 << 10;
 /// The same for a few connections at a time. The others need more writes for a large answer.
-pub(super) const WIDE_GATHERED_BYTES_MAX: usize = 128 << 10;
-pub(super) const WIDE_GATHERINGS_MAX: usize = 16;
+pub(super) const LARGE_WRITE_BUFFER_BYTES: usize = 128 << 10;
+pub(super) const LARGE_WRITE_BUFFERS_MAX: usize = 16;
 
 /// A larger put has a command of its own.
-pub(super) const JOINED_PUT_BYTES_MAX: usize = 4 << 10;
+pub(super) const BATCHED_PUT_BYTES_MAX: usize = 4 << 10;
 /// A command of several puts is not cancelled before this time. It is nearly always answered by then.
-pub(super) const JOINED_PUTS_GRACE: Duration = Duration::from_millis(50);
+pub(super) const PUT_BATCH_GRACE: Duration = Duration::from_millis(50);
 
 /// Commands of renewals under way at once. After an outage, all leases are due together.
 pub(super) const RENEWAL_COMMANDS_MAX: usize = 8;
@@ -129,10 +129,10 @@ pub(super) const SCANS_MAX: usize = 4;
 pub(super) const CATCH_UPS_MAX: usize = 2;
 
 /// A store that has not answered for this long counts as having no leader.
-pub(super) const LEADERLESS: Duration = Duration::from_secs(3);
+pub(super) const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Logins and new passwords that wait to be hashed. More get `too many requests`.
 pub(super) const HASHES_WAITING_MAX: usize = 256;
 
 /// The time that calls under way get when the door stops.
-pub(super) const STOPPING: Duration = Duration::from_secs(3);
+pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);

@@ -1,14 +1,14 @@
 //! What a door says of itself and its cluster. Its members have the URLs of doors, because clients switch to them.
 
-use super::acting::Acting;
 use super::failure::{Code, Failure, GONE, NO_LEADER, Result};
 use super::protocol::messages::{
     AlarmMember, AlarmRequest, AlarmResponse, Empty, HeaderResponse, HealthRequest, HealthResponse,
     Member, MemberListResponse, MoveLeaderRequest, StatusResponse,
 };
 use super::store::{Store, member_id};
+use super::store_access::StoreAccess;
 use super::{auth, sessions};
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use margay_resources::kv::{Authorize, Manage};
 use std::net::SocketAddr;
 use tokio::task::spawn_blocking;
@@ -20,11 +20,11 @@ pub(super) const VERSION: &str = "3.7.0";
 const NOSPACE: i32 = 1;
 
 pub(super) async fn status(
-    acting @ Acting { store, .. }: Acting<'_>,
+    access @ StoreAccess { store, .. }: StoreAccess<'_>,
     _: Empty,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<StatusResponse> {
-    acting.demand_login().await?;
+    access.require_login().await?;
     let mut response = StatusResponse {
         header: store.header(0),
         version: VERSION.to_owned(),
@@ -41,7 +41,7 @@ pub(super) async fn status(
         response.errors.push(NO_LEADER.message.into_owned());
         return Ok(response);
     }
-    let (now, index) = sessions::look(&store.sessions().reads).await?;
+    let (now, index) = sessions::read_situation(&store.sessions().reads).await?;
     let (standing, index) = (now.standing, index.number());
     response.errors.extend(
         now.is_full
@@ -84,13 +84,13 @@ pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListRespo
 }
 
 pub(super) async fn move_leader(
-    acting @ Acting { store, .. }: Acting<'_>,
+    access @ StoreAccess { store, .. }: StoreAccess<'_>,
     request: MoveLeaderRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let members = store.members.clone();
     let members = members.ok_or_else(|| not_offered("MoveLeader"))?;
-    acting.authorize(Authorize::Root).await?;
+    access.authorize(Authorize::Root).await?;
     let timeout = store.settings.timeout;
     let moved = spawn_blocking(move || members.move_leader(request.target_id, timeout));
     moved.await.map_err(|_| GONE)??;
@@ -100,19 +100,19 @@ pub(super) async fn move_leader(
 
 /// The only alarm is that of a full store. It ends by itself when there is room.
 pub(super) async fn alarm(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: AlarmRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<AlarmResponse> {
     const ACTIVATE: i32 = 1;
     const DEACTIVATE: i32 = 2;
-    acting.demand_login().await?;
+    access.require_login().await?;
     if request.action == ACTIVATE {
         return Err(not_offered("Alarm"));
     }
-    let (store, now) = (acting.store, acting.store.look().await?);
+    let (store, now) = (access.store, access.store.read_situation().await?);
     if request.action == DEACTIVATE && now.takes_callers {
-        auth::manage(acting, Manage::Disarm).await?;
+        auth::manage(access, Manage::Disarm).await?;
     }
     let alarms = now.is_full.then_some(AlarmMember {
         member_id: store.member_id,
@@ -126,14 +126,14 @@ pub(super) async fn alarm(
 
 /// A store has nothing to defragment.
 pub(super) async fn defragment(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     _: Empty,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    acting.authorize(Authorize::Root).await?;
-    let header = acting
+    access.authorize(Authorize::Root).await?;
+    let header = access
         .store
-        .header(acting.store.look().await?.standing.revision);
+        .header(access.store.read_situation().await?.standing.revision);
     Ok(HeaderResponse { header })
 }
 
@@ -143,9 +143,9 @@ pub(super) const SERVING: HealthResponse = HealthResponse { status: 1 };
 pub(super) const SERVICE_UNKNOWN: HealthResponse = HealthResponse { status: 3 };
 
 pub(super) async fn check(
-    _: Acting<'_>,
+    _: StoreAccess<'_>,
     request: HealthRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HealthResponse> {
     match request.service.is_empty() {
         true => Ok(SERVING),
@@ -163,7 +163,7 @@ pub(super) fn not_offered(path: &str) -> Failure {
         ("leader", "use `margay group transfer`"),
         ("downgrade", "use `margay upgrade`"),
     ];
-    let hint = hints.iter().find(|(word, _)| path.contains(word));
+    let hint = hints.iter().find(|(keyword, _)| path.contains(keyword));
     let hint = hint.map_or("see \"Coming from etcd\" in its manual", |(_, hint)| hint);
     Failure::new(
         Code::Unimplemented,

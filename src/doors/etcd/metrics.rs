@@ -5,7 +5,7 @@ use super::maintenance::VERSION;
 use super::members::{Members, id_of};
 use super::protocol::Traffic;
 use super::store::Store;
-use crate::endings::Endings;
+use crate::disconnects::Disconnects;
 use margay_resources::kv::Situation;
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, LabelSetEncoder};
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-type ByMethod = Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>;
+type DurationsByMethod = Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>;
 
 /// A method of gRPC, with the labels that etcd gives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +49,9 @@ impl EncodeLabelSet for Method {
 
 /// Calls of one method that have ended in one way. `None` is success.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Handled(Method, Option<Code>);
+struct OutcomeLabels(Method, Option<Code>);
 
-impl EncodeLabelSet for Handled {
+impl EncodeLabelSet for OutcomeLabels {
     fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> std::fmt::Result {
         let code = self.1.map_or("OK".to_owned(), |it| format!("{it:?}"));
         [("grpc_code", code.as_str())].encode(encoder)?;
@@ -61,10 +61,10 @@ impl EncodeLabelSet for Handled {
 
 /// What is counted as it happens.
 pub(super) struct Metrics {
-    durations: ByMethod,
+    durations: DurationsByMethod,
     failures: Family<[(&'static str, String); 1], Counter>,
     started: Family<Method, Counter>,
-    handled: Family<Handled, Counter>,
+    handled: Family<OutcomeLabels, Counter>,
     /// The durations again, under etcd's name and labels.
     handling: Family<Method, Histogram, fn() -> Histogram>,
     traffic: Traffic,
@@ -99,7 +99,9 @@ impl Metrics {
     }
 
     pub(super) fn note_handled(&self, method: Method, failed: Option<Code>) {
-        self.handled.get_or_create(&Handled(method, failed)).inc();
+        self.handled
+            .get_or_create(&OutcomeLabels(method, failed))
+            .inc();
     }
 
     pub(super) fn note_failure(&self, code: Code) {
@@ -112,7 +114,7 @@ impl Metrics {
     pub(super) fn text(
         &self,
         store: &Store,
-        endings: &Endings,
+        disconnects: &Disconnects,
         counts: &[(&str, &str, usize)],
     ) -> String {
         let (mut all, situation) = (Registry::default(), store.situation());
@@ -122,7 +124,7 @@ impl Metrics {
         }
         register_like_etcd(&mut all, situation);
         let registry = all.sub_registry_with_prefix("margay_etcd");
-        endings.register(registry);
+        disconnects.register(registry);
         let help = "Time until the answer to a single request";
         registry.register("request_duration_seconds", help, self.durations.clone());
         registry.register(

@@ -10,12 +10,11 @@
 //! Connections are spread over `threads`, and watches have one of their own. Several doors can serve one keyspace, and
 //! any of them may be killed.
 
-mod acting;
 mod attendance;
 mod auth;
 mod call;
+mod cluster_latency;
 mod compaction;
-mod distance;
 mod election;
 mod failure;
 mod lease;
@@ -23,19 +22,20 @@ mod limits;
 mod maintenance;
 mod members;
 mod metrics;
-mod needs;
 mod passwords;
 mod probes;
 mod protocol;
-mod puts;
+mod put_batch;
 mod range;
-mod remainders;
+mod remaining_counts;
+mod required_roles;
 mod routes;
 mod server;
 mod sessions;
 mod settings;
 mod snapshot;
 mod store;
+mod store_access;
 mod threads;
 mod tokens;
 mod txn;
@@ -46,4 +46,4 @@ mod watch;
 pub use compaction::Retention;
 pub use server::Door;
 pub use settings::Settings;
-pub use snapshot::{Applied, Imported, MemberLog, SnapshotError, SnapshotFile};
+pub use snapshot::{AppliedIndex, ImportedSnapshot, MemberLog, SnapshotError, SnapshotFile};

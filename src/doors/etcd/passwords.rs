@@ -30,7 +30,7 @@ pub(super) struct Passwords {
     /// Two ways lead to `hashing`. If all went by the queue, a long one would give each turn to a caller who is about
     /// to give up, and nobody would get in. So a new arrival may pass it.
     queue: Semaphore,
-    passing: Semaphore,
+    bypass: Semaphore,
     failures: AtomicU64,
 }
 
@@ -40,7 +40,7 @@ impl Passwords {
             hashing: Arc::new(Semaphore::new(threads.max(1))),
             waiting: Semaphore::new(HASHES_WAITING_MAX),
             queue: Semaphore::new(threads.max(1)),
-            passing: Semaphore::new(threads.max(1)),
+            bypass: Semaphore::new(threads.max(1)),
             failures: AtomicU64::new(0),
         }
     }
@@ -81,18 +81,19 @@ impl Passwords {
     }
 
     async fn hash(&self, password: &str, cost: u32, salt: [u8; 16]) -> Result<String> {
-        let _place = self.waiting.try_acquire().map_err(|_| TOO_MANY)?;
-        let _way = match self.passing.try_acquire() {
-            Ok(way) => way,
+        let _slot = self.waiting.try_acquire().map_err(|_| TOO_MANY)?;
+        let _lane = match self.bypass.try_acquire() {
+            Ok(lane) => lane,
             Err(_) => self.queue.acquire().await.map_err(|_| GONE)?,
         };
-        let turn = Arc::clone(&self.hashing)
+        let permit = Arc::clone(&self.hashing)
             .acquire_owned()
             .await
             .map_err(|_| GONE)?;
         let password = password.as_bytes()[..password.len().min(PASSWORD_BYTES_MAX)].to_vec();
         // The thread keeps the turn, also if the caller goes.
-        let hashed = spawn_blocking(move || (bcrypt::hash_with_salt(password, cost, salt), turn).0);
+        let hashed =
+            spawn_blocking(move || (bcrypt::hash_with_salt(password, cost, salt), permit).0);
         let parts = hashed
             .await
             .map_err(|_| GONE)?

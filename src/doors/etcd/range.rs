@@ -1,14 +1,14 @@
 //! Ranges: the pages of one state, filtered, sorted and cut.
 
-use super::acting::{Acting, Answered, Source};
 use super::failure::Result;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
-use super::protocol::{Dialect, Outlet};
-use super::remainders::Remainders;
+use super::protocol::{Dialect, ResponseWriter};
+use super::remaining_counts::RemainingCounts;
 use super::sessions::Sessions;
 use super::store::Store;
+use super::store_access::{QueryAnswer, ReadSource, StoreAccess};
 use super::validation::Operation;
-use crate::room::{Lack, Share};
+use crate::memory_pool::{Reservation, ReserveError};
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use margay_client::QueryLevel;
@@ -35,14 +35,19 @@ pub(super) fn size_bytes(pair: &KeyValue) -> usize {
 }
 
 /// A pair with all of its value. `source` has seen the pair.
-pub(super) async fn whole(store: &Store, source: Source<'_>, pair: &Pair<'_>) -> Result<KeyValue> {
+pub(super) async fn with_full_value(
+    store: &Store,
+    source: ReadSource<'_>,
+    pair: &Pair<'_>,
+) -> Result<KeyValue> {
     let mut value = Vec::with_capacity(usize::try_from(pair.value_bytes).unwrap_or(0));
     value.extend_from_slice(pair.value);
     while (value.len() as u64) < pair.value_bytes {
         let rest = Value::of(pair, value.len() as u64);
         // Few values are this long, so the futures of all other reads need no room for it.
         let answer =
-            Box::pin(Acting::as_owner(store).ask(source, rest, QueryLevel::Sequential)).await?;
+            Box::pin(StoreAccess::as_owner(store).ask(source, rest, QueryLevel::Sequential))
+                .await?;
         let piece = Some(answer.value()??).filter(|it| !it.is_empty());
         value.extend_from_slice(piece.ok_or(Refused::Compacted(0))?);
     }
@@ -65,35 +70,35 @@ pub(super) const fn with_bytes(pair: &Pair<'_>, key: Bytes, value: Bytes) -> Key
 }
 
 pub(super) async fn range(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: RangeRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<RangeResponse> {
     Operation::Range(&request).check(0)?;
     if *request.key == *HEALTH_KEY && request.range_end.is_empty() {
-        acting.store.demand_health()?;
+        access.store.require_health()?;
     }
     match request.serializable {
-        true => Box::pin(range_at_any_replica(acting, &request, share)).await,
-        false => Scan::of(acting, &request).all(share).await,
+        true => Box::pin(range_at_any_replica(access, &request, reservation)).await,
+        false => Scan::of(access, &request).all(reservation).await,
     }
 }
 
 /// A serializable range is read at the leader while there is one, so that it is as new as it can be.
 async fn range_at_any_replica(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: &RangeRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<RangeResponse> {
     tokio::select! {
         biased;
-        () = acting.store.leader_lost() => {}
-        read = Scan::of(acting, request).all(share) => return read,
+        () = access.store.leader_lost() => {}
+        read = Scan::of(access, request).all(reservation) => return read,
     }
-    share.resize(0)?;
-    let mut scan = Scan::of(acting, request);
+    reservation.resize(0)?;
+    let mut scan = Scan::of(access, request);
     scan.is_leaderless = true;
-    scan.all(share).await
+    scan.all(reservation).await
 }
 
 /// Answers a range with the state before a change. The request that made the change was accepted a moment ago.
@@ -101,50 +106,50 @@ pub(super) async fn range_before(
     store: &Store,
     request: &RangeRequest,
     position: Position,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<RangeResponse> {
-    let mut scan = Scan::of(Acting::as_owner(store), request);
+    let mut scan = Scan::of(StoreAccess::as_owner(store), request);
     (scan.at, scan.level) = (At::Before(position), QueryLevel::Sequential);
-    scan.all(share).await
+    scan.all(reservation).await
 }
 
 /// Sends a range page by page. Header, count and `more` come last.
 pub(super) async fn range_stream(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: RangeRequest,
-    outlet: &mut Outlet,
+    writer: &mut ResponseWriter,
 ) -> Result<()> {
     Operation::Range(&request).check(0)?;
-    let (mut scan, mut share) = (
-        Scan::of(acting, &request),
-        acting.store.room.share_of_copies(Dialect::Json.copies()),
+    let (mut scan, mut reservation) = (
+        Scan::of(access, &request),
+        access.store.pool.reserve_copies(Dialect::Json.copies()),
     );
-    scan.is_leaderless = request.serializable && acting.store.situation().is_none();
+    scan.is_leaderless = request.serializable && access.store.situation().is_none();
     let message = |response| RangeStreamResponse {
         range_response: Some(response),
     };
-    let mut has_more = scan.read_page(&mut share).await?;
+    let mut has_more = scan.read_page(&mut reservation).await?;
     while has_more {
         if scan.is_sorted() || scan.pairs.is_empty() {
-            has_more = scan.read_page(&mut share).await?;
+            has_more = scan.read_page(&mut reservation).await?;
             continue;
         }
         let page = RangeResponse {
             kvs: std::mem::take(&mut scan.pairs),
             ..RangeResponse::default()
         };
-        let may_read_ahead = share.grow(PAGE_BYTES_MAX).is_ok();
+        let may_read_ahead = reservation.grow(PAGE_BYTES_MAX).is_ok();
         let ahead = OptionFuture::from(may_read_ahead.then(|| scan.ask()));
         // A read that fails must not end the stream in the middle of a message.
-        let (ahead, sent) = tokio::join!(ahead, outlet.send(message(page)));
+        let (ahead, sent) = tokio::join!(ahead, writer.send(message(page)));
         sent?;
-        share.resize(0)?;
+        reservation.resize(0)?;
         has_more = match ahead {
-            Some(answer) => scan.take(&answer?, &mut share).await?,
-            None => scan.read_page(&mut share).await?,
+            Some(answer) => scan.take(&answer?, &mut reservation).await?,
+            None => scan.read_page(&mut reservation).await?,
         };
     }
-    outlet.send(message(scan.finish())).await
+    writer.send(message(scan.finish())).await
 }
 
 /// A range that is being read.
@@ -170,7 +175,7 @@ struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    fn of(Acting { store, caller }: Acting<'a>, request: &'a RangeRequest) -> Self {
+    fn of(StoreAccess { store, caller }: StoreAccess<'a>, request: &'a RangeRequest) -> Self {
         Self {
             store,
             caller,
@@ -190,54 +195,56 @@ impl<'a> Scan<'a> {
         }
     }
 
-    async fn all(mut self, share: &mut Share) -> Result<RangeResponse> {
-        while self.read_page(share).await? {}
+    async fn all(mut self, reservation: &mut Reservation) -> Result<RangeResponse> {
+        while self.read_page(reservation).await? {}
         if self.count > self.pairs.len() as u64
             && !self.is_sorted()
             && !self.is_filtered()
             && let (At::Before(state), Some(last)) = (self.at, self.pairs.last())
         {
             let count = self.count - self.pairs.len() as u64;
-            self.store
-                .sessions()
-                .remainders
-                .note(state, &last.key, &self.request.range_end, count);
+            self.store.sessions().remaining_counts.note(
+                state,
+                &last.key,
+                &self.request.range_end,
+                count,
+            );
         }
         Ok(self.finish())
     }
 
     /// Returns whether another page follows.
-    async fn read_page(&mut self, share: &mut Share) -> Result<bool> {
+    async fn read_page(&mut self, reservation: &mut Reservation) -> Result<bool> {
         let answer = self.ask().await?;
-        self.take(&answer, share).await
+        self.take(&answer, reservation).await
     }
 
-    const fn source<'s>(&self, sessions: &'s Sessions) -> Source<'s> {
+    const fn source<'s>(&self, sessions: &'s Sessions) -> ReadSource<'s> {
         match self.is_leaderless {
-            true => Source::Replica(&sessions.replica),
-            false => Source::Session(&sessions.reads),
+            true => ReadSource::Replica(&sessions.replica),
+            false => ReadSource::Session(&sessions.reads),
         }
     }
 
     /// Asks for the next page.
-    async fn ask(&mut self) -> Result<Answered<Range<'static>>> {
+    async fn ask(&mut self) -> Result<QueryAnswer<Range<'static>>> {
         let (request, sessions) = (self.request, self.store.sessions());
         let from = std::mem::take(&mut self.from);
         let mut query = Range::new(Keys::of_range(&request.key, &request.range_end));
         (query.at, query.from, query.pairs_max) = (self.at, &from, self.wanted());
         query.has_values = !request.keys_only || request.sort_target == BY_VALUE;
-        let _turn = match self.revision {
+        let _permit = match self.revision {
             Some(_) => Box::pin(self.store.scans.acquire()).await.ok(),
             None => None,
         };
         let (mut level, read_before) = (self.level, self.store.newest_read.load(Relaxed));
         let source = self.source(&sessions);
-        let acting = Acting {
+        let access = StoreAccess {
             store: self.store,
             caller: std::mem::replace(&mut self.caller, Caller::Owner),
         };
         loop {
-            let answer = acting.ask(source, query, level).await?;
+            let answer = access.ask(source, query, level).await?;
             // The session that reads may not have seen what the one that writes has.
             // Nor what that of another thread has read.
             let is_fit = |page: Page<'_>| self.at != At::Now || page.revision >= read_before;
@@ -252,7 +259,11 @@ impl<'a> Scan<'a> {
     }
 
     /// Takes the pairs of a page, and returns whether another page follows.
-    async fn take(&mut self, answer: &Answered<Range<'static>>, share: &mut Share) -> Result<bool> {
+    async fn take(
+        &mut self,
+        answer: &QueryAnswer<Range<'static>>,
+        reservation: &mut Reservation,
+    ) -> Result<bool> {
         let (request, sessions) = (self.request, self.store.sessions());
         let source = self.source(&sessions);
         let page = answer.value()??;
@@ -268,22 +279,24 @@ impl<'a> Scan<'a> {
                 .all(|it| it.value.len() as u64 == it.value_bytes);
         for pair in page.pairs.iter().filter(|it| passes(request, it)) {
             self.passed += 1;
-            if (self.is_sorted() || self.passed <= self.limit()) && self.take_room(pair, share)? {
+            if (self.is_sorted() || self.passed <= self.limit())
+                && self.reserve_for(pair, reservation)?
+            {
                 self.pairs.push(match is_shared {
-                    true => with_bytes(pair, answer.share(pair.key), answer.share(pair.value)),
-                    false => Box::pin(whole(self.store, source, pair)).await?,
+                    true => with_bytes(pair, answer.slice(pair.key), answer.slice(pair.value)),
+                    false => Box::pin(with_full_value(self.store, source, pair)).await?,
                 });
             }
         }
         if self.pairs.len() as u64 / 2 > self.limit() {
             let dropped: usize = self.sort_and_cut().iter().map(size_bytes).sum();
-            share.resize(share.bytes() - dropped)?;
+            reservation.resize(reservation.bytes() - dropped)?;
         }
-        Ok(self.pass(&page, &sessions.remainders))
+        Ok(self.advance(&page, &sessions.remaining_counts))
     }
 
     /// Moves behind a page, and returns whether another one is needed.
-    fn pass(&mut self, page: &Page<'_>, remainders: &Remainders) -> bool {
+    fn advance(&mut self, page: &Page<'_>, remaining_counts: &RemainingCounts) -> bool {
         self.count += page.count;
         self.revision.get_or_insert(page.revision);
         (self.at, self.level) = (At::Before(page.before), QueryLevel::Sequential);
@@ -291,7 +304,7 @@ impl<'a> Scan<'a> {
         if page.next.is_some()
             && self.wanted() == 0
             && let Some(count) =
-                remainders.find(page.before, &self.request.key, &self.request.range_end)
+                remaining_counts.find(page.before, &self.request.key, &self.request.range_end)
         {
             self.count = count;
             return false;
@@ -300,12 +313,12 @@ impl<'a> Scan<'a> {
     }
 
     /// Returns whether the pair goes into the answer. A client that gives a limit asks again while there is `more`.
-    fn take_room(&mut self, pair: &Pair<'_>, share: &mut Share) -> Result<bool> {
+    fn reserve_for(&mut self, pair: &Pair<'_>, reservation: &mut Reservation) -> Result<bool> {
         let bytes =
             size_of::<KeyValue>() + pair.key.len() + usize::try_from(pair.value_bytes).unwrap_or(0);
         if !self.is_cut {
-            match share.grow(bytes) {
-                Err(Lack::TooLarge)
+            match reservation.grow(bytes) {
+                Err(ReserveError::TooLarge)
                     if self.request.limit > 0 && !self.is_sorted() && !self.pairs.is_empty() =>
                 {
                     self.is_cut = true;

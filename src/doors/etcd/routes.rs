@@ -1,20 +1,20 @@
 //! Which path leads to which call, and what all calls share.
 
-use super::acting::Credential;
-use super::call::{Answer, Call, Streamed};
+use super::call::{Call, ResponseFuture, StreamKind};
 use super::failure::Failure;
 use super::lease::{self, Renewal};
-use super::limits::{BACKLOG_BYTES_MAX, BACKLOG_SHARE, CALLS_MAX, CONNECTIONS_MAX};
+use super::limits::{BACKLOG_BYTES_MAX, BACKLOG_DIVISOR, CALLS_MAX, CONNECTIONS_MAX};
 use super::metrics::{self, Method, Metrics};
 use super::protocol::messages::{CampaignResponse, LockResponse};
-use super::protocol::{self, Body, Brake, Dialect, Unread};
+use super::protocol::{self, Body, Dialect, Throttle, UnreadCounter};
 use super::store::Store;
+use super::store_access::Credential;
 use super::watch::Hub;
 use super::{auth, election, maintenance, probes, range, txn};
-use crate::decoding::Decoder;
-use crate::listening::Places;
+use crate::body_worker::BodyWorker;
+use crate::listening::ConnectionSlots;
+use crate::memory_pool::MemoryPool;
 use crate::roles::Principal;
-use crate::room::Room;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue, ORIGIN};
 use hyper::{Request, Response, StatusCode};
@@ -29,12 +29,12 @@ pub(super) struct Routes {
     pub(super) hub: Hub,
     pub(super) renewals: mpsc::Sender<Renewal>,
     pub(super) metrics: Metrics,
-    pub(super) decoder: Decoder,
-    pub(super) places: Arc<Places>,
-    pub(super) unread: Unread,
+    pub(super) worker: BodyWorker,
+    pub(super) slots: Arc<ConnectionSlots>,
+    pub(super) unread: UnreadCounter,
     /// These pay for the requests that wait in streams. Nothing else can take the room of renewals.
-    pub(super) watch_backlogs: Room,
-    pub(super) lease_backlogs: Room,
+    pub(super) watch_backlogs: MemoryPool,
+    pub(super) lease_backlogs: MemoryPool,
     calls_max: usize,
     /// Becomes true when the door stops.
     pub(super) stopping: watch::Sender<bool>,
@@ -58,8 +58,8 @@ pub(super) struct Connection {
     port: Port,
     /// Closes it.
     pub(super) hang_up: Arc<Notify>,
-    pub(super) unread: Unread,
-    pub(super) brake: Brake,
+    pub(super) unread: UnreadCounter,
+    pub(super) throttle: Throttle,
     /// Its logins take turns, so that many of them hold up no other connection.
     pub(super) login: Arc<Mutex<()>>,
     /// The name in its certificate.
@@ -81,28 +81,30 @@ impl Connection {
             credential,
             principal,
             hang_up: Arc::default(),
-            brake: Brake::default(),
+            throttle: Throttle::default(),
             login: Arc::default(),
-            unread: routes.unread.sibling(),
+            unread: routes.unread.for_new_connection(),
         }
     }
 }
 
 impl Routes {
-    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>, decoder: Decoder) -> Self {
+    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>, worker: BodyWorker) -> Self {
         let budget = store.settings.budget;
         let calls_max = budget.calls(CALLS_MAX);
-        let places =
-            Places::new(budget.connections(CONNECTIONS_MAX, store.threads.handles().count()));
+        let slots = ConnectionSlots::new(
+            budget.connections(CONNECTIONS_MAX, store.threads.handles().count()),
+        );
         let calls = || Arc::new(Semaphore::new(calls_max));
-        let backlogs = || Room::new((budget.bytes() / BACKLOG_SHARE).max(2 * BACKLOG_BYTES_MAX));
+        let backlogs =
+            || MemoryPool::new((budget.bytes() / BACKLOG_DIVISOR).max(2 * BACKLOG_BYTES_MAX));
         Self {
             store,
-            decoder,
+            worker,
             calls_max,
-            places,
+            slots,
             hub: Hub::new(budget),
-            unread: Unread::default(),
+            unread: UnreadCounter::default(),
             watch_backlogs: backlogs(),
             lease_backlogs: backlogs(),
             stopping: watch::Sender::new(false),
@@ -140,7 +142,7 @@ impl Routes {
         request: Request<Incoming>,
         connection: Connection,
         dialect: Dialect,
-    ) -> Answer {
+    ) -> ResponseFuture {
         let (head, body) = request.into_parts();
         if head.method != hyper::Method::POST || connection.port == Port::Metrics {
             return Box::pin(ready(Ok(match head.uri.path() {
@@ -180,13 +182,14 @@ impl Routes {
 
     fn metrics_text(&self) -> String {
         let used = |calls: &Semaphore| self.calls_max - calls.available_permits();
-        let rooms = [
-            &self.store.room,
-            &self.hub.room,
+        let pools = [
+            &self.store.pool,
+            &self.hub.pool,
             &self.watch_backlogs,
             &self.lease_backlogs,
         ];
-        let buffered = rooms.map(Room::used_bytes).iter().sum::<usize>() + self.unread.all_bytes();
+        let buffered =
+            pools.map(MemoryPool::used_bytes).iter().sum::<usize>() + self.unread.all_bytes();
         let counts = [
             (
                 "requests",
@@ -221,10 +224,10 @@ impl Routes {
         );
         self.metrics.text(
             &self.store,
-            self.places.endings(),
+            self.slots.disconnects(),
             &[
                 &counts[..],
-                &self.places.counts(),
+                &self.slots.counts(),
                 &[budget],
                 &crate::tls::counts(self.store.settings.tls.as_deref()),
             ]
@@ -241,8 +244,8 @@ const LOCK: &str = "v3lockpb.Lock";
 const ELECTION: &str = "v3electionpb.Election";
 const HEALTH: &str = "grpc.health.v1.Health";
 
-const ONE_WAY: &str = "server_stream";
-const BOTH_WAYS: &str = "bidi_stream";
+const SERVER_STREAM: &str = "server_stream";
+const BIDI_STREAM: &str = "bidi_stream";
 
 const fn method(service: &'static str, name: &'static str, kind: &'static str) -> Method {
     Method {
@@ -259,7 +262,7 @@ macro_rules! unary {
 }
 
 /// Each method has its path in gRPC, and those in JSON.
-fn route(call: Call, path: &str) -> Answer {
+fn route(call: Call, path: &str) -> ResponseFuture {
     let prefixes = [
         "/etcdserverpb.",
         "/v3lockpb.",
@@ -278,14 +281,16 @@ fn route(call: Call, path: &str) -> Answer {
         "KV/DeleteRange" | "kv/deleterange" => unary!(call, KV, "DeleteRange", txn::delete),
         "KV/Txn" | "kv/txn" => Box::pin(call.txn(method(KV, "Txn", "unary"))),
         "KV/Compact" | "kv/compaction" => unary!(call, KV, "Compact", txn::compact),
-        "KV/RangeStream" => call.stream(method(KV, "RangeStream", ONE_WAY), Streamed::Range),
+        "KV/RangeStream" => {
+            call.stream(method(KV, "RangeStream", SERVER_STREAM), StreamKind::Range)
+        }
         "Watch/Watch" | "watch" => call.stream(
-            method("etcdserverpb.Watch", "Watch", BOTH_WAYS),
-            Streamed::Watch,
+            method("etcdserverpb.Watch", "Watch", BIDI_STREAM),
+            StreamKind::Watch,
         ),
         "Lease/LeaseKeepAlive" | "lease/keepalive" => call.stream(
-            method(LEASE, "LeaseKeepAlive", BOTH_WAYS),
-            Streamed::KeepAlive,
+            method(LEASE, "LeaseKeepAlive", BIDI_STREAM),
+            StreamKind::KeepAlive,
         ),
         "Lease/LeaseGrant" | "lease/grant" => unary!(call, LEASE, "LeaseGrant", lease::grant),
         "Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke" => {
@@ -301,7 +306,7 @@ fn route(call: Call, path: &str) -> Answer {
     }
 }
 
-fn route_services(call: Call, name: &str, path: &str) -> Answer {
+fn route_services(call: Call, name: &str, path: &str) -> ResponseFuture {
     match name {
         "Lock/Lock" | "lock/lock" => {
             Box::pin(call.campaign::<LockResponse>(method(LOCK, "Lock", "unary")))
@@ -315,11 +320,12 @@ fn route_services(call: Call, name: &str, path: &str) -> Answer {
         }
         "Election/Resign" | "election/resign" => unary!(call, ELECTION, "Resign", election::resign),
         "Election/Leader" | "election/leader" => unary!(call, ELECTION, "Leader", election::leader),
-        "Election/Observe" | "election/observe" => {
-            call.stream(method(ELECTION, "Observe", ONE_WAY), Streamed::Observe)
-        }
+        "Election/Observe" | "election/observe" => call.stream(
+            method(ELECTION, "Observe", SERVER_STREAM),
+            StreamKind::Observe,
+        ),
         "Health/Check" => unary!(call, HEALTH, "Check", maintenance::check),
-        "Health/Watch" => call.stream(method(HEALTH, "Watch", ONE_WAY), Streamed::Health),
+        "Health/Watch" => call.stream(method(HEALTH, "Watch", SERVER_STREAM), StreamKind::Health),
         "Cluster/MemberList" | "cluster/member/list" => {
             Box::pin(call.members(method("etcdserverpb.Cluster", "MemberList", "unary")))
         }
@@ -335,14 +341,15 @@ fn route_services(call: Call, name: &str, path: &str) -> Answer {
         "Maintenance/MoveLeader" | "maintenance/transfer-leadership" => {
             unary!(call, MAINTENANCE, "MoveLeader", maintenance::move_leader)
         }
-        "Maintenance/Snapshot" | "maintenance/snapshot" => {
-            call.stream(method(MAINTENANCE, "Snapshot", ONE_WAY), Streamed::Snapshot)
-        }
+        "Maintenance/Snapshot" | "maintenance/snapshot" => call.stream(
+            method(MAINTENANCE, "Snapshot", SERVER_STREAM),
+            StreamKind::Snapshot,
+        ),
         name => route_auth(call, name, path),
     }
 }
 
-fn route_auth(call: Call, name: &str, path: &str) -> Answer {
+fn route_auth(call: Call, name: &str, path: &str) -> ResponseFuture {
     match name {
         "Auth/Authenticate" | "auth/authenticate" => {
             Box::pin(call.log_in(method(AUTH, "Authenticate", "unary")))

@@ -1,19 +1,22 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
-use super::acting::Credential;
-use super::distance::Distance;
-use super::limits::{CONNECTION_STREAMS_MAX, IDLE, SMALL_BYTES_MAX, STALL, STOPPING, WINDOW_BYTES};
-use super::protocol::{Lenient, gather};
+use super::cluster_latency::ClusterLatency;
+use super::limits::{
+    CONNECTION_STREAMS_MAX, IDLE_TIMEOUT, SHUTDOWN_GRACE, SMALL_BYTES_MAX, STALL_TIMEOUT,
+    WINDOW_BYTES,
+};
+use super::protocol::{AuthorityRewriter, coalesce_writes};
 use super::routes::{Connection, Port, Routes};
 use super::settings::Settings;
 use super::store::Store;
+use super::store_access::Credential;
 use super::threads::Threads;
 use super::{attendance, compaction, lease, probes};
-use crate::decoding::Decoder;
+use crate::body_worker::BodyWorker;
 use crate::listening::Activity;
 use crate::listening::{self, PAUSE, new_runtime};
 use crate::probes::answer_if_plain;
-use crate::tls::{HANDSHAKE_TIME, Handshakes};
+use crate::tls::{HANDSHAKE_TIMEOUT, Handshakes};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -56,7 +59,7 @@ impl Door {
     /// # Errors
     /// `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise as the client's `connect`.
     pub fn connect(mut settings: Settings) -> Result<Self, ClientError> {
-        settings.distance = Distance::ask(&settings.addresses, settings.timeout);
+        settings.latency = ClusterLatency::ask(&settings.addresses, settings.timeout);
         let runtime = new_runtime().map_err(|error| settings.not_reached(&error))?;
         let (threads, running) = Threads::start(runtime.handle().clone(), settings.threads)
             .map_err(|error| settings.not_reached(&error))?;
@@ -110,7 +113,7 @@ impl Door {
             settings.takes_tls12,
         )?;
         let (renewals, waiting) = mpsc::channel(lease::UNDER_WAY_MAX);
-        let routes = Arc::new(Routes::new(self.store, renewals, Decoder::start()?));
+        let routes = Arc::new(Routes::new(self.store, renewals, BodyWorker::start()?));
         self.runtime.block_on(async {
             let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&routes));
             let (mut tasks, mut accepting) = (tokio::task::JoinSet::new(), Vec::new());
@@ -137,7 +140,7 @@ impl Door {
             accepting.iter().for_each(AbortHandle::abort);
             attending.abort();
             routes.stopping.send_replace(true);
-            let _ = timeout(STOPPING, routes.places.drain()).await;
+            let _ = timeout(SHUTDOWN_GRACE, routes.slots.drain()).await;
             tasks.abort_all();
             routes.store.close().await;
             Ok(())
@@ -154,7 +157,7 @@ async fn accept(
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(IDLE)
+        .header_read_timeout(IDLE_TIMEOUT)
         // Otherwise a large answer would be copied into a buffer that no budget counts.
         .writev(true)
         .max_buf_size(2 * SMALL_BYTES_MAX);
@@ -162,8 +165,8 @@ async fn accept(
     builder
         .http2()
         .timer(TokioTimer::new())
-        .keep_alive_interval(STALL)
-        .keep_alive_timeout(STALL)
+        .keep_alive_interval(STALL_TIMEOUT)
+        .keep_alive_timeout(STALL_TIMEOUT)
         .max_concurrent_streams(CONNECTION_STREAMS_MAX)
         // A client whose calls all time out together resets that many at once.
         .max_pending_accept_reset_streams(CONNECTION_STREAMS_MAX as usize)
@@ -171,47 +174,50 @@ async fn accept(
         .initial_stream_window_size(WINDOW_BYTES / 4)
         .initial_connection_window_size(WINDOW_BYTES)
         .auto_date_header(false);
-    let (places, patience) = (
-        Arc::clone(&routes.places),
-        handshakes.as_ref().map_or(IDLE, |_| HANDSHAKE_TIME),
+    let (slots, first_byte_timeout) = (
+        Arc::clone(&routes.slots),
+        handshakes
+            .as_ref()
+            .map_or(IDLE_TIMEOUT, |_| HANDSHAKE_TIMEOUT),
     );
-    let greet = move |socket| {
+    let dispatch = move |socket| {
         let (builder, handshakes, routes) =
             (builder.clone(), handshakes.clone(), Arc::clone(&routes));
         async move {
             let there = Arc::clone(&routes);
-            let greet = move |socket: TcpStream| {
+            let serve = move |socket: TcpStream| {
                 Box::pin(async move {
-                    let (client, places) = (socket.peer_addr().ok()?, Arc::clone(&there.places));
+                    let (client, slots) = (socket.peer_addr().ok()?, Arc::clone(&there.slots));
                     let (cause, reason) =
-                        Box::pin(greet(builder, (socket, port), handshakes, there)).await?;
-                    places.endings().note(client, cause, reason);
+                        Box::pin(serve_connection(builder, (socket, port), handshakes, there))
+                            .await?;
+                    slots.disconnects().note(client, cause, reason);
                     Some(())
                 })
             };
-            routes.store.threads.serve(socket, greet).await
+            routes.store.threads.serve(socket, serve).await
         }
     };
-    listening::accept(listener, places, patience, greet).await;
+    listening::accept(listener, slots, first_byte_timeout, dispatch).await;
 }
 
 /// Why the door has ended a connection: a word for the metric, and the reason for the log.
-type Ending = (&'static str, String);
+type Disconnect = (&'static str, String);
 
 /// Serves a connection. Returns nothing if its client has ended it, or if the door stops.
-async fn greet(
+async fn serve_connection(
     builder: Builder<TokioExecutor>,
     (socket, port): (TcpStream, Port),
     handshakes: Option<Arc<Handshakes>>,
     routes: Arc<Routes>,
-) -> Option<Ending> {
-    let place = (margay_tls::unmapped(socket.local_addr().ok()?), port);
+) -> Option<Disconnect> {
+    let local = (margay_tls::unmapped(socket.local_addr().ok()?), port);
 
     let Some(handshakes) = handshakes else {
-        return converse(
+        return serve_http(
             &builder,
             socket,
-            Connection::new(place, Credential::Nothing, None, &routes),
+            Connection::new(local, Credential::Nothing, None, &routes),
             routes,
         )
         .await;
@@ -236,11 +242,11 @@ async fn greet(
     let credential = name.map_or(Credential::Nothing, |it| Credential::Name(it.into()));
     // Neither protocol times a connection before it is known which one it speaks.
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
-    match timeout(IDLE, first).await {
+    match timeout(IDLE_TIMEOUT, first).await {
         Ok(read) => read.ok()?,
         Err(_) => return Some(("timeout", "it has sent no request".to_owned())),
     }
-    let connection = Connection::new(place, credential, principal.clone(), &routes);
+    let connection = Connection::new(local, credential, principal.clone(), &routes);
     let revoked = async {
         match &principal {
             Some(principal) => principal.loses_role(&settings.keyspace).await,
@@ -251,40 +257,41 @@ async fn greet(
     tokio::select! {
         biased;
         () = revoked => Some(("revoked", "its role was revoked".to_owned())),
-        ending = converse(&builder, stream, connection, Arc::clone(&routes)) => ending,
-        () = handshakes.distrust(client) => {
+        disconnect = serve_http(&builder, stream, connection, Arc::clone(&routes)) => disconnect,
+        () = handshakes.await_distrust(client) => {
             Some(("revoked", "its authority is trusted no more".to_owned()))
         }
     }
 }
 
-async fn converse(
+async fn serve_http(
     builder: &Builder<TokioExecutor>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     connection: Connection,
     routes: Arc<Routes>,
-) -> Option<Ending> {
+) -> Option<Disconnect> {
     let mut stopping = routes.stopping.subscribe();
 
-    let (hang_up, brake) = (Arc::clone(&connection.hang_up), connection.brake.clone());
-    let (places, activity) = (Arc::clone(&routes.places), Arc::new(Activity::default()));
+    let (hang_up, throttle) = (Arc::clone(&connection.hang_up), connection.throttle.clone());
+    let (slots, activity) = (Arc::clone(&routes.slots), Arc::new(Activity::default()));
     let (calls, traffic) = (Arc::clone(&activity), routes.metrics.traffic());
     let service = service_fn(move |request| {
-        let (busy, unread) = (calls.begin_call(), connection.unread.clone());
+        let (call_guard, unread) = (calls.begin_call(), connection.unread.clone());
         let response = Arc::clone(&routes).respond(request, connection.clone());
         async move {
             let mut response = response.await;
-            response.body_mut().belong_to(busy, &unread);
+            response.body_mut().attach(call_guard, &unread);
             Ok::<_, Infallible>(response)
         }
     });
     let serve = |socket| async move {
-        let mut served = pin!(
-            builder.serve_connection(TokioIo::new(Lenient::new(socket, brake, traffic)), service)
-        );
+        let mut served = pin!(builder.serve_connection(
+            TokioIo::new(AuthorityRewriter::new(socket, throttle, traffic)),
+            service
+        ));
         tokio::select! {
             biased;
-            ended = &mut served => return ending_of(&*ended.err()?),
+            ended = &mut served => return disconnect_of(&*ended.err()?),
             _ = stopping.wait_for(|it| *it) => served.as_mut().graceful_shutdown(),
         }
         // The connection ends either way.
@@ -292,16 +299,16 @@ async fn converse(
         None
     };
     tokio::select! {
-        () = places.displace(&activity) => {
+        () = slots.await_eviction(&activity) => {
             Some(("displaced", "it is idle, and another needs its place".to_owned()))
         }
-        ending = gather(socket, serve) => ending.flatten(),
+        disconnect = coalesce_writes(socket, serve) => disconnect.flatten(),
         () = hang_up.notified() => Some(("unread", "an answer was given up in its middle".to_owned())),
     }
 }
 
 /// `None` for an error that only says that the client has gone.
-fn ending_of(error: &(dyn Error + 'static)) -> Option<Ending> {
+fn disconnect_of(error: &(dyn Error + 'static)) -> Option<Disconnect> {
     let error = error.downcast_ref::<hyper::Error>()?;
     let cause = match error.source() {
         _ if error.is_timeout() => "timeout",

@@ -1,8 +1,8 @@
 //! The sessions of a door in its keyspace. Each has a client, and so a connection of its own: no scan or large write is
 //! ahead of a renewal.
 
-use super::puts::Puts;
-use super::remainders::Remainders;
+use super::put_batch::PutBatch;
+use super::remaining_counts::RemainingCounts;
 use super::settings::Settings;
 use super::threads::{self, Threads};
 use futures_util::future::{join_all, try_join_all};
@@ -14,7 +14,9 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// Asks how the store stands now, and at which entry. Nodes of older versions tell less.
-pub(super) async fn look(session: &Session<Kv>) -> Result<(Situation, Index), ClientError> {
+pub(super) async fn read_situation(
+    session: &Session<Kv>,
+) -> Result<(Situation, Index), ClientError> {
     match session.ask(&Overview, QueryLevel::Linearizable).await {
         Err(ClientError::Refused(Refusal::BadOperation)) => {
             let answer = session.ask(&Status, QueryLevel::Linearizable).await?;
@@ -25,7 +27,7 @@ pub(super) async fn look(session: &Session<Kv>) -> Result<(Situation, Index), Cl
 }
 
 /// A session, and which store it has found.
-pub(super) struct Contact {
+pub(super) struct StoreSession {
     pub(super) session: Session<Kv>,
     pub(super) client: Client,
     pub(super) cluster: ClusterId,
@@ -35,17 +37,17 @@ pub(super) struct Contact {
     read_at: ReadAt,
 }
 
-impl Contact {
+impl StoreSession {
     /// Opens the session for renewals, which also finds out whether the store answers.
     pub(super) async fn open(settings: &Settings, read_at: ReadAt) -> Result<Self, ClientError> {
-        let hasty = Options {
-            silence_ns: u64::try_from(settings.distance.renewal_silence().as_nanos())
+        let options = Options {
+            silence_ns: u64::try_from(settings.latency.renewal_silence().as_nanos())
                 .unwrap_or(u64::MAX),
             ..Options::default()
         };
-        let mut contact = Self::open_with(settings, hasty, read_at).await?;
-        contact.session = contact.session.giving_up();
-        Ok(contact)
+        let mut opened = Self::open_with(settings, options, read_at).await?;
+        opened.session = opened.session.giving_up();
+        Ok(opened)
     }
 
     async fn open_with(
@@ -55,7 +57,7 @@ impl Contact {
     ) -> Result<Self, ClientError> {
         let (addresses, limit) = (
             &settings.addresses,
-            settings.distance.opening_timeout(settings.timeout),
+            settings.latency.opening_timeout(settings.timeout),
         );
         let client = match &settings.cluster {
             Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
@@ -66,7 +68,7 @@ impl Contact {
             .session::<Kv>(&settings.keyspace)
             .await?;
         let first = match read_at == ReadAt::Leader {
-            true => look(&session).await?.0,
+            true => read_situation(&session).await?.0,
             false => session.read(&Overview, QueryLevel::Causal).await?.value()?,
         };
         if i64::try_from(first.standing.revision).is_err() {
@@ -105,8 +107,8 @@ pub(super) struct Sessions {
     pub(super) replica: Session<Kv>,
     /// `writes` has one place for the pieces of a large write.
     pub(super) staging: Mutex<()>,
-    pub(super) remainders: Remainders,
-    pub(super) puts: Puts,
+    pub(super) remaining_counts: RemainingCounts,
+    pub(super) puts: PutBatch,
     clients: [Client; 2],
 }
 
@@ -120,7 +122,7 @@ impl Sessions {
         identity: Identity,
         read_at: ReadAt,
     ) -> Result<Arc<Self>, ClientError> {
-        let open = || Contact::open_with(&settings, Options::default(), read_at);
+        let open = || StoreSession::open_with(&settings, Options::default(), read_at);
         let (writes, reads) = tokio::try_join!(open(), open())?;
         if [writes.identity(), reads.identity()] != [identity; 2] {
             // As if it were not there yet, so that the caller tries again.
@@ -137,8 +139,8 @@ impl Sessions {
             writes: writes.session.giving_up(),
             reads: reads.session,
             staging: Mutex::new(()),
-            remainders: Remainders::default(),
-            puts: Puts::default(),
+            remaining_counts: RemainingCounts::default(),
+            puts: PutBatch::default(),
             clients: [writes.client, reads.client],
         }))
     }
@@ -146,14 +148,14 @@ impl Sessions {
 
 /// All sessions of a door. They are in the same store.
 pub(super) struct DoorSessions {
-    pub(super) renewals: Contact,
+    pub(super) renewals: StoreSession,
     by_thread: Vec<Arc<Sessions>>,
 }
 
 impl DoorSessions {
     /// Each thread opens its own, because a client runs where it was connected.
     pub(super) async fn open(
-        renewals: Contact,
+        renewals: StoreSession,
         settings: &Settings,
         threads: &Threads,
     ) -> Result<Self, ClientError> {

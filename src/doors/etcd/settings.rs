@@ -1,7 +1,7 @@
 //! What a door serves, and how.
 
+use super::cluster_latency::ClusterLatency;
 use super::compaction::Retention;
-use super::distance::Distance;
 use super::limits::RequestLimits;
 use super::threads;
 use crate::Budget;
@@ -57,7 +57,7 @@ pub struct Settings {
     /// With this, the door compacts older history.
     pub retention: Option<Retention>,
     /// The door fills this in when it connects.
-    pub(super) distance: Distance,
+    pub(super) latency: ClusterLatency,
 }
 
 impl Settings {
@@ -85,7 +85,7 @@ impl Settings {
             allows_stale_snapshot: false,
             node: None,
             retention: None,
-            distance: Distance::default(),
+            latency: ClusterLatency::default(),
         }
     }
 

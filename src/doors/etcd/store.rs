@@ -1,16 +1,16 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
 use super::failure::{Code, Failure, NO_SPACE, Result};
-use super::limits::{LEADERLESS, ROOM_SHARE, SCANS_MAX};
+use super::limits::{LEADERLESS_TIMEOUT, POOL_DIVISOR, SCANS_MAX};
 use super::members::{self, Members};
 use super::passwords::Passwords;
 use super::protocol::messages::ResponseHeader;
-use super::sessions::{self, Contact, DoorSessions, Identity, Sessions};
+use super::sessions::{self, DoorSessions, Identity, Sessions, StoreSession};
 use super::settings::Settings;
 use super::threads::Threads;
 use super::tokens::UsedTokens;
 use crate::full_nodes::FullNodes;
-use crate::room::Room;
+use crate::memory_pool::MemoryPool;
 use margay_client::{ClientError, Conclusion, QueryLevel, ReadAt, Refusal, Session};
 use margay_resources::kv::{Attendance, Attended, Kv, Situation};
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The pause between two looks at the store.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What all calls of a door share.
 pub(super) struct Store {
     pub(super) settings: Settings,
-    pub(super) room: Room,
+    pub(super) pool: MemoryPool,
     pub(super) scans: Semaphore,
     /// The highest revision that a range was read at. No later one may be older, at whichever thread.
     pub(super) newest_read: AtomicU64,
@@ -61,30 +61,30 @@ impl Store {
         settings: Settings,
         threads: Threads,
     ) -> std::result::Result<Self, ClientError> {
-        let contact = match Contact::open(&settings, ReadAt::Leader).await {
+        let store_session = match StoreSession::open(&settings, ReadAt::Leader).await {
             Err(error) if error.conclusion() != Conclusion::Refused => {
                 tracing::warn!(%error, "the keyspace has no leader: asking any replica");
-                Contact::open(&settings, ReadAt::Follower)
+                StoreSession::open(&settings, ReadAt::Follower)
                     .await
                     .map_err(|_| error)?
             }
             opened => opened?,
         };
-        let (first, has_leader) = (contact.first, !contact.is_provisional());
+        let (first, has_leader) = (store_session.first, !store_session.is_provisional());
         let endpoints = Vec::from_iter(settings.addresses.split(',').map(str::to_owned));
-        let group = contact.session.group();
+        let group = store_session.session.group();
         let members = settings
             .node
             .map(|it| Members::follow(it, endpoints, &settings.keyspace, group));
         let members = members
             .transpose()
             .map_err(|it| settings.not_reached(&it))?;
-        let sessions = DoorSessions::open(contact, &settings, &threads).await?;
+        let sessions = DoorSessions::open(store_session, &settings, &threads).await?;
         let url = settings.advertise.first().unwrap_or(&settings.keyspace);
         Ok(Self {
             member_id: settings.node.map_or(member_id(url), members::id_of),
             members,
-            room: Room::new(settings.budget.bytes() / ROOM_SHARE),
+            pool: MemoryPool::new(settings.budget.bytes() / POOL_DIVISOR),
             full_nodes: FullNodes::new(&settings.addresses),
             passwords: Passwords::new(settings.threads),
             used_tokens: UsedTokens::default(),
@@ -142,15 +142,15 @@ impl Store {
     }
 
     /// Asks how the store stands now.
-    pub(super) async fn look(&self) -> Result<Situation> {
-        Ok(self.look_through(&self.sessions().reads).await?)
+    pub(super) async fn read_situation(&self) -> Result<Situation> {
+        Ok(self.read_situation_in(&self.sessions().reads).await?)
     }
 
-    async fn look_through(
+    async fn read_situation_in(
         &self,
         session: &Session<Kv>,
     ) -> std::result::Result<Situation, ClientError> {
-        let (now, index) = sessions::look(session).await?;
+        let (now, index) = sessions::read_situation(session).await?;
         if let Some(members) = &self.members {
             members.note_index(session.group(), index);
         }
@@ -173,7 +173,7 @@ impl Store {
     }
 
     /// The check of `etcdctl endpoint health`, by which scripts decide whether to stop another node.
-    pub(super) fn demand_health(&self) -> Result<()> {
+    pub(super) fn require_health(&self) -> Result<()> {
         let trouble = self.members.as_ref().and_then(|it| it.any_trouble());
         trouble.map_or(Ok(()), |why| {
             let text = format!("not healthy: {why}");
@@ -212,7 +212,7 @@ impl Store {
     }
 
     /// Is the version that takes several puts in one command known to be in force?
-    pub(super) fn joins_puts(&self) -> bool {
+    pub(super) fn can_batch_puts(&self) -> bool {
         self.has_version_4.load(Relaxed)
     }
 
@@ -237,7 +237,10 @@ impl Store {
             return None;
         }
         // The last look may be from before the writes that have filled it.
-        let (standing, keyspace) = (self.look().await.ok()?.standing, &self.settings.keyspace);
+        let (standing, keyspace) = (
+            self.read_situation().await.ok()?.standing,
+            &self.settings.keyspace,
+        );
         Some(format!(
             "keyspace {keyspace} holds {} of {} bytes",
             standing.bytes, standing.bytes_max
@@ -248,10 +251,10 @@ impl Store {
     pub(super) async fn observe(&self) {
         let mut behind = None;
         loop {
-            let session = self.renewals().within(LEADERLESS);
+            let session = self.renewals().within(LEADERLESS_TIMEOUT);
             let now = match self.all_sessions().renewals.is_provisional() {
                 true => Err(ClientError::TimedOut),
-                false => self.look_through(&session).await,
+                false => self.read_situation_in(&session).await,
             };
             let had_leader = self
                 .situation
@@ -270,21 +273,21 @@ impl Store {
                         tracing::warn!(%error, "the keyspace does not answer");
                     }
                     if let Err(why) =
-                        Box::pin(self.find_again(error.conclusion(), &mut behind)).await
+                        Box::pin(self.reconnect(error.conclusion(), &mut behind)).await
                         && self.outage.send_replace(Some(why.clone())).as_ref() != Some(&why)
                     {
                         tracing::warn!(why, "the door has no store to serve");
                     }
                 }
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// A keyspace that was deleted may be restored under its name. The door never creates it again, which would take
     /// the name from the restore. An error says why nothing fit was found.
     /// A store that was once `behind` stays unfit: it gives those revisions to other changes.
-    async fn find_again(
+    async fn reconnect(
         &self,
         conclusion: Conclusion,
         behind: &mut Option<Identity>,
@@ -292,15 +295,25 @@ impl Store {
         let (all, mut settings) = (self.all_sessions(), self.settings.clone());
         let (known, seen) = (&all.renewals, self.seen.load(Relaxed));
         // The nodes of the start may all have left.
-        if let Ok(map) = known.client.within(LOOK).driver().refresh_map().await {
+        if let Ok(map) = known
+            .client
+            .within(POLL_INTERVAL)
+            .driver()
+            .refresh_map()
+            .await
+        {
             let addresses = map.nodes.into_iter().map(|it| it.address);
             settings.addresses = addresses
                 .chain([settings.addresses])
                 .collect::<Vec<_>>()
                 .join(",");
         }
-        let opening_timeout = settings.distance.opening_timeout(LEADERLESS);
-        let found = timeout(opening_timeout, Contact::open(&settings, ReadAt::Leader)).await;
+        let opening_timeout = settings.latency.opening_timeout(LEADERLESS_TIMEOUT);
+        let found = timeout(
+            opening_timeout,
+            StoreSession::open(&settings, ReadAt::Leader),
+        )
+        .await;
         let found = opened(found)?;
         if found.cluster != known.cluster && settings.cluster.is_none() {
             return Err(
@@ -336,7 +349,7 @@ impl Store {
     }
 
     pub(super) async fn close(&self) {
-        self.all_sessions().close(LOOK).await;
+        self.all_sessions().close(POLL_INTERVAL).await;
     }
 }
 

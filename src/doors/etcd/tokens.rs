@@ -28,7 +28,7 @@ pub(super) fn hash(token: &[u8]) -> TokenHash {
         .expect("SHA-256 has 32 bytes")
 }
 
-pub(super) fn draw() -> Result<String> {
+pub(super) fn generate() -> Result<String> {
     random_bytes::<24>().map(|it| URL_SAFE_NO_PAD.encode(it))
 }
 
@@ -48,8 +48,8 @@ pub(super) async fn keep(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
             let keep = KeepTokensFor(seconds.saturating_add(UNREPORTED_SECONDS), tokens);
             return Ok(sessions.writes.call(&keep).await?);
         }
-        static TOLD: Once = Once::new();
-        TOLD.call_once(|| {
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
             tracing::warn!("--auth-token-ttl has no effect before `upgrade finalize`")
         });
     }

@@ -1,19 +1,19 @@
-//! Writes. Each is one transaction of the machine, unless it joins other `puts`.
+//! Writes. Each is one transaction of the machine, unless it joins other `put_batch`.
 //! What it has read or replaced is fetched afterwards.
 
-use super::acting::Acting;
 use super::failure::{Code, Failure, Result, TIMED_OUT, TOO_LARGE};
 use super::protocol::messages::{
     self, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderResponse, KeyValue,
     PutRequest, PutResponse, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
     TxnResponse,
 };
-use super::puts::{self, Joined};
+use super::put_batch::{self, BatchOutcome};
 use super::range::{positive, range_before};
 use super::store::Store;
+use super::store_access::StoreAccess;
 use super::upload;
 use super::validation::Operation;
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use margay_client::QueryLevel;
 use margay_resources::kv::Keys;
@@ -27,92 +27,94 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 pub(super) async fn put(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: PutRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<PutResponse> {
     let (operation, bytes) = (Operation::Put(&request), request.encoded_len());
-    check_request(acting.store, operation, bytes)?;
-    match puts::join(acting, &request, bytes).await {
-        Joined::Answered(revision) => Ok(PutResponse {
-            header: acting.store.header(revision?),
+    check_request(access.store, operation, bytes)?;
+    match put_batch::join_batch(access, &request, bytes).await {
+        BatchOutcome::Answered(revision) => Ok(PutResponse {
+            header: access.store.header(revision?),
             prev_kv: None,
         }),
-        Joined::Alone(Duration::ZERO) => Box::pin(put_alone(acting, &request, share)).await,
-        Joined::Alone(spent) => {
-            let left = acting.store.settings.timeout.checked_sub(spent);
+        BatchOutcome::Alone(Duration::ZERO) => {
+            Box::pin(put_alone(access, &request, reservation)).await
+        }
+        BatchOutcome::Alone(spent) => {
+            let left = access.store.settings.timeout.checked_sub(spent);
             let left = left.ok_or(TIMED_OUT)?;
-            let alone = Box::pin(timeout(left, put_alone(acting, &request, share)));
+            let alone = Box::pin(timeout(left, put_alone(access, &request, reservation)));
             alone.await.map_err(|_| TIMED_OUT)?
         }
     }
 }
 
 async fn put_alone(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: &PutRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<PutResponse> {
-    let mut replay = run(
-        acting,
+    let mut builder = run(
+        access,
         Operation::Put(request),
         request.encoded_len(),
-        share,
+        reservation,
     )
     .await?;
-    let mut response = replay.put(request).await?;
-    response.header = replay.header();
+    let mut response = builder.put(request).await?;
+    response.header = builder.header();
     Ok(response)
 }
 
 pub(super) async fn delete(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: DeleteRangeRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<DeleteRangeResponse> {
-    let mut replay = run(
-        acting,
+    let mut builder = run(
+        access,
         Operation::Delete(&request),
         request.encoded_len(),
-        share,
+        reservation,
     )
     .await?;
-    let mut response = replay.delete(&request).await?;
-    response.header = replay.header();
+    let mut response = builder.delete(&request).await?;
+    response.header = builder.header();
     Ok(response)
 }
 
 pub(super) async fn txn(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: TxnRequest,
-    share: &mut Share,
+    reservation: &mut Reservation,
 ) -> Result<TxnResponse> {
-    let mut replay = run(
-        acting,
+    let mut builder = run(
+        access,
         Operation::Txn(&request),
         request.encoded_len(),
-        share,
+        reservation,
     )
     .await?;
-    let mut response = replay.txn(&request).await?;
-    response.header = replay.header();
+    let mut response = builder.txn(&request).await?;
+    response.header = builder.header();
     Ok(response)
 }
 
 pub(super) async fn compact(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     request: CompactionRequest,
-    _: &mut Share,
+    _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let compact = Compact(positive(request.revision).unwrap_or(0));
-    let revision = match acting.call(compact).await? {
+    let revision = match access.call(compact).await? {
         // A store that was never compacted stands at revision 0 here, but at -1 in etcd, which accepts this request.
         Err(Refused::Compacted(0)) if request.revision == 0 => {
-            acting.store.look().await?.standing.revision
+            access.store.read_situation().await?.standing.revision
         }
         compacted => compacted?,
     };
-    let header = acting.store.header(revision);
+    let header = access.store.header(revision);
     Ok(HeaderResponse { header })
 }
 
@@ -126,29 +128,29 @@ fn check_request(store: &Store, operation: Operation<'_>, bytes: usize) -> Resul
 }
 
 async fn run<'a>(
-    acting: Acting<'a>,
+    access: StoreAccess<'a>,
     operation: Operation<'_>,
     bytes: usize,
-    share: &'a mut Share,
-) -> Result<Replay<'a>> {
-    check_request(acting.store, operation, bytes)?;
+    reservation: &'a mut Reservation,
+) -> Result<ResponseBuilder<'a>> {
+    check_request(access.store, operation, bytes)?;
     let mut transaction = Transaction::from(translate(operation)?);
     list_reads(operation, &mut transaction.reads)?;
-    let committed = if upload::is_needed(acting.store, &transaction, bytes) {
-        Box::pin(upload::commit(acting, &transaction)).await?
+    let committed = if upload::is_needed(access.store, &transaction, bytes) {
+        Box::pin(upload::commit(access, &transaction)).await?
     } else if transaction
         .txn
         .steps
         .iter()
         .any(|it| matches!(it, Step::Put(_) | Step::Delete(_)))
     {
-        commit(acting, transaction).await?
+        commit(access, transaction).await?
     } else {
-        Box::pin(check(acting, transaction)).await?
+        Box::pin(run_read_only(access, transaction)).await?
     };
-    Ok(Replay {
-        store: acting.store,
-        share,
+    Ok(ResponseBuilder {
+        store: access.store,
+        reservation,
         next: Position::after(committed.revision - u64::from(committed.changes > 0)),
         taken: 0,
         committed,
@@ -156,13 +158,16 @@ async fn run<'a>(
 }
 
 /// Runs a transaction that fits into one command.
-pub(super) async fn commit(acting: Acting<'_>, transaction: Transaction<'_>) -> Result<Committed> {
-    let sessions = acting.store.sessions();
-    Ok(match acting.store.takes_callers() {
+pub(super) async fn commit(
+    access: StoreAccess<'_>,
+    transaction: Transaction<'_>,
+) -> Result<Committed> {
+    let sessions = access.store.sessions();
+    Ok(match access.store.takes_callers() {
         true => {
             sessions
                 .writes
-                .call(&As(acting.caller, transaction))
+                .call(&As(access.caller, transaction))
                 .await??
         }
         false => sessions.writes.call(&transaction.txn).await??,
@@ -170,18 +175,18 @@ pub(super) async fn commit(acting: Acting<'_>, transaction: Transaction<'_>) -> 
 }
 
 /// Runs one without writes as a query, unless it compares too many keys for that.
-async fn check(acting: Acting<'_>, transaction: Transaction<'_>) -> Result<Committed> {
-    let (sessions, level) = (acting.store.sessions(), QueryLevel::Linearizable);
-    if !acting.store.takes_callers() {
+async fn run_read_only(access: StoreAccess<'_>, transaction: Transaction<'_>) -> Result<Committed> {
+    let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
+    if !access.store.takes_callers() {
         return Ok(sessions
             .reads
             .ask(&Check(transaction.txn), level)
             .await?
             .value()??);
     }
-    let query = As(acting.caller, transaction);
+    let query = As(access.caller, transaction);
     match sessions.reads.ask(&query, level).await?.value()? {
-        Err(Refused::TooLarge) => commit(acting, query.1).await,
+        Err(Refused::TooLarge) => commit(access, query.1).await,
         checked => Ok(checked?),
     }
 }
@@ -206,7 +211,7 @@ fn translate(operation: Operation<'_>) -> Result<Txn<'_>> {
     Ok(match operation {
         Operation::Range(range) => Step::Read(positive(range.revision).unwrap_or(0)).into(),
         Operation::Delete(delete) => Txn::delete(Keys::of_range(&delete.key, &delete.range_end)),
-        Operation::Put(request) => Step::Put(puts::translate(request)).into(),
+        Operation::Put(request) => Step::Put(put_batch::translate(request)).into(),
         Operation::Txn(txn) => {
             let compares = txn
                 .compare
@@ -265,9 +270,9 @@ fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
 }
 
 /// Follows the way that a transaction has taken, and makes the response of each operation.
-struct Replay<'a> {
+struct ResponseBuilder<'a> {
     store: &'a Store,
-    share: &'a mut Share,
+    reservation: &'a mut Reservation,
     committed: Committed,
     /// The steps that have their responses.
     taken: usize,
@@ -275,7 +280,7 @@ struct Replay<'a> {
     next: Position,
 }
 
-impl Replay<'_> {
+impl ResponseBuilder<'_> {
     fn header(&self) -> Option<ResponseHeader> {
         self.store.header(self.committed.revision)
     }
@@ -300,7 +305,13 @@ impl Replay<'_> {
     /// Once something was changed, no failure may say that nothing was.
     async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
         let position = positive(request.revision).map_or(self.next, Position::after);
-        let read = Box::pin(range_before(self.store, request, position, self.share)).await;
+        let read = Box::pin(range_before(
+            self.store,
+            request,
+            position,
+            self.reservation,
+        ))
+        .await;
         read.map_err(|failure| match failure {
             _ if self.committed.changes == 0 => failure,
             _ if failure == TOO_LARGE => Failure::new(

@@ -1,8 +1,8 @@
 //! Sends a transaction that is too large for one command in pieces.
 
-use super::acting::Acting;
 use super::failure::{Result, TIMED_OUT, TOO_LARGE};
 use super::store::Store;
+use super::store_access::StoreAccess;
 use margay_client::{QueryLevel, Session};
 use margay_machine::Encode;
 use margay_resources::kv::{
@@ -24,12 +24,15 @@ pub(super) fn is_needed(
         || (request_bytes > PIECE_BYTES_MAX / 4 && encoded(transaction).len() > PIECE_BYTES_MAX)
 }
 
-pub(super) async fn commit(acting: Acting<'_>, transaction: &Transaction<'_>) -> Result<Committed> {
+pub(super) async fn commit(
+    access: StoreAccess<'_>,
+    transaction: &Transaction<'_>,
+) -> Result<Committed> {
     // The machine learns the caller only after the pieces, which take its memory.
-    acting.authorize(Authorize::Any).await?;
-    let sessions = acting.store.sessions();
+    access.authorize(Authorize::Any).await?;
+    let sessions = access.store.sessions();
     let (_turn, session) = (sessions.staging.lock().await, &sessions.writes);
-    if !acting.store.takes_callers() {
+    if !access.store.takes_callers() {
         let bytes = encoded(&transaction.txn);
         if bytes.len() > 2 * PIECE_BYTES_MAX {
             return Err(TOO_LARGE);
@@ -45,7 +48,7 @@ pub(super) async fn commit(acting: Acting<'_>, transaction: &Transaction<'_>) ->
     let is_range =
         |it: &Step<'_>| matches!(it, Step::Delete(keys) if !matches!(keys, Keys::One(_)));
     let uploaded = Uploaded(ticket, transaction.txn.steps.iter().any(is_range));
-    let mut committed = session.call(&As(acting.caller, uploaded)).await??;
+    let mut committed = session.call(&As(access.caller, uploaded)).await??;
     if committed.steps.len() == DIRECT_STEPS_MAX {
         // It is applied, so no failure may say that it was not.
         read_steps(session, ticket, &mut committed.steps)

@@ -2,7 +2,7 @@
 
 use super::outcome::{Cause, Failure};
 use crate::roles::Principal;
-use crate::tls::{Handshakes, Trusted};
+use crate::tls::{Handshakes, VerifiedClient};
 use margay_wire::admin::access::Role;
 use std::future::pending;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use std::sync::Arc;
 pub(super) struct Caller(pub(super) Option<Arc<Principal>>);
 
 impl Caller {
-    pub(super) fn demand(&self, role: Role, keyspace: &str) -> Result<(), Failure> {
-        let demanded = self
+    pub(super) fn require_role(&self, role: Role, keyspace: &str) -> Result<(), Failure> {
+        let checked = self
             .0
             .as_ref()
-            .map_or(Ok(()), |it| it.demand(role, keyspace));
-        demanded.map_err(|text| Cause::Forbidden.because(text))
+            .map_or(Ok(()), |it| it.require_role(role, keyspace));
+        checked.map_err(|text| Cause::Forbidden.because(text))
     }
 
     /// Ends when it may not even read the keyspace.
@@ -30,9 +30,9 @@ impl Caller {
 }
 
 /// Ends when the certificate of a client is trusted no more.
-pub(super) async fn distrusted(tls: Option<(Arc<Handshakes>, Trusted)>) {
+pub(super) async fn distrusted(tls: Option<(Arc<Handshakes>, VerifiedClient)>) {
     match tls {
-        Some((handshakes, client)) => handshakes.distrust(client).await,
+        Some((handshakes, client)) => handshakes.await_distrust(client).await,
         None => pending().await,
     }
 }

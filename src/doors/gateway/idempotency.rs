@@ -77,7 +77,7 @@ impl KeyedPosts {
                 operation.name()
             )));
         }
-        let _place = self.place()?;
+        let _permit = self.acquire_permit()?;
         let key = IdempotencyKey::new(key.name, key.fingerprint, self.lifetime);
         let fate = shared.call_encoded_once(key, operation.id(), bytes).await;
         if let Fate::NotSent(ClientError::Refused(why)) | Fate::Refused(ClientError::Refused(why)) =
@@ -89,7 +89,7 @@ impl KeyedPosts {
         Ok(fate)
     }
 
-    fn place(&self) -> Result<SemaphorePermit<'_>, Failure> {
+    fn acquire_permit(&self) -> Result<SemaphorePermit<'_>, Failure> {
         self.under_way.try_acquire().map_err(|_| {
             Cause::Unavailable.because(format!("{KEYED_POSTS_MAX} POSTs with keys are under way"))
         })
@@ -168,9 +168,13 @@ mod tests {
     #[test]
     fn only_so_many_posts_with_keys_are_under_way() {
         let posts = KeyedPosts::new(Duration::ZERO);
-        let mut places = Vec::from_iter((0..KEYED_POSTS_MAX).map(|_| posts.place().unwrap()));
-        assert_eq!(posts.place().unwrap_err().cause, Cause::Unavailable);
-        places.pop();
-        assert!(posts.place().is_ok());
+        let mut slots =
+            Vec::from_iter((0..KEYED_POSTS_MAX).map(|_| posts.acquire_permit().unwrap()));
+        assert_eq!(
+            posts.acquire_permit().unwrap_err().cause,
+            Cause::Unavailable
+        );
+        slots.pop();
+        assert!(posts.acquire_permit().is_ok());
     }
 }

@@ -8,7 +8,7 @@ use margay_json::{Description, Kind, Mistake};
 use serde_json::{Map, Value};
 
 /// What a message of a WebSocket asks for.
-pub(super) struct Asked {
+pub(super) struct SocketRequest {
     pub(super) kind: Kind,
     pub(super) name: String,
     pub(super) bytes: Vec<u8>,
@@ -37,7 +37,7 @@ pub(super) fn of_body(
 pub(super) fn of_message(
     description: &Description,
     message: &[u8],
-) -> (String, Result<Asked, Failure>) {
+) -> (String, Result<SocketRequest, Failure>) {
     let mut fields = match parse(message) {
         Ok(Value::Object(fields)) => fields,
         Ok(_) => {
@@ -49,22 +49,23 @@ pub(super) fn of_message(
         Err(failure) => return (Value::Null.to_string(), Err(failure)),
     };
     let id = fields.remove("id").unwrap_or_default().to_string();
-    let asked = read(fields)
-        .map_err(Failure::from)
-        .and_then(|(kind, name, input, parameters)| {
-            let operation = description
-                .operation(kind, &name)
-                .map_err(|it| Cause::NotFound.of(it))?;
-            let bytes = description.encode(operation, &input)?;
-            Ok(Asked {
-                kind,
-                name,
-                bytes,
-                routing_key: description.routing_key(operation, &input),
-                parameters,
-            })
-        });
-    (id, asked)
+    let request =
+        read(fields)
+            .map_err(Failure::from)
+            .and_then(|(kind, name, input, parameters)| {
+                let operation = description
+                    .operation(kind, &name)
+                    .map_err(|it| Cause::NotFound.of(it))?;
+                let bytes = description.encode(operation, &input)?;
+                Ok(SocketRequest {
+                    kind,
+                    name,
+                    bytes,
+                    routing_key: description.routing_key(operation, &input),
+                    parameters,
+                })
+            });
+    (id, request)
 }
 
 fn parse(text: &[u8]) -> Result<Value, Failure> {

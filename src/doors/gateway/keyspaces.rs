@@ -13,13 +13,13 @@ pub(super) struct Keyspaces {
     pub(super) client: Client,
     catalog: Catalog,
     refuses_wrong_groups: bool,
-    known: Mutex<BTreeMap<String, Arc<Found>>>,
+    known: Mutex<BTreeMap<String, Arc<ServedKeyspace>>>,
     /// Making one takes longer than a request.
     descriptions: Mutex<BTreeMap<MachineNames, Arc<Description>>>,
 }
 
 /// A keyspace that the gateway can serve.
-pub(super) struct Found {
+pub(super) struct ServedKeyspace {
     pub(super) machine: String,
     pub(super) description: Arc<Description>,
     pub(super) is_spread: bool,
@@ -27,7 +27,7 @@ pub(super) struct Found {
     refuses_wrong_groups: bool,
 }
 
-fn look<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -47,9 +47,9 @@ impl Keyspaces {
     pub(super) async fn with<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         name: &str,
-        work: impl Fn(Arc<Found>) -> F,
+        work: impl Fn(Arc<ServedKeyspace>) -> F,
     ) -> Result<T, Failure> {
-        let known = look(&self.known).get(name).cloned();
+        let known = lock(&self.known).get(name).cloned();
         let Some(known) = known else {
             return work(Box::pin(self.find(name)).await?).await;
         };
@@ -58,24 +58,24 @@ impl Keyspaces {
             outcome => return outcome,
         };
         match Box::pin(self.find(name)).await {
-            Ok(found) if !found.is(&known) => Box::pin(work(found)).await,
+            Ok(found) if !found.is_same_keyspace(&known) => Box::pin(work(found)).await,
             Err(gone) if gone.cause == Cause::NotFound => Err(gone),
             Ok(_) | Err(_) => Err(failure),
         }
     }
 
     /// Asks the cluster for a keyspace.
-    pub(super) async fn find(&self, name: &str) -> Result<Arc<Found>, Failure> {
+    pub(super) async fn find(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
         let found = self.ask(name).await;
         match &found {
-            Ok(found) => _ = look(&self.known).insert(name.to_owned(), Arc::clone(found)),
-            Err(failure) if failure.cause == Cause::NotFound => _ = look(&self.known).remove(name),
+            Ok(found) => _ = lock(&self.known).insert(name.to_owned(), Arc::clone(found)),
+            Err(failure) if failure.cause == Cause::NotFound => _ = lock(&self.known).remove(name),
             Err(_) => {}
         }
         found
     }
 
-    async fn ask(&self, name: &str) -> Result<Arc<Found>, Failure> {
+    async fn ask(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
         let found = match self.client.any_keyspace(name).await {
             // The client's map was older than a deletion. Now it knows better.
             Err(ClientError::Refused(Refusal::NotFound)) => self.client.any_keyspace(name).await,
@@ -83,7 +83,7 @@ impl Keyspaces {
         };
         let (keyspace, names) = found?;
         let machine = names.registered.clone();
-        let known = look(&self.descriptions).get(&names).cloned();
+        let known = lock(&self.descriptions).get(&names).cloned();
         let find = || {
             self.catalog
                 .find(&machine, names.own.as_deref())
@@ -91,9 +91,9 @@ impl Keyspaces {
         };
         let description = known.map_or_else(find, Ok);
         let description = description.map_err(|reason| Cause::NotFound.because(reason))?;
-        look(&self.descriptions).insert(names, Arc::clone(&description));
+        lock(&self.descriptions).insert(names, Arc::clone(&description));
         let is_spread = keyspace.sessions().count() > 1;
-        Ok(Arc::new(Found {
+        Ok(Arc::new(ServedKeyspace {
             machine,
             description,
             is_spread,
@@ -103,7 +103,7 @@ impl Keyspaces {
     }
 }
 
-impl Found {
+impl ServedKeyspace {
     /// The shared session of the group that the URL chooses, or else of the one with the key of the input.
     pub(super) fn session(
         &self,
@@ -163,7 +163,7 @@ impl Found {
     }
 
     /// The numbers of groups are never used again.
-    fn is(&self, other: &Self) -> bool {
+    fn is_same_keyspace(&self, other: &Self) -> bool {
         self.keyspace.of([]).group() == other.keyspace.of([]).group()
     }
 }

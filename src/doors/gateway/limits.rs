@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// It is also the limit of the request line with all headers.
-pub(super) use crate::room::SMALL_BYTES_MAX;
+pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 
 /// A larger body gets `too_large`, and a larger message ends its WebSocket. The largest command fits in base64.
 pub(super) const BODY_BYTES_MAX: usize = 2 << 20;
@@ -20,10 +20,10 @@ pub(super) const UNREAD_BYTES_MIN: usize = 256 << 10;
 pub(super) const DOCUMENT_AGE_MAX_NS: u64 = 2_000_000_000;
 
 /// The time for a body, and for an answer that its client does not read.
-pub(super) const STALL: Duration = Duration::from_secs(30);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection that brings no whole head of a request for this long is closed.
-pub(super) const IDLE: Duration = Duration::from_secs(120);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// With a small budget or few descriptors, fewer. Further connections are closed.
 pub(super) const CONNECTIONS_MAX: usize = 4_096;

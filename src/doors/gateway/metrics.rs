@@ -17,10 +17,10 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn note(&self, outcome: &Outcome) {
-        let word = outcome
+        let label = outcome
             .as_ref()
             .map_or_else(|it| it.cause.facts().1, |it| status_of(it.kind));
-        self.requests.get_or_create(&[("outcome", word)]).inc();
+        self.requests.get_or_create(&[("outcome", label)]).inc();
     }
 
     pub(super) fn text(&self, counts: Vec<(&str, &str, usize)>, is_connected: bool) -> String {

@@ -9,23 +9,23 @@
 //! One thread does everything but the handshakes of TLS and the work on large bodies and events. Several gateways can
 //! serve one cluster.
 
-mod allowance;
 mod caller;
+mod capacity;
 mod idempotency;
 mod input;
 mod keyspaces;
 mod limits;
-mod metered;
+mod metered_connection;
 mod metrics;
 mod openapi;
 mod outcome;
 mod paging;
+mod pending_requests;
 mod request;
 mod routes;
 mod server;
 mod settings;
 mod socket;
-mod unanswered;
 
 pub use paging::Paging;
 pub use server::Gateway;

@@ -1,7 +1,7 @@
 //! `/openapi.json`: each operation of each keyspace that the gateway can serve now.
 
 use super::idempotency;
-use super::keyspaces::{Found, Keyspaces};
+use super::keyspaces::{Keyspaces, ServedKeyspace};
 use super::limits::KEY_BYTES_MAX;
 use super::outcome::{Cause, status_of};
 use super::request::{COMMAND_LEVELS, QUERY_LEVELS};
@@ -24,21 +24,23 @@ pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     let mut unavailable = Vec::new();
     for some in all.chunks(AT_ONCE) {
         let all = join_all(some.iter().map(|it| keyspaces.find(it))).await;
-        for (keyspace, found) in some.iter().zip(all) {
-            let found = match found {
+        for (keyspace, served) in some.iter().zip(all) {
+            let served = match served {
                 Err(it) if matches!(it.cause, Cause::NotFound | Cause::Forbidden) => continue,
                 Err(_) => {
                     unavailable.push(keyspace);
                     continue;
                 }
-                Ok(found) => found,
+                Ok(served) => served,
             };
             // Sessions are renewed on this thread, too.
             tokio::task::yield_now().await;
-            paths.extend(paths_of(keyspace, &found));
-            for (name, schema) in found.description.definitions() {
-                let (name, mut schema) =
-                    (format!("{}.{name}", found.machine), moved(schema, &found));
+            paths.extend(paths_of(keyspace, &served));
+            for (name, schema) in served.description.definitions() {
+                let (name, mut schema) = (
+                    format!("{}.{name}", served.machine),
+                    relink_schema(schema, &served),
+                );
                 name_variants(&name, &mut schema, &mut schemas);
                 schemas.insert(name, schema);
             }
@@ -61,27 +63,27 @@ pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     })
 }
 
-fn paths_of(keyspace: &str, found: &Found) -> Vec<(String, Value)> {
-    let operations = found.description.operations().iter();
+fn paths_of(keyspace: &str, served: &ServedKeyspace) -> Vec<(String, Value)> {
+    let operations = served.description.operations().iter();
     let calls = operations.map(|operation| {
         let kinds = match operation.kind() == Kind::Command {
             true => "commands",
             false => "queries",
         };
         let path = format!("/v1/{keyspace}/{kinds}/{}", operation.name());
-        (path, json!({"post": call(keyspace, found, operation)}))
+        (path, json!({"post": call(keyspace, served, operation)}))
     });
     let session = (
         format!("/v1/{keyspace}/session"),
-        json!({"get": session(keyspace, found)}),
+        json!({"get": session(keyspace, served)}),
     );
     calls.chain([session]).collect()
 }
 
-fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
+fn call(keyspace: &str, served: &ServedKeyspace, operation: &Operation) -> Value {
     let (kind, input) = (
         operation.kind(),
-        found.description.resolve(operation.input()),
+        served.description.resolve(operation.input()),
     );
     let is_command = kind == Kind::Command;
     let levels = match is_command {
@@ -89,7 +91,7 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
         false => QUERY_LEVELS.map(|it| it.0).to_vec(),
     };
     let level = json!({"type": "string", "enum": levels, "default": levels[0]});
-    let mut parameters = places(found);
+    let mut parameters = routing_parameters(served);
     parameters.push(json!({"name": "level", "in": "query", "schema": level}));
     if !is_command {
         let about = "The token of an earlier answer, which this answer must reflect.";
@@ -108,7 +110,7 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
         "required": ["status", "output"],
         "properties": {
             "status": {"const": status_of(kind)},
-            "output": moved(operation.output(), found),
+            "output": relink_schema(operation.output(), served),
             "token": {"type": "string"},
             "repeated": {"const": true},
             "warning": {"type": "string", "description": "The input went to another group than its key has."},
@@ -118,10 +120,10 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
     responses["200"] = response("The output of the machine.", &done);
     let schema = match input["type"] == "null" {
         true => json!({"type": ["object", "null"], "additionalProperties": false}),
-        false => moved(operation.input(), found),
+        false => relink_schema(operation.input(), served),
     };
-    let is_required = found.description.encode(operation, &Value::Null).is_err();
-    let about = found.description.about(operation.input());
+    let is_required = served.description.encode(operation, &Value::Null).is_err();
+    let about = served.description.about(operation.input());
     let mut call = json!({
         "operationId": format!("{keyspace}.{}.{}", kind.word(), operation.name()),
         "tags": [keyspace],
@@ -137,7 +139,7 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
     call
 }
 
-fn session(keyspace: &str, found: &Found) -> Value {
+fn session(keyspace: &str, served: &ServedKeyspace) -> Value {
     let mut responses = refusals(|it| it.status() == "refused" && it != Cause::KeyReused);
     responses["101"] = json!({"description": "The session is open."});
     let message = |kind: &str, mut fields: Value| {
@@ -152,12 +154,12 @@ fn session(keyspace: &str, found: &Found) -> Value {
         "operationId": format!("{keyspace}.session"),
         "tags": [keyspace],
         "description": SESSION,
-        "parameters": places(found),
+        "parameters": routing_parameters(served),
         "responses": responses,
         "x-messages": {"oneOf": [
             message("opened", json!({"session": {"type": "integer"}})),
             message("answer", answer),
-            message("event", json!({"event": moved(found.description.event(), found)})),
+            message("event", json!({"event": relink_schema(served.description.event(), served)})),
             message("lost", reason()),
             message("suspended", json!({})),
             message("resumed", json!({})),
@@ -174,20 +176,20 @@ fn idempotency_key() -> Value {
 }
 
 /// The parameters of which a spread keyspace needs one.
-fn places(found: &Found) -> Vec<Value> {
-    fn place(name: &str, about: &str, schema: Value) -> Value {
+fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
+    fn parameter(name: &str, about: &str, schema: Value) -> Value {
         json!({"name": name, "in": "query", "description": about, "schema": schema})
     }
-    let groups = json!({"type": "string", "enum": found.groups()});
-    let key = place(
+    let groups = json!({"type": "string", "enum": served.groups()});
+    let key = parameter(
         "key",
         "Chooses the group that has this key. It or `group` is needed, unless the input has an `x-routing-key`.",
         json!({"type": "string"}),
     );
-    match found.is_spread {
+    match served.is_spread {
         true => vec![
             key,
-            place("group", "Chooses a group by its number.", groups),
+            parameter("group", "Chooses a group by its number.", groups),
         ],
         false => Vec::new(),
     }
@@ -239,18 +241,18 @@ fn failure(cause: Cause) -> Value {
 }
 
 /// A schema whose references lead to where this document has the types of its machine.
-fn moved(schema: &Value, found: &Found) -> Value {
+fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
     let field = |(key, value): (&String, &Value)| {
         let name = value.as_str().and_then(|it| it.strip_prefix("#/$defs/"));
         let value = match name.filter(|_| key == "$ref") {
-            Some(name) => format!("#/components/schemas/{}.{name}", found.machine).into(),
-            None => moved(value, found),
+            Some(name) => format!("#/components/schemas/{}.{name}", served.machine).into(),
+            None => relink_schema(value, served),
         };
         (key.clone(), value)
     };
     match schema {
         Value::Object(fields) => with_plain_items(fields.iter().map(field).collect()),
-        Value::Array(items) => items.iter().map(|it| moved(it, found)).collect(),
+        Value::Array(items) => items.iter().map(|it| relink_schema(it, served)).collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => schema.clone(),
     }
 }

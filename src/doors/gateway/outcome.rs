@@ -2,9 +2,9 @@
 
 use super::limits::SMALL_BYTES_MAX;
 use super::paging::Paging;
-use crate::decoding::Decoder;
+use crate::body_worker::BodyWorker;
 use crate::full_nodes::FullNodes;
-use crate::room::{Lack, Room, Share};
+use crate::memory_pool::{MemoryPool, Reservation, ReserveError};
 use futures_util::TryFutureExt;
 use hyper::StatusCode;
 use margay_client::encoded::AnyMachine;
@@ -17,12 +17,12 @@ use serde_json::json;
 use std::fmt::{Display, Write};
 use std::sync::Arc;
 
-pub(super) type Outcome = Result<Done, Failure>;
+pub(super) type Outcome = Result<Success, Failure>;
 /// The same before the output is JSON.
-pub(super) type Received = Result<Output, Failure>;
+pub(super) type EncodedOutcome = Result<Output, Failure>;
 
 /// A request with its output.
-pub(super) struct Done {
+pub(super) struct Success {
     pub(super) kind: Kind,
     json: String,
     /// Only for commands of the level `linearizable`.
@@ -32,7 +32,7 @@ pub(super) struct Done {
     token: Option<Token>,
     warning: Option<String>,
     /// Pays for a large output.
-    pub(super) share: Share,
+    pub(super) reservation: Reservation,
 }
 
 /// A request without an output.
@@ -115,13 +115,13 @@ impl Cause {
     }
 }
 
-impl From<Lack> for Failure {
-    fn from(lack: Lack) -> Self {
-        match lack {
-            Lack::TooLarge => {
+impl From<ReserveError> for Failure {
+    fn from(error: ReserveError) -> Self {
+        match error {
+            ReserveError::TooLarge => {
                 Cause::TooLarge.because("it does not fit into the budget of the gateway")
             }
-            Lack::Taken => Cause::Unavailable.because("too many large requests"),
+            ReserveError::Exhausted => Cause::Unavailable.because("too many large requests"),
         }
     }
 }
@@ -176,7 +176,7 @@ impl From<TokenError> for Failure {
 }
 
 /// A request on its way to the cluster, with what its output needs to become JSON.
-pub(super) struct Sent {
+pub(super) struct PendingCall {
     description: Arc<Description>,
     kind: Kind,
     name: String,
@@ -184,7 +184,7 @@ pub(super) struct Sent {
     warning: Option<String>,
 }
 
-impl Sent {
+impl PendingCall {
     pub(super) fn new(
         description: &Arc<Description>,
         operation: &Operation,
@@ -205,9 +205,9 @@ impl Sent {
     }
 
     /// A take gets its items whatever room there is. So none is sent while earlier ones have overdrawn the room.
-    pub(super) fn admit(self, room: &Room) -> Result<Self, Failure> {
-        match self.is_take() && room.is_overdrawn() {
-            true => Err(Lack::Taken.into()),
+    pub(super) fn admit(self, pool: &MemoryPool) -> Result<Self, Failure> {
+        match self.is_take() && pool.is_overdrawn() {
+            true => Err(ReserveError::Exhausted.into()),
             false => Ok(self),
         }
     }
@@ -216,8 +216,8 @@ impl Sent {
         self,
         fate: Fate<Delivered<Reply>>,
         wants_receipt: bool,
-        share: Share,
-    ) -> Received {
+        reservation: Reservation,
+    ) -> EncodedOutcome {
         let delivered = match fate {
             Fate::Done(delivered) => delivered,
             Fate::NotSent(error) | Fate::Refused(error) => return Err(error.into()),
@@ -228,39 +228,39 @@ impl Sent {
         };
         let is_received = wants_receipt.then_some(delivered.is_received_by_all);
         Ok(Output {
-            sent: self,
+            call: self,
             reply: delivered.output,
             is_received,
             is_repeated: delivered.is_repeated,
-            share,
+            reservation,
         })
     }
 
-    /// `share` pays for the answer.
-    pub(super) fn on_reply(self, reply: Reply, mut share: Share) -> Received {
-        share.resize(reply.bytes.len())?;
+    /// `reservation` pays for the answer.
+    pub(super) fn on_reply(self, reply: Reply, mut reservation: Reservation) -> EncodedOutcome {
+        reservation.resize(reply.bytes.len())?;
         Ok(Output {
-            sent: self,
+            call: self,
             reply,
             is_received: None,
             is_repeated: false,
-            share,
+            reservation,
         })
     }
 }
 
 /// An output as the machine has encoded it. It has its place among the other answers before it becomes JSON.
 pub(super) struct Output {
-    sent: Sent,
+    call: PendingCall,
     reply: Reply,
     is_received: Option<bool>,
     is_repeated: bool,
-    share: Share,
+    reservation: Reservation,
 }
 
 impl Output {
     pub(super) const fn kind(&self) -> Kind {
-        self.sent.kind
+        self.call.kind
     }
 
     /// Of its entry, or of the state on which it ran.
@@ -269,7 +269,7 @@ impl Output {
     }
 
     pub(super) fn lacks_items(&self) -> bool {
-        let paging = self.sent.paging.as_ref();
+        let paging = self.call.paging.as_ref();
         paging.is_some_and(|it| it.lacks_items(&self.reply.bytes))
     }
 
@@ -277,12 +277,12 @@ impl Output {
     pub(super) async fn write(
         self,
         shared: &Session<AnyMachine>,
-        decoder: &Decoder,
+        worker: &BodyWorker,
         token: Option<Token>,
     ) -> Outcome {
         let Self {
-            sent:
-                Sent {
+            call:
+                PendingCall {
                     description,
                     kind,
                     name,
@@ -292,7 +292,7 @@ impl Output {
             reply,
             is_received,
             is_repeated,
-            mut share,
+            mut reservation,
         } = self;
         let failed = |failure: Failure| match kind == Kind::Command {
             true => Cause::NoOutput.of(failure.mistake),
@@ -308,8 +308,8 @@ impl Output {
             let pay = |more| {
                 match kind == Kind::Command {
                     // Its items are leased, and a refusal would cost them a try.
-                    true => share.force(share.bytes() + more),
-                    false => share.grow(more)?,
+                    true => reservation.force(reservation.bytes() + more),
+                    false => reservation.grow(more)?,
                 }
                 Ok(())
             };
@@ -318,31 +318,31 @@ impl Output {
         }
         let is_large = bytes.len() > SMALL_BYTES_MAX;
         let write = move || description.output_json(description.operation(kind, &name)?, &bytes);
-        let json = decoder
+        let json = worker
             .run(is_large, write)
             .await
             .unwrap_or_else(|| Err(Mistake::new("the output cannot be written")));
         let json = json.map_err(|it| failed(Cause::Refused.of(it)))?;
         match kind == Kind::Command {
             // It cannot be asked for again.
-            true => share.force(json.len()),
-            false => share.resize(json.len())?,
+            true => reservation.force(json.len()),
+            false => reservation.resize(json.len())?,
         }
-        Ok(Done {
+        Ok(Success {
             kind,
             json,
             is_received,
             is_repeated,
             token,
             warning,
-            share,
+            reservation,
         })
     }
 }
 
 /// Puts the full nodes into a refusal for lack of space.
 pub(super) async fn name_full_nodes(
-    outcome: &mut Received,
+    outcome: &mut EncodedOutcome,
     full_nodes: &FullNodes,
     client: &Client,
 ) {
@@ -369,8 +369,8 @@ pub(super) fn status_code(outcome: &Outcome) -> StatusCode {
 
 /// The outcome as an object of JSON. `before` has fields to begin with, each followed by a comma.
 pub(super) fn text(before: &str, outcome: &Outcome) -> String {
-    let done = match outcome {
-        Ok(done) => done,
+    let success = match outcome {
+        Ok(success) => success,
         Err(Failure { cause, mistake, .. }) => {
             let mut error = json!({"code": cause.facts().1, "message": mistake.to_string()});
             if !mistake.field.is_empty() {
@@ -380,20 +380,20 @@ pub(super) fn text(before: &str, outcome: &Outcome) -> String {
             return format!(r#"{{{before}"status":"{status}","error":{error}}}"#);
         }
     };
-    let mut text = String::with_capacity(done.json.len() + 256);
-    let (status, output) = (status_of(done.kind), &done.json);
+    let mut text = String::with_capacity(success.json.len() + 256);
+    let (status, output) = (status_of(success.kind), &success.json);
     // A string takes every write.
     let _ = write!(text, r#"{{{before}"status":"{status}","output":{output}"#);
-    if let Some(is_received) = done.is_received {
+    if let Some(is_received) = success.is_received {
         let _ = write!(text, r#","received":{is_received}"#);
     }
-    if done.is_repeated {
+    if success.is_repeated {
         text += r#","repeated":true"#;
     }
-    if let Some(token) = &done.token {
+    if let Some(token) = &success.token {
         let _ = write!(text, r#","token":"{token}""#);
     }
-    if let Some(warning) = &done.warning {
+    if let Some(warning) = &success.warning {
         let _ = write!(text, r#","warning":{}"#, json!(warning));
     }
     text + "}"

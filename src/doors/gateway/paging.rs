@@ -14,14 +14,14 @@ type KvOutput<T> = Result<T, kv::Refused>;
 /// A call whose output may lack bytes.
 #[derive(Debug)]
 pub struct Paging {
-    form: Form,
+    paged: PagedOperation,
     /// The query for the rest.
     rest: OperationId,
     input: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum PagedOperation {
     Take,
     Range,
     RangeAs,
@@ -33,17 +33,17 @@ impl Paging {
     /// `None` for an operation whose output is always whole.
     #[must_use]
     pub fn of(description: &Description, operation: &Operation, input: &[u8]) -> Option<Self> {
-        let (form, rest) = match (description.name()?, operation.name()) {
-            ("queue", "Take") => (Form::Take, "Read"),
-            ("kv", "Range") => (Form::Range, "Value"),
-            ("kv", "RangeAs") => (Form::RangeAs, "ValueAs"),
-            ("kv", "Changes") => (Form::Changes, "Value"),
-            ("kv", "ChangesAs") => (Form::ChangesAs, "ValueAs"),
+        let (paged, rest) = match (description.name()?, operation.name()) {
+            ("queue", "Take") => (PagedOperation::Take, "Read"),
+            ("kv", "Range") => (PagedOperation::Range, "Value"),
+            ("kv", "RangeAs") => (PagedOperation::RangeAs, "ValueAs"),
+            ("kv", "Changes") => (PagedOperation::Changes, "Value"),
+            ("kv", "ChangesAs") => (PagedOperation::ChangesAs, "ValueAs"),
             _ => return None,
         };
         let rest = description.operation(Kind::Query, rest).ok()?.id();
         Some(Self {
-            form,
+            paged,
             rest,
             input: input.to_vec(),
         })
@@ -52,10 +52,11 @@ impl Paging {
     /// Is this the output of a take that has left items out? They have about a mebibyte together.
     pub(super) fn lacks_items(&self, output: &[u8]) -> bool {
         let lacks = |taken: Taken| taken.items.iter().any(|it| it.is_left_out);
-        self.form == Form::Take && TakeOutput::decode(output).is_ok_and(|it| it.is_ok_and(lacks))
+        self.paged == PagedOperation::Take
+            && TakeOutput::decode(output).is_ok_and(|it| it.is_ok_and(lacks))
     }
 
-    /// Fetches what the output lacks. `ask` sends a linearizable query to the same group. `pay` hears of the bytes
+    /// Fetches what the output lacks. `ask` sends a linearizable query to the same group. `reserve` hears of the bytes
     /// that the output grows by, and may refuse them.
     ///
     /// # Errors
@@ -64,11 +65,11 @@ impl Paging {
         &self,
         output: Vec<u8>,
         ask: impl Fn(OperationId, Vec<u8>) -> F,
-        mut pay: impl FnMut(usize) -> Result<(), E>,
+        mut reserve: impl FnMut(usize) -> Result<(), E>,
         gone: fn(&str) -> E,
     ) -> Result<Vec<u8>, E> {
         let ask = |query| ask(self.rest, query);
-        if self.form == Form::Take {
+        if self.paged == PagedOperation::Take {
             let Ok(Ok(mut taken)) = TakeOutput::decode(&output) else {
                 return Ok(output);
             };
@@ -77,7 +78,7 @@ impl Paging {
                 let content = Option::<Content<'_>>::decode(&reply.bytes).ok().flatten();
                 let content = content
                     .ok_or_else(|| gone("the lease has ended before a large item was fetched"))?;
-                pay(content.bytes.len())?;
+                reserve(content.bytes.len())?;
                 (item.bytes, item.is_left_out) = (content.bytes.to_vec(), false);
             }
             return Ok(encoded(&TakeOutput::Ok(taken)));
@@ -89,7 +90,7 @@ impl Paging {
         let mut pairs = page.pairs_mut();
         pairs.retain(|it| (it.value.len() as u64 + 1..=bytes_max).contains(&it.value_bytes));
         for pair in &pairs {
-            pay(usize::try_from(pair.value_bytes).unwrap_or(usize::MAX))?;
+            reserve(usize::try_from(pair.value_bytes).unwrap_or(usize::MAX))?;
             values.push(whole_value(pair, caller, &ask, gone).await?);
         }
         pairs
@@ -104,11 +105,11 @@ impl Paging {
 
     /// The page, who has asked for it, and the longest value that it wants whole.
     fn page_of<'a>(&'a self, output: &'a [u8]) -> Option<(AnyPage<'a>, Option<Caller<'a>>, u64)> {
-        let (caller, changes) = match self.form {
-            Form::Take | Form::Range => (None, None),
-            Form::RangeAs => (Some(As::<Range<'_>>::decode(&self.input).ok()?.0), None),
-            Form::Changes => (None, Some(Changes::decode(&self.input).ok()?)),
-            Form::ChangesAs => As::decode(&self.input)
+        let (caller, changes) = match self.paged {
+            PagedOperation::Take | PagedOperation::Range => (None, None),
+            PagedOperation::RangeAs => (Some(As::<Range<'_>>::decode(&self.input).ok()?.0), None),
+            PagedOperation::Changes => (None, Some(Changes::decode(&self.input).ok()?)),
+            PagedOperation::ChangesAs => As::decode(&self.input)
                 .ok()
                 .map(|As(caller, it)| (Some(caller), Some(it)))?,
         };

@@ -66,7 +66,7 @@ impl Parameters {
     }
 
     /// Asks a query at this level, and not before the token.
-    pub(super) async fn ask(
+    pub(super) async fn query(
         &self,
         client: &Client,
         session: &Session<AnyMachine>,

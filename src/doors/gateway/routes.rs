@@ -1,19 +1,19 @@
 //! Answers requests of HTTP.
 
-use super::allowance::Allowance;
 use super::caller::Caller;
+use super::capacity::Capacity;
 use super::idempotency::{Key, KeyedPosts};
-use super::keyspaces::{Found, Keyspaces};
+use super::keyspaces::{Keyspaces, ServedKeyspace};
 use super::limits::{
-    BODY_BYTES_MAX, DOCUMENT_AGE_MAX_NS, DRAINED_BYTES_MAX, SMALL_BYTES_MAX, STALL,
+    BODY_BYTES_MAX, DOCUMENT_AGE_MAX_NS, DRAINED_BYTES_MAX, SMALL_BYTES_MAX, STALL_TIMEOUT,
 };
 use super::metrics::{self, Metrics};
-use super::outcome::{self, Cause, Failure, Outcome, Sent};
+use super::outcome::{self, Cause, Failure, Outcome, PendingCall};
 use super::request::{COMMAND_LEVELS, Parameters, QUERY_LEVELS};
 use super::settings::Settings;
 use super::socket::Socket;
 use super::{input, openapi};
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
@@ -41,7 +41,7 @@ type Response = hyper::Response<Full<Bytes>>;
 pub(super) type Upgrade = Mutex<Option<(OnUpgrade, Socket)>>;
 
 /// How long a machine waits for slow receivers, unless its author has chosen otherwise.
-const RECEIPT_TIME: Duration = Duration::from_secs(5);
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const JSON: &str = "application/json";
 const PATHS: &str = "no such path; there are POST /v1/KEYSPACE/commands/NAME, POST /v1/KEYSPACE/queries/NAME, \
@@ -50,7 +50,7 @@ const PATHS: &str = "no such path; there are POST /v1/KEYSPACE/commands/NAME, PO
 pub(super) struct Routes {
     pub(super) settings: Settings,
     pub(super) keyspaces: Keyspaces,
-    pub(super) allowance: Arc<Allowance>,
+    pub(super) capacity: Arc<Capacity>,
     pub(super) metrics: Arc<Metrics>,
     /// Known once the gateway has its address.
     pub(super) hosts: OnceLock<HostRule>,
@@ -60,12 +60,12 @@ pub(super) struct Routes {
 }
 
 /// The text of an answer, which is paid for until its connection lets go of it.
-struct Paid {
+struct ReservedText {
     text: String,
-    _share: Option<Share>,
+    _reservation: Option<Reservation>,
 }
 
-impl AsRef<[u8]> for Paid {
+impl AsRef<[u8]> for ReservedText {
     fn as_ref(&self) -> &[u8] {
         self.text.as_bytes()
     }
@@ -80,12 +80,12 @@ enum Route<'a> {
 }
 
 impl Routes {
-    pub(super) fn new(client: Client, settings: Settings, allowance: Allowance) -> Self {
+    pub(super) fn new(client: Client, settings: Settings, capacity: Capacity) -> Self {
         Self {
             keyspaces: Keyspaces::new(client, &settings),
             keyed: KeyedPosts::new(settings.idempotency_time),
             settings,
-            allowance: Arc::new(allowance),
+            capacity: Arc::new(capacity),
             metrics: Arc::default(),
             hosts: OnceLock::new(),
             document: tokio::sync::Mutex::default(),
@@ -151,7 +151,7 @@ impl Routes {
         upgrade: &Upgrade,
     ) -> Result<Response, Failure> {
         // A client that is still sending would miss a refusal, so the body comes first.
-        let (body, _share) = self
+        let (body, _reservation) = self
             .body(&mut request)
             .await
             .inspect_err(|it| self.metrics.note(&Err(it.clone())))?;
@@ -187,28 +187,26 @@ impl Routes {
                     Role::Write
                 };
                 caller
-                    .demand(role, keyspace)
+                    .require_role(role, keyspace)
                     .inspect_err(|it| self.metrics.note(&Err(it.clone())))?;
                 let parameters = parameters_of(&request, kind, name, &body)?;
-                let call = |found| self.call(found, kind, name, &parameters, &body);
+                let call = |served| self.call(served, kind, name, &parameters, &body);
                 let outcome = keyspaces.with(keyspace, call).await;
                 self.metrics.note(&outcome);
-                Ok(told(outcome))
+                Ok(response_of(outcome))
             }
             Route::Session(keyspace) => {
                 Box::pin(self.open(keyspace, request, caller, upgrade)).await
             }
-            Route::Description => Ok(typed(
+            Route::Description => Ok(with_content_type(
                 StatusCode::OK,
                 JSON,
                 Box::pin(self.document()).await?,
             )),
             Route::Metrics => Ok(self.metrics_page()),
-            Route::Health if keyspaces.client.state() == ClientState::Connected => Ok(typed(
-                StatusCode::OK,
-                JSON,
-                "{\"status\":\"connected\"}\n".into(),
-            )),
+            Route::Health if keyspaces.client.state() == ClientState::Connected => Ok(
+                with_content_type(StatusCode::OK, JSON, "{\"status\":\"connected\"}\n".into()),
+            ),
             Route::Health => Err(unreached()),
         }
     }
@@ -216,11 +214,11 @@ impl Routes {
     fn metrics_page(&self) -> Response {
         let is_connected = self.keyspaces.client.state() == ClientState::Connected;
         let counts = [
-            self.allowance.counts(),
+            self.capacity.counts(),
             crate::tls::counts(self.settings.tls.as_deref()),
         ]
         .concat();
-        typed(
+        with_content_type(
             StatusCode::OK,
             metrics::CONTENT_TYPE,
             self.metrics.text(counts, is_connected).into(),
@@ -240,57 +238,64 @@ impl Routes {
         let names: Vec<String> = map.keyspaces.iter().map(|it| it.name.clone()).collect();
         let document = openapi::document(&self.keyspaces, &names).await;
         let text = self
-            .allowance
-            .decoder
+            .capacity
+            .worker
             .run(true, move || Bytes::from(format!("{document}\n")))
             .await
-            .ok_or_else(unread)?;
+            .ok_or_else(internal_failure)?;
         *last = Some((map.version, now_ns(), text.clone()));
         Ok(text)
     }
 
     async fn call(
         &self,
-        found: Arc<Found>,
+        served: Arc<ServedKeyspace>,
         kind: Kind,
         name: &str,
         parameters: &Parameters,
         body: &Bytes,
     ) -> Outcome {
-        let description = &found.description;
+        let description = &served.description;
         let operation = description.operation(kind, name);
         let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
         if operation.holds_for_session() && self.settings.refuses_holding_posts {
             return Err(Cause::Refused.because(format!("`{name}` {}", openapi::HOLDS)));
         }
-        let decoder = &self.allowance.decoder;
+        let worker = &self.capacity.worker;
         let encode = {
             let (description, name, body) =
                 (Arc::clone(description), name.to_owned(), body.clone());
             move || input::of_body(&description, kind, &name, &body)
         };
-        let (bytes, key) = decoder
+        let (bytes, key) = worker
             .run(body.len() > SMALL_BYTES_MAX, encode)
             .await
-            .ok_or_else(unread)??;
-        let session = found.session(parameters, key.as_deref())?;
-        let warning = found.check_group(&session, key.as_deref())?;
-        let sent = Sent::new(description, operation, &bytes, warning);
+            .ok_or_else(internal_failure)??;
+        let session = served.session(parameters, key.as_deref())?;
+        let warning = served.check_group(&session, key.as_deref())?;
+        let pending = PendingCall::new(description, operation, &bytes, warning);
         // A take waits before its lease begins, and learns only then whether those before it have left room.
-        let _leave = match sent.is_take() {
-            true => Some(self.allowance.leave_to_post(self.settings.timeout).await?),
+        let _permit = match pending.is_take() {
+            true => Some(
+                self.capacity
+                    .acquire_post_permit(self.settings.timeout)
+                    .await?,
+            ),
             false => None,
         };
-        let sent = sent.admit(&self.allowance.room)?;
+        let pending = pending.admit(&self.capacity.pool)?;
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {
                 // It is asked outside any session, and could otherwise go back behind an answer of this gateway.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
             }
-            let _leave = self.allowance.leave_to_post(self.settings.timeout).await?;
-            let reply = Box::pin(parameters.ask(client, &session, operation.id(), bytes)).await?;
-            sent.on_reply(reply, self.allowance.share())?
+            let _permit = self
+                .capacity
+                .acquire_post_permit(self.settings.timeout)
+                .await?;
+            let reply = Box::pin(parameters.query(client, &session, operation.id(), bytes)).await?;
+            pending.on_reply(reply, self.capacity.reserve())?
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
             let fate = match parameters.idempotency {
@@ -299,11 +304,12 @@ impl Routes {
                 }
                 None => self.command(&session, operation, &bytes, until).await?,
             };
-            let mut outcome = sent.on_fate(fate, until == Until::Received, self.allowance.share());
-            outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, client).await;
+            let mut outcome =
+                pending.on_fate(fate, until == Until::Received, self.capacity.reserve());
+            outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, client).await;
             outcome?
         };
-        Box::pin(output.write(&session, decoder, session.token().await.ok())).await
+        Box::pin(output.write(&session, worker, session.token().await.ok())).await
     }
 
     async fn command(
@@ -326,7 +332,9 @@ impl Routes {
                 .await);
         }
         // In the shared session, all later commands would wait for its receivers, too.
-        let own = Box::pin(shared.open()).await?.within(limit + RECEIPT_TIME);
+        let own = Box::pin(shared.open())
+            .await?
+            .within(limit + RECEIPT_TIMEOUT);
         Ok(Box::pin(own.call_encoded(operation.id(), bytes, until)).await)
     }
 
@@ -338,19 +346,19 @@ impl Routes {
         caller: &Caller,
         upgrade: &Upgrade,
     ) -> Result<Response, Failure> {
-        caller.demand(Role::Read, keyspace)?;
+        caller.require_role(Role::Read, keyspace)?;
         let parameters = Parameters::of_url(request.uri().query(), &["key", "group"])?;
         let response = match handshake(&mut request) {
             Ok(response) => response,
             Err(refusal) => return Ok(*refusal),
         };
-        let place = Arc::new(self.allowance.place_for_socket()?);
-        let open = |found| {
+        let slot = Arc::new(self.capacity.acquire_socket_slot()?);
+        let open = |served| {
             Socket::open(
-                found,
+                served,
                 (caller.clone(), keyspace.to_owned()),
                 &parameters,
-                Arc::clone(&place),
+                Arc::clone(&slot),
             )
         };
         let socket = self.keyspaces.with(keyspace, open).await?;
@@ -360,7 +368,7 @@ impl Routes {
     }
 
     /// Reads a body. One that is refused is still read for a while, unless its client waits for leave to send it.
-    async fn body(&self, request: &mut Request) -> Result<(Bytes, Share), Failure> {
+    async fn body(&self, request: &mut Request) -> Result<(Bytes, Reservation), Failure> {
         let too_large =
             || Cause::TooLarge.because(format!("a body has at most {BODY_BYTES_MAX} bytes"));
         let size = usize::try_from(request.body().size_hint().exact().unwrap_or_default())
@@ -371,26 +379,26 @@ impl Routes {
             return Err(too_large());
         }
         let read = async {
-            let (mut body, mut read_bytes) = (Ok((Vec::new(), self.allowance.share())), 0);
+            let (mut body, mut read_bytes) = (Ok((Vec::new(), self.capacity.reserve())), 0);
             while read_bytes <= DRAINED_BYTES_MAX
                 && let Some(frame) = request.body_mut().frame().await
             {
                 let frame = frame.map_err(|error| Cause::BadInput.because(error))?;
                 let piece = frame.data_ref().map_or(&[][..], |it| &it[..]);
                 read_bytes += piece.len();
-                body = body.and_then(|(mut bytes, mut share)| {
+                body = body.and_then(|(mut bytes, mut reservation)| {
                     if read_bytes.max(size) > BODY_BYTES_MAX {
                         return Err(too_large());
                     }
-                    share.grow(piece.len())?;
+                    reservation.grow(piece.len())?;
                     bytes.extend_from_slice(piece);
-                    Ok((bytes, share))
+                    Ok((bytes, reservation))
                 });
             }
-            body.map(|(bytes, share)| (bytes.into(), share))
+            body.map(|(bytes, reservation)| (bytes.into(), reservation))
         };
-        let late = |_| Cause::TooSlow.because(format!("the body took more than {STALL:?}"));
-        timeout(STALL, read).await.map_err(late)?
+        let late = |_| Cause::TooSlow.because(format!("the body took more than {STALL_TIMEOUT:?}"));
+        timeout(STALL_TIMEOUT, read).await.map_err(late)?
     }
 }
 
@@ -413,7 +421,7 @@ fn unreached() -> Failure {
     Cause::Unavailable.because("no node can be reached")
 }
 
-fn unread() -> Failure {
+fn internal_failure() -> Failure {
     Cause::Refused.because("the gateway has failed at this request")
 }
 
@@ -439,7 +447,7 @@ fn handshake(request: &mut Request) -> Result<Response, Box<Response>> {
     })
 }
 
-fn typed(status: StatusCode, kind: &'static str, text: Bytes) -> Response {
+fn with_content_type(status: StatusCode, kind: &'static str, text: Bytes) -> Response {
     let mut response = Response::new(text.into());
     *response.status_mut() = status;
     response
@@ -448,23 +456,23 @@ fn typed(status: StatusCode, kind: &'static str, text: Bytes) -> Response {
     response
 }
 
-fn told(outcome: Outcome) -> Response {
+fn response_of(outcome: Outcome) -> Response {
     let (status, text) = (
         outcome::status_code(&outcome),
         outcome::text("", &outcome) + "\n",
     );
-    typed(
+    with_content_type(
         status,
         JSON,
-        Bytes::from_owner(Paid {
+        Bytes::from_owner(ReservedText {
             text,
-            _share: outcome.ok().map(|it| it.share),
+            _reservation: outcome.ok().map(|it| it.reservation),
         }),
     )
 }
 
 fn refusal(failure: Failure) -> Response {
-    told(Err(failure))
+    response_of(Err(failure))
 }
 
 /// The origin is allowed, so its pages may send any header, such as those of a proxy or of tracing.

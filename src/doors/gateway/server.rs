@@ -1,14 +1,14 @@
 //! Accepts the connections of a gateway, and ends them when it stops.
 
-use super::allowance::Allowance;
 use super::caller::{Caller, distrusted};
-use super::limits::{IDLE, LINGER, SESSION_TIMEOUT_MS, SMALL_BYTES_MAX, STALL};
+use super::capacity::Capacity;
+use super::limits::{IDLE_TIMEOUT, LINGER, SESSION_TIMEOUT_MS, SMALL_BYTES_MAX, STALL_TIMEOUT};
 use super::routes::{Routes, Upgrade};
 use super::settings::Settings;
 use crate::listening::Activity;
 use crate::listening::{PAUSE, accept, new_runtime};
 use crate::probes::answer_if_plain;
-use crate::tls::{HANDSHAKE_TIME, Handshakes, Trusted};
+use crate::tls::{HANDSHAKE_TIMEOUT, Handshakes, VerifiedClient};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -49,9 +49,9 @@ impl Gateway {
             addresses: addresses.clone(),
             reason: error.to_string(),
         };
-        let (runtime, allowance) = (
+        let (runtime, capacity) = (
             new_runtime().map_err(failed)?,
-            Allowance::new(settings.budget, &settings.addresses).map_err(failed)?,
+            Capacity::new(settings.budget, &settings.addresses).map_err(failed)?,
         );
 
         let options = Options {
@@ -62,7 +62,7 @@ impl Gateway {
             Some(name) => runtime.block_on(Client::connect_to(name, addresses, options, limit)),
             None => runtime.block_on(Client::connect_with(addresses, options, limit)),
         };
-        let routes = Arc::new(Routes::new(client?, settings, allowance));
+        let routes = Arc::new(Routes::new(client?, settings, capacity));
         Ok(Self { routes, runtime })
     }
 
@@ -78,7 +78,7 @@ impl Gateway {
     ) -> io::Result<()> {
         listener.set_nonblocking(true)?;
         // The system ends a connection whose client takes nothing of an answer. Accepted sockets inherit this.
-        let stall_ms = u32::try_from(STALL.as_millis()).expect("it is short");
+        let stall_ms = u32::try_from(STALL_TIMEOUT.as_millis()).expect("it is short");
         rustix::net::sockopt::set_tcp_user_timeout(&listener, stall_ms)?;
         let Self { routes, runtime } = self;
         let settings = &routes.settings;
@@ -90,13 +90,15 @@ impl Gateway {
         routes.hosts.get_or_init(|| hosts);
         let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"], false)?;
         let (stop, stopping) = watch::channel(false);
-        let (places, patience) = (
-            &routes.allowance.places,
-            handshakes.as_ref().map_or(IDLE, |_| HANDSHAKE_TIME),
+        let (slots, first_byte_timeout) = (
+            &routes.capacity.slots,
+            handshakes
+                .as_ref()
+                .map_or(IDLE_TIMEOUT, |_| HANDSHAKE_TIMEOUT),
         );
         let served = Arc::clone(&routes);
-        let greet = move |socket| {
-            greet(
+        let serve = move |socket| {
+            serve_connection(
                 socket,
                 handshakes.clone(),
                 Arc::clone(&served),
@@ -105,11 +107,16 @@ impl Gateway {
         };
         runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
-            let accepting = tokio::spawn(accept(listener, Arc::clone(places), patience, greet));
+            let accepting = tokio::spawn(accept(
+                listener,
+                Arc::clone(slots),
+                first_byte_timeout,
+                serve,
+            ));
             let mut known = ClientState::Connected;
             while !should_stop() {
                 sleep(PAUSE).await;
-                routes.allowance.divide_events();
+                routes.capacity.divide_events();
                 let state = routes.keyspaces.client.state();
                 match (
                     std::mem::replace(&mut known, state) != state,
@@ -124,8 +131,8 @@ impl Gateway {
             stop.send_replace(true);
             // A WebSocket may have promised a lock for the timeout of its session.
             let promised = Duration::from_millis(SESSION_TIMEOUT_MS.into());
-            let patience = routes.settings.timeout.max(promised) + 2 * LINGER;
-            let _ = timeout(patience, places.drain()).await;
+            let drain_timeout = routes.settings.timeout.max(promised) + 2 * LINGER;
+            let _ = timeout(drain_timeout, slots.drain()).await;
             // Sessions whose end is not confirmed end by their timeout.
             let _ = routes.keyspaces.client.within(LINGER).close().await;
             Ok(())
@@ -133,14 +140,14 @@ impl Gateway {
     }
 }
 
-async fn greet(
+async fn serve_connection(
     socket: TcpStream,
     handshakes: Option<Arc<Handshakes>>,
     routes: Arc<Routes>,
     stopping: watch::Receiver<bool>,
 ) -> Option<()> {
     let Some(handshakes) = handshakes else {
-        return Box::pin(converse(socket, None, &routes, stopping)).await;
+        return Box::pin(serve_http(socket, None, &routes, stopping)).await;
     };
     let socket = match routes.settings.has_open_probes {
         true => {
@@ -152,7 +159,7 @@ async fn greet(
         false => socket,
     };
     let (stream, client) = handshakes.accept(socket).await?;
-    Box::pin(converse(
+    Box::pin(serve_http(
         stream,
         Some((handshakes, client)),
         &routes,
@@ -161,9 +168,9 @@ async fn greet(
     .await
 }
 
-async fn converse(
+async fn serve_http(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    tls: Option<(Arc<Handshakes>, Trusted)>,
+    tls: Option<(Arc<Handshakes>, VerifiedClient)>,
     routes: &Routes,
     stopping: watch::Receiver<bool>,
 ) -> Option<()> {
@@ -178,19 +185,19 @@ async fn converse(
     let mut distrusted = pin!(distrusted(tls));
     {
         let service = service_fn(|request| async {
-            let _busy = activity.begin_call();
+            let _call_guard = activity.begin_call();
             Ok::<_, Infallible>(routes.respond(request, &caller, &upgrade).await)
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(IDLE)
+            .header_read_timeout(IDLE_TIMEOUT)
             .max_buf_size(SMALL_BYTES_MAX)
             .serve_connection(TokioIo::new(socket), service);
         let (mut connection, mut stopping) = (pin!(connection.with_upgrades()), stopping.clone());
         tokio::select! {
             biased;
             ended = &mut connection => ended.ok()?,
-            () = routes.allowance.places.displace(&activity) => return None,
+            () = routes.capacity.slots.await_eviction(&activity) => return None,
             () = &mut distrusted => return None,
             _ = stopping.changed() => {
                 connection.as_mut().graceful_shutdown();
@@ -202,7 +209,7 @@ async fn converse(
     let (connection, socket) = upgrade.unwrap_or_else(PoisonError::into_inner)?;
     let shared = (
         routes.keyspaces.client.clone(),
-        Arc::clone(&routes.allowance),
+        Arc::clone(&routes.capacity),
         Arc::clone(&routes.metrics),
     );
     Box::pin(socket.serve(

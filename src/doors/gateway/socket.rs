@@ -5,19 +5,19 @@
 //! and the socket when the session does. But unless the client has closed the socket, it may still rely on its locks
 //! for one timeout after its last command.
 
-use super::allowance::Allowance;
 use super::caller::Caller;
-use super::input::{self, Asked};
-use super::keyspaces::Found;
+use super::capacity::Capacity;
+use super::input::{self, SocketRequest};
+use super::keyspaces::ServedKeyspace;
 use super::limits::{
     BODY_BYTES_MAX, LINGER, SMALL_BYTES_MAX, UNANSWERED_BYTES_MAX, UNANSWERED_MAX,
 };
-use super::metered::Metered;
+use super::metered_connection::MeteredConnection;
 use super::metrics::Metrics;
-use super::outcome::{self, Failure, Sent};
+use super::outcome::{self, Failure, PendingCall};
+use super::pending_requests::{Answer, AnswerPosition, PendingRequests};
 use super::request::{COMMAND_LEVELS, Parameters};
-use super::unanswered::{Answer, Place, Unanswered};
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use margay_wire::admin::access::Role;
@@ -51,69 +51,69 @@ const FOR_EVER: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 pub(super) struct Socket {
     caller: Caller,
     keyspace: String,
-    found: Arc<Found>,
+    served: Arc<ServedKeyspace>,
     session: OwnSession<AnyMachine>,
     /// Its reads wait for no command and no event of the socket.
     shared: Session<AnyMachine>,
     events: Events<Event>,
-    _place: Arc<OwnedSemaphorePermit>,
+    _slot: Arc<OwnedSemaphorePermit>,
 }
 
 /// Why a conversation is over: the code for the client, and the reason.
-type End = (CloseCode, String);
+type CloseReason = (CloseCode, String);
 
-struct Conversation {
+struct SocketLoop {
     socket: Socket,
     client: Client,
-    allowance: Arc<Allowance>,
+    capacity: Arc<Capacity>,
     metrics: Arc<Metrics>,
-    stream: WebSocketStream<Metered>,
+    stream: WebSocketStream<MeteredConnection>,
     silence_max: Duration,
-    unanswered: Unanswered,
+    unanswered: PendingRequests,
     /// Pays for the messages of the requests in `unanswered`.
-    requests: Share,
+    requests: Reservation,
     /// Pays for the buffer of the stream, which stays as large as the largest message that was sent.
-    sent: Share,
+    sent: Reservation,
     is_flushed: bool,
     sent_count: u64,
     /// Until when the client may rely on what the session holds, once it has asked for such a thing.
-    promised_until_ns: Option<u64>,
+    held_until_ns: Option<u64>,
 }
 
 impl Socket {
     pub(super) async fn open(
-        found: Arc<Found>,
+        served: Arc<ServedKeyspace>,
         (caller, keyspace): (Caller, String),
         parameters: &Parameters,
-        place: Arc<OwnedSemaphorePermit>,
+        slot: Arc<OwnedSemaphorePermit>,
     ) -> Result<Self, Failure> {
-        let shared = found.session(parameters, None)?;
+        let shared = served.session(parameters, None)?;
         let session = shared.open().await?;
         let events = session.events().await?;
         // Only the first token asks a replica. Later it would hold up answers and events.
         let _ = session.token().await;
         Ok(Self {
-            found,
+            served,
             caller,
             keyspace,
             session,
             shared,
             events,
-            _place: place,
+            _slot: slot,
         })
     }
 
-    fn operation(&self, asked: &Asked) -> &Operation {
-        self.found
+    fn operation(&self, request: &SocketRequest) -> &Operation {
+        self.served
             .description
-            .operation(asked.kind, &asked.name)
+            .operation(request.kind, &request.name)
             .expect("it was found")
     }
 
     pub(super) async fn serve(
         self,
         connection: Upgraded,
-        (client, allowance, metrics): (Client, Arc<Allowance>, Arc<Metrics>),
+        (client, capacity, metrics): (Client, Arc<Capacity>, Arc<Metrics>),
         silence_max: Duration,
         (stopping, distrusted): (watch::Receiver<bool>, Pin<&mut impl Future<Output = ()>>),
     ) {
@@ -122,17 +122,17 @@ impl Socket {
             .write_buffer_size(SMALL_BYTES_MAX)
             .max_frame_size(Some(BODY_BYTES_MAX))
             .max_message_size(Some(BODY_BYTES_MAX));
-        let connection = Metered::new(connection, allowance.room.share());
+        let connection = MeteredConnection::new(connection, capacity.pool.reserve());
         self.events
-            .limit_unread(Arc::clone(&allowance.unread_bytes_max));
+            .limit_unread(Arc::clone(&capacity.unread_bytes_max));
         let (caller, keyspace) = (self.caller.clone(), self.keyspace.clone());
-        let shut_out = pin!(async {
+        let access_revoked = pin!(async {
             tokio::select! {
                 () = distrusted => "the authority of the client's certificate is trusted no more",
                 () = caller.revoked(&keyspace) => "the role of the client was revoked",
             }
         });
-        let mut conversation = Conversation {
+        let mut socket_loop = SocketLoop {
             socket: self,
             client,
             stream: WebSocketStream::from_raw_socket(
@@ -142,51 +142,51 @@ impl Socket {
             )
             .await,
             silence_max,
-            unanswered: Unanswered::default(),
-            requests: allowance.share(),
-            sent: allowance.room.share(),
-            allowance,
+            unanswered: PendingRequests::default(),
+            requests: capacity.reserve(),
+            sent: capacity.pool.reserve(),
+            capacity,
             metrics,
             is_flushed: true,
             sent_count: 0,
-            promised_until_ns: None,
+            held_until_ns: None,
         };
-        let Err(end) = conversation.run(stopping, shut_out).await;
-        conversation.end(end).await;
+        let Err(end) = socket_loop.run(stopping, access_revoked).await;
+        socket_loop.end(end).await;
     }
 }
 
-impl Conversation {
+impl SocketLoop {
     async fn run(
         &mut self,
         mut stopping: watch::Receiver<bool>,
-        mut shut_out: Pin<&mut impl Future<Output = &'static str>>,
-    ) -> Result<std::convert::Infallible, End> {
+        mut access_revoked: Pin<&mut impl Future<Output = &'static str>>,
+    ) -> Result<std::convert::Infallible, CloseReason> {
         let session = self.socket.session.id().number();
-        self.tell(json!({"type": "opened", "session": session}))
+        self.send_json(json!({"type": "opened", "session": session}))
             .await?;
         let (mut ticks, mut silent_ticks) = (interval(self.silence_max / PINGS), 0);
         // A pause of the gateway is not a silence of the client.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let has_room = self.unanswered.len() < UNANSWERED_MAX
+            let has_capacity = self.unanswered.len() < UNANSWERED_MAX
                 && self.requests.bytes() < UNANSWERED_BYTES_MAX;
             tokio::select! {
                 biased;
-                reason = &mut shut_out => return Err((CloseCode::Policy, reason.to_owned())),
+                reason = &mut access_revoked => return Err((CloseCode::Policy, reason.to_owned())),
                 answers = self.unanswered.ready() => self.answer_in_order(answers).await?,
                 _ = stopping.changed() => {
                     self.answer_all().await?;
                     return Err((CloseCode::Away, "the gateway stops".to_owned()));
                 }
                 _ = ticks.tick() => {
-                    silent_ticks += u32::from(has_room && !self.stream.get_ref().is_waiting());
+                    silent_ticks += u32::from(has_capacity && !self.stream.get_ref().is_waiting());
                     if silent_ticks > PINGS {
                         return Err(self.silence());
                     }
                     self.feed(Message::Ping(bytes::Bytes::new())).await?;
                 }
-                message = self.stream.next(), if has_room => {
+                message = self.stream.next(), if has_capacity => {
                     silent_ticks = 0;
                     self.on_message(message).await?;
                 }
@@ -202,31 +202,37 @@ impl Conversation {
         }
     }
 
-    async fn on_message(&mut self, message: Option<Result<Message, Error>>) -> Result<(), End> {
+    async fn on_message(
+        &mut self,
+        message: Option<Result<Message, Error>>,
+    ) -> Result<(), CloseReason> {
         let message = message.transpose().map_err(broken)?;
         self.stream
             .get_mut()
             .on_message(message.as_ref().map_or(0, Message::len));
         if matches!(message, Some(Message::Close(_))) {
-            self.promised_until_ns = None;
+            self.held_until_ns = None;
         }
         let bytes = match message {
             None | Some(Message::Close(_)) => return Err((CloseCode::Normal, "closed".to_owned())),
             Some(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => return Ok(()),
             Some(message @ (Message::Text(_) | Message::Binary(_))) => message.into_data(),
         };
-        let (size, description) = (bytes.len(), Arc::clone(&self.socket.found.description));
-        let read = self.allowance.decoder.run(size > SMALL_BYTES_MAX, move || {
+        let (size, description) = (bytes.len(), Arc::clone(&self.socket.served.description));
+        let read = self.capacity.worker.run(size > SMALL_BYTES_MAX, move || {
             input::of_message(&description, &bytes)
         });
-        let (id, asked) = read
+        let (id, request) = read
             .await
             .ok_or((CloseCode::Error, "the message cannot be read".to_owned()))?;
-        match asked.and_then(|asked| Ok((self.admit(&asked, size)?, asked))) {
-            Ok((sent, asked)) if asked.kind == Kind::Query => {
-                self.begin_query((id, size), asked, sent).await
+        match request.and_then(|request| Ok((self.admit(&request, size)?, request))) {
+            Ok((pending, request)) if request.kind == Kind::Query => {
+                self.begin_query((id, size), request, pending).await
             }
-            Ok((sent, asked)) => match self.begin_command((id.clone(), size), asked, sent).await {
+            Ok((pending, request)) => match self
+                .begin_command((id.clone(), size), request, pending)
+                .await
+            {
                 Ok(()) => Ok(()),
                 Err(failure) => self.answer((id, size, Err(failure)), None).await,
             },
@@ -235,46 +241,53 @@ impl Conversation {
     }
 
     /// Checks the group of a request, and pays for its message.
-    fn admit(&mut self, asked: &Asked, size: usize) -> Result<Sent, Failure> {
-        let Socket { found, shared, .. } = &self.socket;
-        let warning = found.check_group(shared, asked.routing_key.as_deref())?;
-        let sent = Sent::new(
-            &found.description,
-            self.socket.operation(asked),
-            &asked.bytes,
+    fn admit(&mut self, request: &SocketRequest, size: usize) -> Result<PendingCall, Failure> {
+        let Socket { served, shared, .. } = &self.socket;
+        let warning = served.check_group(shared, request.routing_key.as_deref())?;
+        let pending = PendingCall::new(
+            &served.description,
+            self.socket.operation(request),
+            &request.bytes,
             warning,
         );
-        let sent = sent.admit(&self.allowance.room)?;
+        let pending = pending.admit(&self.capacity.pool)?;
         self.requests.grow(size)?;
-        Ok(sent)
+        Ok(pending)
     }
 
     /// One query is always allowed. Without leave for another, it waits for those before it.
     async fn begin_query(
         &mut self,
         (id, size): (String, usize),
-        asked: Asked,
-        sent: Sent,
-    ) -> Result<(), End> {
-        let mut leave = None;
-        while self.unanswered.has_queries() && leave.is_none() {
-            leave = Arc::clone(&self.allowance.socket_queries)
+        request: SocketRequest,
+        pending: PendingCall,
+    ) -> Result<(), CloseReason> {
+        let mut permit = None;
+        while self.unanswered.has_queries() && permit.is_none() {
+            permit = Arc::clone(&self.capacity.socket_queries)
                 .try_acquire_owned()
                 .ok();
-            if leave.is_none() {
+            if permit.is_none() {
                 let answers = self.unanswered.ready().await;
                 self.answer_in_order(answers).await?;
             }
         }
         let (client, session) = (self.client.clone(), self.socket.session.clone());
-        let (query, share) = (self.socket.operation(&asked).id(), self.allowance.share());
+        let (query, reservation) = (
+            self.socket.operation(&request).id(),
+            self.capacity.reserve(),
+        );
         self.unanswered.add_query(Box::pin(async move {
-            let reply = asked
+            let reply = request
                 .parameters
-                .ask(&client, &session, query, asked.bytes)
+                .query(&client, &session, query, request.bytes)
                 .await;
-            drop(leave);
-            (id, size, reply.and_then(|it| sent.on_reply(it, share)))
+            drop(permit);
+            (
+                id,
+                size,
+                reply.and_then(|it| pending.on_reply(it, reservation)),
+            )
         }));
         Ok(())
     }
@@ -282,53 +295,56 @@ impl Conversation {
     async fn begin_command(
         &mut self,
         (id, size): (String, usize),
-        asked: Asked,
-        sent: Sent,
+        request: SocketRequest,
+        pending: PendingCall,
     ) -> Result<(), Failure> {
-        let operation = self.socket.operation(&asked);
-        let until = asked.parameters.level(&COMMAND_LEVELS)?;
+        let operation = self.socket.operation(&request);
+        let until = request.parameters.level(&COMMAND_LEVELS)?;
         if !operation.is_for_readers() {
             self.socket
                 .caller
-                .demand(Role::Write, &self.socket.keyspace)?;
+                .require_role(Role::Write, &self.socket.keyspace)?;
         }
-        if operation.holds_for_session() || self.promised_until_ns.is_some() {
+        if operation.holds_for_session() || self.held_until_ns.is_some() {
             let timeout_ns =
                 u64::try_from(self.socket.session.timeout().as_nanos()).expect("it is short");
-            self.promised_until_ns = Some(now_ns() + timeout_ns);
+            self.held_until_ns = Some(now_ns() + timeout_ns);
         }
         let session = self.socket.session.within(FOR_EVER);
         let fate = session
-            .submit_encoded(operation.id(), asked.bytes, until)
+            .submit_encoded(operation.id(), request.bytes, until)
             .await;
-        let share = self.allowance.share();
+        let reservation = self.capacity.reserve();
         self.unanswered.add_command(Box::pin(async move {
             (
                 id,
                 size,
-                sent.on_fate(fate.await, until == Until::Received, share),
+                pending.on_fate(fate.await, until == Until::Received, reservation),
             )
         }));
         Ok(())
     }
 
-    async fn on_event(&mut self, event: Option<Result<Event, EventError>>) -> Result<(), End> {
+    async fn on_event(
+        &mut self,
+        event: Option<Result<Event, EventError>>,
+    ) -> Result<(), CloseReason> {
         let reason = match event {
             Some(Err(EventError::SessionEnded(why))) => why.to_string(),
-            Some(event) => return self.tell_event(event).await,
+            Some(event) => return self.send_event(event).await,
             None => "the session has ended".to_owned(),
         };
         self.answer_all().await?;
         Err((CloseCode::Error, reason))
     }
 
-    async fn tell_event(&mut self, event: Result<Event, EventError>) -> Result<(), End> {
+    async fn send_event(&mut self, event: Result<Event, EventError>) -> Result<(), CloseReason> {
         let lost = |reason: String| json!({"type": "lost", "reason": reason});
-        let news = match event {
+        let json_message = match event {
             Ok(event) => {
                 // A hundred sockets that get the same large event would hold up the renewals of all sessions.
                 let (description, is_large) = (
-                    Arc::clone(&self.socket.found.description),
+                    Arc::clone(&self.socket.served.description),
                     event.0.len() > SMALL_BYTES_MAX,
                 );
                 let write = move || {
@@ -336,7 +352,7 @@ impl Conversation {
                         .event_json(&event.0)
                         .map(|json| format!(r#"{{"type":"event","event":{json}}}"#))
                 };
-                match self.allowance.decoder.run(is_large, write).await {
+                match self.capacity.worker.run(is_large, write).await {
                     Some(Ok(text)) => return self.feed(Message::text(text)).await,
                     Some(Err(mistake)) => lost(mistake.to_string()),
                     None => lost("the event cannot be written".to_owned()),
@@ -346,11 +362,11 @@ impl Conversation {
             Err(EventError::Resumed) => json!({"type": "resumed"}),
             Err(error) => lost(error.to_string()),
         };
-        self.tell(news).await
+        self.send_json(json_message).await
     }
 
     /// Tells what becomes known of the requests that are under way, within a short time. The others stay unknown.
-    async fn answer_all(&mut self) -> Result<(), End> {
+    async fn answer_all(&mut self) -> Result<(), CloseReason> {
         while self.unanswered.has_commands()
             && let Ok(answers) = timeout(LINGER, self.unanswered.ready()).await
         {
@@ -360,15 +376,19 @@ impl Conversation {
     }
 
     /// Each answer follows the events that it reflects.
-    async fn answer_in_order(&mut self, answers: Vec<(Place, Answer)>) -> Result<(), End> {
+    async fn answer_in_order(
+        &mut self,
+        answers: Vec<(AnswerPosition, Answer)>,
+    ) -> Result<(), CloseReason> {
         let token = self.socket.session.token().await.ok();
-        for (place, (id, size, mut outcome)) in answers {
+        for (position, (id, size, mut outcome)) in answers {
             // Here nothing can overtake it meanwhile.
-            outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, &self.client).await;
-            while (self.socket.events.unread_index()).is_some_and(|it| place.reflects(it.number()))
+            outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, &self.client).await;
+            while (self.socket.events.unread_index())
+                .is_some_and(|it| position.reflects(it.number()))
                 && let Some(event) = self.socket.events.next().await
             {
-                self.tell_event(event).await?;
+                self.send_event(event).await?;
             }
             self.answer((id, size, outcome), token.clone()).await?;
         }
@@ -379,14 +399,14 @@ impl Conversation {
         &mut self,
         (id, size, outcome): Answer,
         token: Option<Token>,
-    ) -> Result<(), End> {
+    ) -> Result<(), CloseReason> {
         let outcome = match outcome {
             Ok(output) => {
-                let _leave = match output.lacks_items() {
-                    true => self.allowance.posted_queries.acquire().await.ok(),
+                let _permit = match output.lacks_items() {
+                    true => self.capacity.posted_queries.acquire().await.ok(),
                     false => None,
                 };
-                Box::pin(output.write(&self.socket.shared, &self.allowance.decoder, token)).await
+                Box::pin(output.write(&self.socket.shared, &self.capacity.worker, token)).await
             }
             Err(failure) => Err(failure),
         };
@@ -399,11 +419,11 @@ impl Conversation {
         self.feed(Message::text(text)).await
     }
 
-    async fn tell(&mut self, news: Value) -> Result<(), End> {
-        self.feed(Message::text(news.to_string())).await
+    async fn send_json(&mut self, json_message: Value) -> Result<(), CloseReason> {
+        self.feed(Message::text(json_message.to_string())).await
     }
 
-    async fn feed(&mut self, message: Message) -> Result<(), End> {
+    async fn feed(&mut self, message: Message) -> Result<(), CloseReason> {
         self.is_flushed = false;
         self.sent_count += 1;
         self.sent.force(self.sent.bytes().max(message.len()));
@@ -417,31 +437,31 @@ impl Conversation {
         fed.map_err(|_| self.silence())?.map_err(broken)
     }
 
-    fn silence(&self) -> End {
+    fn silence(&self) -> CloseReason {
         let reason = format!("the client has not read for {:?}", self.silence_max);
         (CloseCode::Policy, reason)
     }
 
     /// Tells the client first, as far as it listens, because the end of the session gives its locks to others.
-    async fn end(self, (code, reason): End) {
+    async fn end(self, (code, reason): CloseReason) {
         let (mut stream, session) = (self.stream, self.socket.session.id());
         if !matches!(
             code,
             CloseCode::Normal | CloseCode::Away | CloseCode::Protocol
         ) {
-            tracing::warn!(%session, machine = self.socket.found.machine, "a WebSocket is ended: {reason}");
+            tracing::warn!(%session, machine = self.socket.served.machine, "a WebSocket is ended: {reason}");
         }
-        let farewell = async {
-            let news = json!({"type": "ended", "reason": reason});
+        let send_close = async {
+            let json_message = json!({"type": "ended", "reason": reason});
             // After the client's own close these fail, and the flush answers that.
-            let _ = stream.feed(Message::text(news.to_string())).await;
+            let _ = stream.feed(Message::text(json_message.to_string())).await;
             let reason = "".into();
             let _ = stream.close(Some(CloseFrame { code, reason })).await;
             stream.flush().await
         };
-        let _ = timeout(LINGER, farewell).await;
+        let _ = timeout(LINGER, send_close).await;
         let held = self
-            .promised_until_ns
+            .held_until_ns
             .map(|it| (it, self.socket.session.clone()));
         drop((self.socket, self.unanswered));
         let rest = async {
@@ -457,7 +477,7 @@ impl Conversation {
     }
 }
 
-fn broken(error: Error) -> End {
+fn broken(error: Error) -> CloseReason {
     if matches!(error, Error::Capacity(_)) {
         let reason = format!("a message has at most {BODY_BYTES_MAX} bytes");
         return (CloseCode::Size, reason);

@@ -2,7 +2,7 @@
 
 use super::source::{Content, Source};
 use crate::terminal::{Console, counted, rough_size};
-use margay_doors::etcd::{Applied, Imported, MemberLog, SnapshotError, SnapshotFile};
+use margay_doors::etcd::{AppliedIndex, ImportedSnapshot, MemberLog, SnapshotError, SnapshotFile};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::CHECKPOINT_CHUNK_BYTES;
 use margay_machine::{Outline, Sink, Stream, era_of};
@@ -99,7 +99,10 @@ pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The file cannot be imported.
-pub(in crate::verbs) fn try_import(console: &Console, path: &Path) -> Result<Imported, Failure> {
+pub(in crate::verbs) fn try_import(
+    console: &Console,
+    path: &Path,
+) -> Result<ImportedSnapshot, Failure> {
     let path = &file_of(path).unwrap_or_else(|| path.to_owned());
     let read = || {
         let file = SnapshotFile::open(File::open(path)?)?;
@@ -155,7 +158,7 @@ fn import(
     console: &Console,
     path: &Path,
     keeps_revision: bool,
-) -> Result<(Imported, Summary), Failure> {
+) -> Result<(ImportedSnapshot, Summary), Failure> {
     let file = File::open(path).map_err(|error| failure(path, &error.into()))?;
     // etcd has the lock for as long as it runs. A file system without locks cannot tell.
     if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
@@ -193,7 +196,7 @@ fn import(
 }
 
 /// Refuses the `db` of a member whose log has later writes.
-fn check_member(console: &Console, path: &Path, applied: Applied) -> Result<(), Failure> {
+fn check_member(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
     console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
     let log = MemberLog::beside(path, applied);
     let Some(log) = log.map_err(|error| failure(&path.with_file_name("../wal"), &error.into()))?

@@ -3,17 +3,17 @@
 //!
 //! So a script that restarts one node after the other, and waits until all members are healthy, keeps the quorum.
 
-mod list;
-mod replica;
+mod door_list;
+mod replica_monitor;
 
 use super::failure::{Code, Failure, NO_LEADER, Result, TIMED_OUT};
 use super::protocol::messages::Member;
 use super::store::member_id;
-use list::List;
+use door_list::DoorList;
 use margay_client::operator::{Deadline, OperatorError, ask_leader};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{GroupTransfer, Intent, MemberType, Transferred};
-use replica::{Replica, ReplicaView};
+use replica_monitor::{ReplicaMonitor, ReplicaView};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -25,11 +25,11 @@ const LIST_PAUSE: Duration = Duration::from_secs(2);
 /// What the door knows of its node and the others.
 pub(super) struct Members {
     own: NodeId,
-    known: Mutex<Known>,
+    state: Mutex<MembersState>,
 }
 
-struct Known {
-    list: List,
+struct MembersState {
+    list: DoorList,
     replica: ReplicaView,
     /// What is wrong with a replica on a node that is not listed.
     unlisted_trouble: Option<String>,
@@ -45,45 +45,45 @@ impl Members {
         keyspace: &str,
         group: GroupId,
     ) -> std::result::Result<Arc<Self>, String> {
-        let mut list = List::read(own, &endpoints, keyspace)?;
+        let mut list = DoorList::read(own, &endpoints, keyspace)?;
         let members = Arc::new(Self {
             own,
-            known: Mutex::new(Known {
+            state: Mutex::new(MembersState {
                 list: list.clone(),
                 replica: ReplicaView::default(),
                 unlisted_trouble: Some("the replicas were not asked yet".to_owned()),
                 store: (group, None),
             }),
         });
-        let mut replica = Replica::default();
+        let mut replica = ReplicaMonitor::default();
         members.repeat("replica", REPLICA_PAUSE, move |it| {
-            let known = it.known();
-            let (place, store) = (known.list.place_of(own, known.store.0), known.store);
-            drop(known);
-            let view = replica.look(place, store);
-            it.known().replica = view;
+            let state = it.state();
+            let (location, store) = (state.list.location_of(own, state.store.0), state.store);
+            drop(state);
+            let view = replica.poll(location, store);
+            it.state().replica = view;
         })?;
-        let mut unlisted: BTreeMap<NodeId, Replica> = BTreeMap::new();
+        let mut unlisted: BTreeMap<NodeId, ReplicaMonitor> = BTreeMap::new();
         members.repeat("unlisted", REPLICA_PAUSE, move |it| {
-            let known = it.known();
-            let (places, store) = (known.list.unlisted(own, known.store.0), known.store);
-            drop(known);
-            let trouble = places.into_iter().find_map(|place| {
-                let node = place.node;
+            let state = it.state();
+            let (locations, store) = (state.list.unlisted(own, state.store.0), state.store);
+            drop(state);
+            let trouble = locations.into_iter().find_map(|location| {
+                let node = location.node;
                 let why = unlisted
                     .entry(node)
                     .or_default()
-                    .look(Some(place), store)
+                    .poll(Some(location), store)
                     .trouble?;
                 Some(format!(
                     "the replica on node {node} is no listed member, and not healthy: {why}"
                 ))
             });
-            it.known().unlisted_trouble = trouble;
+            it.state().unlisted_trouble = trouble;
         })?;
         members.repeat("members", LIST_PAUSE, move |it| {
             list.refresh(own, &endpoints);
-            it.known().list.clone_from(&list);
+            it.state().list.clone_from(&list);
         })?;
         Ok(members)
     }
@@ -104,52 +104,52 @@ impl Members {
         started.map(drop).map_err(|error| error.to_string())
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, MembersState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The leader of the store has answered at this index.
     pub(super) fn note_index(&self, group: GroupId, index: Index) {
-        self.known().store = (group, Some(index));
+        self.state().store = (group, Some(index));
     }
 
     /// Why the cluster cannot count on this node for the store, if it cannot.
     pub(super) fn trouble(&self) -> Option<String> {
-        self.known().replica.trouble.clone()
+        self.state().replica.trouble.clone()
     }
 
     /// The same, or why it cannot count on a replica that no member stands for. A check of all members would miss it.
     pub(super) fn any_trouble(&self) -> Option<String> {
         self.trouble()
-            .or_else(|| self.known().unlisted_trouble.clone())
+            .or_else(|| self.state().unlisted_trouble.clone())
     }
 
     pub(super) fn replica(&self) -> ReplicaView {
-        self.known().replica.clone()
+        self.state().replica.clone()
     }
 
     pub(super) fn is_learner(&self) -> bool {
-        !self.known().votes(self.own)
+        !self.state().votes(self.own)
     }
 
     /// The id of the member that leads the store.
     pub(super) fn leader(&self) -> Option<u64> {
-        let known = self.known();
-        let hint = || Some(known.list.map().group(known.store.0)?.leader?.node);
-        let told = known.replica.status.as_ref().and_then(|it| it.leader);
-        told.or_else(hint).map(id_of)
+        let state = self.state();
+        let hint = || Some(state.list.map().group(state.store.0)?.leader?.node);
+        let reported = state.replica.status.as_ref().and_then(|it| it.leader);
+        reported.or_else(hint).map(id_of)
     }
 
     pub(super) fn all(&self) -> Vec<Member> {
-        let known = self.known();
+        let state = self.state();
         let member = |(node, name, url): (NodeId, &str, String)| Member {
             id: id_of(node),
             name: name.to_owned(),
             peer_urls: Vec::new(),
             client_urls: vec![url],
-            is_learner: !known.votes(node),
+            is_learner: !state.votes(node),
         };
-        known.list.doors(self.own).map(member).collect()
+        state.list.doors(self.own).map(member).collect()
     }
 
     /// Lets the node of this member lead the store. It blocks.
@@ -159,8 +159,8 @@ impl Members {
             "etcdserver: bad leader transferee",
         );
         let (map, group) = {
-            let known = self.known();
-            (known.list.map().clone(), known.store.0)
+            let state = self.state();
+            (state.list.map().clone(), state.store.0)
         };
         let Some(to) = map.nodes.iter().find(|it| id_of(it.node) == id) else {
             return Err(refused);
@@ -179,13 +179,13 @@ impl Members {
     }
 }
 
-impl Known {
+impl MembersState {
     /// Only a replica knows which members are still catching up.
     fn votes(&self, node: NodeId) -> bool {
         match &self.replica.status {
             Some(own) => (own.members.iter())
                 .any(|it| it.node == node && it.member_type == MemberType::Active),
-            None => (self.list.place_of(node, self.store.0)).is_some_and(|it| it.is_member),
+            None => (self.list.location_of(node, self.store.0)).is_some_and(|it| it.is_member),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! door has no use for the value, so each of its bytes becomes an `X`, and no length changes. Its entry in the table of
 //! headers can only get smaller, so the server keeps all entries that the client refers to.
 
-use super::pacing::{Brake, Pacing};
+use super::pacing::{Pacing, Throttle};
 use crate::etcd::limits::READ_BYTES_MAX;
 use prometheus_client::metrics::counter::Counter;
 use std::io;
@@ -37,37 +37,37 @@ pub(in crate::etcd) struct Traffic {
 }
 
 /// A connection whose requests have a valid authority. It counts frames and bytes, since it sees them anyway.
-pub(in crate::etcd) struct Lenient<S> {
+pub(in crate::etcd) struct AuthorityRewriter<S> {
     socket: S,
-    frames: Frames,
+    frames: FrameScanner,
     pacing: Pacing,
     traffic: Traffic,
     /// The first bytes, until they tell the protocol. The library takes a preface that comes in pieces for HTTP/1.
     start: Vec<u8>,
 }
 
-impl<S> Lenient<S> {
-    pub(in crate::etcd) fn new(socket: S, brake: Brake, traffic: Traffic) -> Self {
-        let frames = Frames::default();
+impl<S> AuthorityRewriter<S> {
+    pub(in crate::etcd) fn new(socket: S, throttle: Throttle, traffic: Traffic) -> Self {
+        let frames = FrameScanner::default();
         Self {
             socket,
             frames,
-            pacing: Pacing::new(brake),
+            pacing: Pacing::new(throttle),
             traffic,
             start: Vec::new(),
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        while self.frames.greeted < PREFACE.len() && !self.frames.is_other_protocol {
+        while self.frames.preface_bytes < PREFACE.len() && !self.frames.is_other_protocol {
             let mut bytes = [0; PREFACE.len()];
-            let mut piece = ReadBuf::new(&mut bytes[self.frames.greeted..]);
+            let mut piece = ReadBuf::new(&mut bytes[self.frames.preface_bytes..]);
             ready!(Pin::new(&mut self.socket).poll_read(context, &mut piece))?;
             if piece.filled().is_empty() {
                 return Poll::Ready(Ok(()));
@@ -103,7 +103,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRewriter<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -125,8 +125,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
 
 /// Finds the header blocks in what a client sends.
 #[derive(Default)]
-struct Frames {
-    greeted: usize,
+struct FrameScanner {
+    preface_bytes: usize,
     is_other_protocol: bool,
     /// Frames of data that have not ended their stream.
     open_count: usize,
@@ -140,13 +140,13 @@ struct Frames {
     field: Field,
 }
 
-impl Frames {
+impl FrameScanner {
     fn pass(&mut self, bytes: &mut [u8]) {
         let mut at = 0;
         while let Some(byte) = bytes.get_mut(at).filter(|_| !self.is_other_protocol) {
             at += 1;
-            if let Some(expected) = PREFACE.get(self.greeted) {
-                self.greeted += 1;
+            if let Some(expected) = PREFACE.get(self.preface_bytes) {
+                self.preface_bytes += 1;
                 self.is_other_protocol = byte != expected;
             } else if std::mem::take(&mut self.is_padded) {
                 self.after = usize::from(*byte);
@@ -191,7 +191,7 @@ impl Frames {
 #[derive(Clone, Copy)]
 enum Meaning {
     /// An index or the size of the table: nothing follows.
-    Whole,
+    Standalone,
     NameIndex,
     Length(Text, u8),
 }
@@ -218,9 +218,9 @@ enum Field {
 impl Field {
     fn next(self, byte: &mut u8) -> Self {
         let (meaning, mask) = match (self, *byte) {
-            (Self::Start, 0x80..) => (Meaning::Whole, 0x7f),
+            (Self::Start, 0x80..) => (Meaning::Standalone, 0x7f),
             (Self::Start, 0x40..) => (Meaning::NameIndex, 0x3f),
-            (Self::Start, 0x20..) => (Meaning::Whole, 0x1f),
+            (Self::Start, 0x20..) => (Meaning::Standalone, 0x1f),
             (Self::Start, _) => (Meaning::NameIndex, 0x0f),
             (Self::Before(text), 0x80..) => (Meaning::Length(text, HUFFMAN_X), 0x7f),
             (Self::Before(text), _) => (Meaning::Length(text, b'X'), 0x7f),
@@ -246,7 +246,7 @@ impl Field {
 
     const fn after(meaning: Meaning, number: usize) -> Self {
         match (meaning, number) {
-            (Meaning::Whole, _) => Self::Start,
+            (Meaning::Standalone, _) => Self::Start,
             (Meaning::NameIndex, 0) => Self::Before(Text::Name),
             (Meaning::NameIndex, AUTHORITY) => Self::Before(Text::Authority),
             (Meaning::NameIndex, _) => Self::Before(Text::Value),
@@ -302,8 +302,10 @@ mod tests {
     #[test]
     fn only_authorities_change_wherever_the_bytes_are_cut() {
         for piece_bytes in 1..900 {
-            let (mut frames, mut bytes) =
-                (Frames::default(), conversation(b"http://a:2379", &[7; 10]));
+            let (mut frames, mut bytes) = (
+                FrameScanner::default(),
+                conversation(b"http://a:2379", &[7; 10]),
+            );
             for piece in bytes.chunks_mut(piece_bytes) {
                 frames.pass(piece);
             }
@@ -316,7 +318,7 @@ mod tests {
         let mut bytes = conversation(b"http://a:2379", &[7; 10]);
         bytes[1] = b'O';
         let sent = bytes.clone();
-        Frames::default().pass(&mut bytes);
+        FrameScanner::default().pass(&mut bytes);
         assert_eq!(bytes, sent);
     }
 }

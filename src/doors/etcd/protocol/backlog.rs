@@ -7,12 +7,13 @@
 //! Renewals are never slowed: a pause also delays the client's windows for the answers, and a client without answers
 //! sends all its renewals again. Their stream ends when it is too far ahead, and the next one begins without a backlog.
 
-use super::pacing::Brake;
+use super::pacing::Throttle;
 use crate::etcd::failure::{Failure, GONE, Result, TOO_FAR_AHEAD};
 use crate::etcd::limits::{
-    BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, CROWDED_STALL, SMALL_BYTES_MAX, STALL,
+    BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, CONTENDED_STALL_TIMEOUT, SMALL_BYTES_MAX,
+    STALL_TIMEOUT,
 };
-use crate::room::{Room, Share};
+use crate::memory_pool::{MemoryPool, Reservation};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -43,7 +44,7 @@ struct Shared {
 struct Queue {
     pieces: VecDeque<Vec<u8>>,
     /// Has the size of all pieces.
-    share: Share,
+    reservation: Reservation,
     /// When the first piece became the first.
     moved_ns: u64,
     end: Option<Result<()>>,
@@ -51,9 +52,9 @@ struct Queue {
 
 impl Backlog {
     /// Must be called on the thread of the connection, whose turns the task shares.
-    pub(super) fn start(mut body: Incoming, room: Room, brake: Option<Brake>) -> Self {
+    pub(super) fn start(mut body: Incoming, pool: MemoryPool, throttle: Option<Throttle>) -> Self {
         let shared = Arc::new(Shared {
-            queue: Mutex::new(Queue::new(room.share())),
+            queue: Mutex::new(Queue::new(pool.reserve())),
             changed: Notify::new(),
         });
         let filled = Arc::clone(&shared);
@@ -62,15 +63,15 @@ impl Backlog {
             let failure = tokio::select! {
                 biased;
                 _ = dropped => GONE,
-                Err(failure) = filled.fill(&mut body, brake.as_ref()) => failure,
-                () = filled.crowded_out(&room) => TOO_FAR_AHEAD,
+                Err(failure) = filled.fill(&mut body, throttle.as_ref()) => failure,
+                () = filled.await_eviction(&pool) => TOO_FAR_AHEAD,
             };
             filled.queue().fail(failure);
             filled.changed.notify_one();
             // Frames that are on their way to a dropped body would count as unread for ever.
             let discard =
                 async { while let Ok(Some(Ok(_))) = timeout(LINGER, body.frame()).await {} };
-            let _ = timeout(STALL, discard).await;
+            let _ = timeout(STALL_TIMEOUT, discard).await;
         });
         Self {
             shared,
@@ -94,12 +95,12 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn fill(&self, body: &mut Incoming, brake: Option<&Brake>) -> Result<()> {
+    async fn fill(&self, body: &mut Incoming, throttle: Option<&Throttle>) -> Result<()> {
         while let Some(frame) = body.frame().await {
             let data = frame.map_err(|_| GONE)?.into_data().unwrap_or_default();
             let bytes = self.queue().push(&data)?;
-            if let Some(brake) = brake.filter(|_| bytes > BACKLOG_UNPACED_BYTES) {
-                brake.charge(data.len());
+            if let Some(throttle) = throttle.filter(|_| bytes > BACKLOG_UNPACED_BYTES) {
+                throttle.charge(data.len());
             }
             self.changed.notify_one();
         }
@@ -109,9 +110,9 @@ impl Shared {
     }
 
     /// Waits until another stream lacks the room that this one holds without moving.
-    async fn crowded_out(&self, room: &Room) {
+    async fn await_eviction(&self, pool: &MemoryPool) {
         loop {
-            room.wanted().await;
+            pool.await_contention().await;
             if self.queue().is_stalled() {
                 return;
             }
@@ -120,10 +121,10 @@ impl Shared {
 }
 
 impl Queue {
-    const fn new(share: Share) -> Self {
+    const fn new(reservation: Reservation) -> Self {
         Self {
             pieces: VecDeque::new(),
-            share,
+            reservation,
             moved_ns: 0,
             end: None,
         }
@@ -131,8 +132,8 @@ impl Queue {
 
     /// Returns the size of the backlog.
     fn push(&mut self, data: &[u8]) -> Result<usize> {
-        if self.share.bytes() + data.len() > BACKLOG_BYTES_MAX
-            || self.share.grow(data.len()).is_err()
+        if self.reservation.bytes() + data.len() > BACKLOG_BYTES_MAX
+            || self.reservation.grow(data.len()).is_err()
         {
             return Err(TOO_FAR_AHEAD);
         }
@@ -147,7 +148,7 @@ impl Queue {
                 self.pieces.push_back(data.to_vec());
             }
         }
-        Ok(self.share.bytes())
+        Ok(self.reservation.bytes())
     }
 
     fn pop(&mut self) -> Option<Result<Option<Bytes>>> {
@@ -155,19 +156,20 @@ impl Queue {
             return self.end.clone().map(|end| end.map(|()| None));
         };
         self.moved_ns = now_ns();
-        self.share.force(self.share.bytes() - piece.len());
+        self.reservation
+            .force(self.reservation.bytes() - piece.len());
         Some(Ok(Some(piece.into())))
     }
 
     fn is_stalled(&self) -> bool {
-        self.share.bytes() > SMALL_BYTES_MAX
-            && Duration::from_nanos(now_ns() - self.moved_ns) > CROWDED_STALL
+        self.reservation.bytes() > SMALL_BYTES_MAX
+            && Duration::from_nanos(now_ns() - self.moved_ns) > CONTENDED_STALL_TIMEOUT
     }
 
     /// The room is free at once, because a client that reads nothing never lets the call end.
     fn fail(&mut self, failure: Failure) {
         self.pieces = VecDeque::new();
-        self.share.force(0);
+        self.reservation.force(0);
         self.end = Some(Err(failure));
     }
 }
@@ -178,8 +180,8 @@ mod tests {
 
     #[test]
     fn a_full_backlog_ends_its_stream_and_frees_its_room() {
-        let room = Room::new(2 * BACKLOG_BYTES_MAX);
-        let mut queue = Queue::new(room.share());
+        let pool = MemoryPool::new(2 * BACKLOG_BYTES_MAX);
+        let mut queue = Queue::new(pool.reserve());
         for _ in 0..BACKLOG_BYTES_MAX / 64 {
             queue.push(&[0; 64]).unwrap();
         }
@@ -187,7 +189,7 @@ mod tests {
         let failure = queue.push(&[0]).unwrap_err();
         queue.fail(failure);
         assert_eq!(
-            (queue.pop(), room.used_bytes()),
+            (queue.pop(), pool.used_bytes()),
             (Some(Err(TOO_FAR_AHEAD)), 0)
         );
     }

@@ -23,12 +23,12 @@ pub(in crate::etcd) trait Json: Default + PartialEq {
 
 /// Whether a name in a request means this field, as `range_end` and `rangeEnd` both do.
 pub(super) fn is_name_of(given: &str, field: &str) -> bool {
-    fn letters(name: &str) -> impl Iterator<Item = u8> {
+    fn normalized(name: &str) -> impl Iterator<Item = u8> {
         name.bytes()
             .filter(|it| *it != b'_')
             .map(|it| it.to_ascii_lowercase())
     }
-    letters(given).eq(letters(field))
+    normalized(given).eq(normalized(field))
 }
 
 fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
@@ -113,11 +113,11 @@ impl Json for Bytes {
 
     fn read(value: &Value) -> Result<Self, String> {
         // The alphabet for URLs is taken, too, and the line ends that the program `base64` writes.
-        let standard = |letter: u8| match letter {
+        let standard = |byte: u8| match byte {
             b'-' => Some(b'+'),
             b'_' => Some(b'/'),
             b'=' | b'\n' | b'\r' => None,
-            _ => Some(letter),
+            _ => Some(byte),
         };
         let text = value.as_str().ok_or("expected a string in base64")?;
         let bytes = STANDARD_NO_PAD.decode(text.bytes().filter_map(standard).collect::<Vec<_>>());

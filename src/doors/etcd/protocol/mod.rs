@@ -3,22 +3,22 @@
 pub(super) mod accounts;
 mod authority;
 mod backlog;
-mod gathering;
-mod incoming;
+mod coalescing_socket;
 mod json;
 pub(super) mod messages;
-mod outgoing;
 mod pacing;
+mod request_reader;
+mod response_writer;
 mod transaction;
-mod unread;
+mod unread_counter;
 
-pub(super) use authority::{Lenient, Traffic};
-pub(super) use gathering::gather;
-pub(super) use incoming::Inlet;
+pub(super) use authority::{AuthorityRewriter, Traffic};
+pub(super) use coalescing_socket::coalesce_writes;
 pub(super) use json::Json;
-pub(super) use outgoing::{Body, Outlet, answer, plain, refusal, stream};
-pub(super) use pacing::Brake;
-pub(super) use unread::Unread;
+pub(super) use pacing::Throttle;
+pub(super) use request_reader::RequestReader;
+pub(super) use response_writer::{Body, ResponseWriter, answer, plain, refusal, stream};
+pub(super) use unread_counter::UnreadCounter;
 
 /// A request or a response.
 pub(super) trait Message: prost::Message + Json + 'static {}

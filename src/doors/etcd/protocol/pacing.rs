@@ -17,9 +17,9 @@ const PAUSE_BYTES_MIN: usize = 1 << 10;
 
 /// Lets the streams of a connection slow it down.
 #[derive(Clone, Default)]
-pub(in crate::etcd) struct Brake(Arc<AtomicUsize>);
+pub(in crate::etcd) struct Throttle(Arc<AtomicUsize>);
 
-impl Brake {
+impl Throttle {
     /// So many bytes have joined a long backlog.
     pub(super) fn charge(&self, bytes: usize) {
         self.0.fetch_add(bytes, Relaxed);
@@ -28,19 +28,22 @@ impl Brake {
 
 /// The pauses of one connection.
 pub(super) struct Pacing {
-    brake: Brake,
+    throttle: Throttle,
     pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl Pacing {
-    pub(super) const fn new(brake: Brake) -> Self {
-        Self { brake, pause: None }
+    pub(super) const fn new(throttle: Throttle) -> Self {
+        Self {
+            throttle,
+            pause: None,
+        }
     }
 
     /// `frames` counts those that were read since the last pause, and did not end their stream.
     pub(super) fn poll_ready(&mut self, frames: &mut usize, context: &mut Context<'_>) -> Poll<()> {
-        if self.pause.is_none() && self.brake.0.load(Relaxed) >= PAUSE_BYTES_MIN {
-            let bytes = u32::try_from(self.brake.0.swap(0, Relaxed)).unwrap_or(u32::MAX);
+        if self.pause.is_none() && self.throttle.0.load(Relaxed) >= PAUSE_BYTES_MIN {
+            let bytes = u32::try_from(self.throttle.0.swap(0, Relaxed)).unwrap_or(u32::MAX);
             self.pause = Some(Box::pin(sleep(BACKLOG_BYTE_TIME * bytes)));
         } else if self.pause.is_none() && *frames >= FRAMES_PER_TURN {
             *frames = 0;

@@ -8,17 +8,17 @@ use super::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
     USERS, key_of, stale,
 };
-use crate::etcd::acting::{Acting, Source};
 use crate::etcd::failure::{COMPACTED, Code, Failure, GONE, NO_ROLE, NO_USER, Result};
-use crate::etcd::limits::{SMALL_BYTES_MAX, STALL};
+use crate::etcd::limits::{SMALL_BYTES_MAX, STALL_TIMEOUT};
 use crate::etcd::maintenance::VERSION;
-use crate::etcd::protocol::Outlet;
+use crate::etcd::protocol::ResponseWriter;
 use crate::etcd::protocol::accounts::{StoredLease, StoredRole, StoredUser, UserOptions};
 use crate::etcd::protocol::messages::{KeyValue, ResponseHeader, SnapshotResponse};
-use crate::etcd::range::{key_value, whole};
+use crate::etcd::range::{key_value, with_full_value};
 use crate::etcd::store::Store;
+use crate::etcd::store_access::{ReadSource, StoreAccess};
 use crate::etcd::{auth, lease};
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use margay_client::QueryLevel;
@@ -46,7 +46,7 @@ const BLOB_BYTES: usize = SMALL_BYTES_MAX - 1_024;
 const ACCOUNT_ATTEMPTS: usize = 5;
 
 /// A version of a key.
-struct Listed {
+struct KeyVersion {
     position: Position,
     is_deletion: bool,
     /// Its pair in [`Listing::heads`], without the value if that has `missing_bytes`.
@@ -54,7 +54,7 @@ struct Listed {
     missing_bytes: u32,
 }
 
-impl Listed {
+impl KeyVersion {
     /// The size of the whole pair.
     fn bytes(&self) -> usize {
         match self.missing_bytes {
@@ -67,22 +67,25 @@ impl Listed {
 /// All versions that the snapshot has.
 #[derive(Default)]
 struct Listing {
-    versions: Vec<Listed>,
+    versions: Vec<KeyVersion>,
     heads: Vec<u8>,
 }
 
-pub(in crate::etcd) async fn send(acting: Acting<'_>, outlet: &mut Outlet) -> Result<()> {
-    acting.demand_version_3().await?;
-    let (store, sessions) = (acting.store, acting.store.sessions());
+pub(in crate::etcd) async fn send(
+    access: StoreAccess<'_>,
+    writer: &mut ResponseWriter,
+) -> Result<()> {
+    access.require_version_3().await?;
+    let (store, sessions) = (access.store, access.store.sessions());
     // The pin ends with this session, which ends when it is dropped.
     let session;
     let (source, revision, from) = if store.situation().is_some() {
         session = sessions.reads.open().await?;
-        let pinned = session.call(&As(acting.caller, Pin(true))).await??;
-        (Source::Session(&session), pinned.revision, pinned.from)
+        let pinned = session.call(&As(access.caller, Pin(true))).await??;
+        (ReadSource::Session(&session), pinned.revision, pinned.from)
     } else {
-        let source = Source::Replica(&sessions.replica);
-        let (revision, from) = stale::begin(acting, source).await?;
+        let source = ReadSource::Replica(&sessions.replica);
+        let (revision, from) = stale::begin(access, source).await?;
         (source, revision, from)
     };
     let mut export = Export {
@@ -90,10 +93,10 @@ pub(in crate::etcd) async fn send(acting: Acting<'_>, outlet: &mut Outlet) -> Re
         source,
         revision,
         from,
-        share: store.room.share(),
+        reservation: store.pool.reserve(),
     };
     export
-        .send(outlet)
+        .send(writer)
         .await
         .map_err(|failure| match failure == COMPACTED {
             true => Failure::new(
@@ -106,17 +109,22 @@ pub(in crate::etcd) async fn send(acting: Acting<'_>, outlet: &mut Outlet) -> Re
 
 struct Export<'a> {
     store: &'a Store,
-    source: Source<'a>,
+    source: ReadSource<'a>,
     revision: u64,
     /// The first change of the history.
     from: Position,
-    share: Share,
+    reservation: Reservation,
 }
 
 impl Export<'_> {
-    async fn send(&mut self, outlet: &mut Outlet) -> Result<()> {
+    async fn send(&mut self, writer: &mut ResponseWriter) -> Result<()> {
         // Leases and accounts have no history, so they come first.
-        let leases = lease::all(Acting::as_owner(self.store), self.source, &mut self.share).await?;
+        let leases = lease::all(
+            StoreAccess::as_owner(self.store),
+            self.source,
+            &mut self.reservation,
+        )
+        .await?;
         let (mut small, mut leases) = (self.accounts().await?, BTreeMap::from_iter(leases));
         let mut listing = self.list(&mut leases).await?;
         let stored = |(id, ttl): (i64, u64)| {
@@ -134,8 +142,8 @@ impl Export<'_> {
         add_meta(&mut small, self.revision, self.from);
         let planned = spawn_blocking(move || {
             listing.versions.sort_unstable_by_key(|it| it.position);
-            let entry = |place: usize| {
-                let it: &Listed = &listing.versions[place];
+            let entry = |index: usize| {
+                let it: &KeyVersion = &listing.versions[index];
                 (key_of(it.position, it.is_deletion), it.bytes())
             };
             (
@@ -144,10 +152,10 @@ impl Export<'_> {
             )
         });
         let (layout, listing) = planned.await.map_err(|_| GONE)?;
-        self.share
+        self.reservation
             .grow(layout.tail.len() + size_of_val(&layout.leaves[..]) + BYTES_AT_ONCE)?;
-        let mut file = File {
-            outlet,
+        let mut file = FileSender {
+            writer,
             header: self.store.header(self.revision),
             hash: Context::new(&SHA256),
             buffer: Vec::new(),
@@ -170,16 +178,16 @@ impl Export<'_> {
 
     /// Lists the state before the history, and all changes since. Adds the leases that have ended meanwhile.
     async fn list(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
-        let (owner, source) = (Acting::as_owner(self.store), self.source);
+        let (owner, source) = (StoreAccess::as_owner(self.store), self.source);
         let (revision, from, mut listing) = (self.revision, self.from, Listing::default());
         // The lease of each key that has one, as far as the history is listed.
         let mut unknown: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
-        let mut add = |pair: &Pair<'_>, share: &mut Share| {
+        let mut add = |pair: &Pair<'_>, reservation: &mut Reservation| {
             match pair.lease == 0 || leases.contains_key(&pair.lease) {
                 true => unknown.remove(pair.key),
                 false => unknown.insert(pair.key.to_vec(), pair.lease),
             };
-            listing.add(pair, share)
+            listing.add(pair, reservation)
         };
         let mut next = Some(Vec::new());
         while let Some(first) = next {
@@ -189,7 +197,7 @@ impl Export<'_> {
             let page = answer.value()??;
             page.pairs
                 .iter()
-                .try_for_each(|it| add(it, &mut self.share))?;
+                .try_for_each(|it| add(it, &mut self.reservation))?;
             next = page.next.map(<[u8]>::to_vec);
         }
         let mut changes = Changes::new(Keys::From(&[]), from);
@@ -199,7 +207,7 @@ impl Export<'_> {
             let page = answer.value()??;
             page.changes
                 .iter()
-                .try_for_each(|it| add(&it.pair, &mut self.share))?;
+                .try_for_each(|it| add(&it.pair, &mut self.reservation))?;
             changes.from = page.next;
         }
         leases.extend(unknown.into_values().map(|id| (id, TTL_SECONDS_MIN)));
@@ -209,9 +217,9 @@ impl Export<'_> {
     /// The entries of some versions from this place on.
     async fn read_batch(&self, listing: &Listing, first: usize) -> Result<Vec<Entry>> {
         let (mut bytes, mut reads) = (0, Vec::new());
-        for listed in listing.versions[first..].iter().take(VALUES_AT_ONCE) {
-            reads.push(self.read(listed, &listing.heads[listed.head.clone()]));
-            bytes += listed.bytes();
+        for version in listing.versions[first..].iter().take(VALUES_AT_ONCE) {
+            reads.push(self.read(version, &listing.heads[version.head.clone()]));
+            bytes += version.bytes();
             if bytes >= BYTES_AT_ONCE {
                 break;
             }
@@ -222,15 +230,15 @@ impl Export<'_> {
             .await
     }
 
-    async fn read(&self, listed: &Listed, head: &[u8]) -> Result<Entry> {
-        let key = key_of(listed.position, listed.is_deletion);
-        if listed.missing_bytes == 0 {
+    async fn read(&self, version: &KeyVersion, head: &[u8]) -> Result<Entry> {
+        let key = key_of(version.position, version.is_deletion);
+        if version.missing_bytes == 0 {
             return Ok((key, head.to_vec()));
         }
         let mut known = KeyValue::decode(head).expect("the door has encoded it");
         let mut pair = Pair::deleted(&known.key, 0);
-        (pair.position, pair.value_bytes) = (listed.position, listed.missing_bytes.into());
-        known.value = whole(self.store, self.source, &pair).await?.value;
+        (pair.position, pair.value_bytes) = (version.position, version.missing_bytes.into());
+        known.value = with_full_value(self.store, self.source, &pair).await?.value;
         Ok((key, known.encode_to_vec()))
     }
 
@@ -264,7 +272,7 @@ impl Export<'_> {
 
     async fn users_and_roles(&mut self) -> Result<Buckets> {
         let (owner, mut users, mut roles) = (
-            Acting::as_owner(self.store),
+            StoreAccess::as_owner(self.store),
             BTreeMap::new(),
             BTreeMap::new(),
         );
@@ -272,13 +280,13 @@ impl Export<'_> {
             owner,
             self.source,
             |it| Names::UsersAfter(it),
-            &mut self.share,
+            &mut self.reservation,
         )
         .await?
         {
             let hash = match self.source {
-                Source::Session(it) => it.call(&As(owner.caller, PasswordOf(&name))).await??,
-                Source::Replica(_) => stale::password_of(self.source, &name).await?,
+                ReadSource::Session(it) => it.call(&As(owner.caller, PasswordOf(&name))).await??,
+                ReadSource::Replica(_) => stale::password_of(self.source, &name).await?,
             };
             let user = StoredUser {
                 options: Some(UserOptions {
@@ -288,14 +296,14 @@ impl Export<'_> {
                 roles: auth::names(owner, self.source, Names::RolesOf(&name)).await?,
                 name,
             };
-            self.share.grow(2 * user.encoded_len())?;
+            self.reservation.grow(2 * user.encoded_len())?;
             users.insert(user.name.clone().into_bytes(), user.encode_to_vec());
         }
         for name in auth::all_names(
             owner,
             self.source,
             |it| Names::RolesAfter(it),
-            &mut self.share,
+            &mut self.reservation,
         )
         .await?
         {
@@ -303,7 +311,7 @@ impl Export<'_> {
                 permissions: auth::permissions(owner, self.source, &name).await?,
                 name,
             };
-            self.share.grow(2 * role.encoded_len())?;
+            self.reservation.grow(2 * role.encoded_len())?;
             roles.insert(role.name.clone().into_bytes(), role.encode_to_vec());
         }
         Ok([(USERS, users), (ROLES, roles)].into())
@@ -311,7 +319,7 @@ impl Export<'_> {
 }
 
 impl Listing {
-    fn add(&mut self, pair: &Pair<'_>, share: &mut Share) -> Result<()> {
+    fn add(&mut self, pair: &Pair<'_>, reservation: &mut Reservation) -> Result<()> {
         // Only Margay's own clients can put the empty key. etcd's cannot see it.
         if pair.key.is_empty() {
             return Ok(());
@@ -327,9 +335,9 @@ impl Listing {
         if pair.version == 0 {
             head.mod_revision = 0;
         }
-        share.grow(size_of::<Listed>() + head.encoded_len())?;
+        reservation.grow(size_of::<KeyVersion>() + head.encoded_len())?;
         head.encode(&mut self.heads).expect("a vector grows");
-        self.versions.push(Listed {
+        self.versions.push(KeyVersion {
             position: pair.position,
             is_deletion: pair.version == 0,
             head: start..self.heads.len(),
@@ -358,15 +366,15 @@ fn add_meta(buckets: &mut Buckets, revision: u64, from: Position) {
 }
 
 /// The file, on its way to the client.
-struct File<'a> {
-    outlet: &'a mut Outlet,
+struct FileSender<'a> {
+    writer: &'a mut ResponseWriter,
     header: Option<ResponseHeader>,
     hash: Context,
     buffer: Vec<u8>,
     left_bytes: usize,
 }
 
-impl File<'_> {
+impl FileSender<'_> {
     async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             let (fitting, rest) = bytes.split_at(bytes.len().min(BLOB_BYTES - self.buffer.len()));
@@ -402,7 +410,7 @@ impl File<'_> {
             blob: blob.into(),
             version,
         };
-        timeout(STALL, self.outlet.send(response))
+        timeout(STALL_TIMEOUT, self.writer.send(response))
             .await
             .map_err(|_| GONE)?
     }

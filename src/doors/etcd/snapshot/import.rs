@@ -1,6 +1,6 @@
 //! Makes the state of a keyspace from a snapshot of etcd 3.4 to 3.7, or from the `db` of a stopped member.
 
-use super::member_log::Applied;
+use super::member_log::AppliedIndex;
 use super::reader::{Reader, Result, SnapshotError, damaged};
 use super::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, MEMBERS,
@@ -39,7 +39,7 @@ pub struct SnapshotFile<F> {
 
 /// What a file has, and the state that was made of it.
 #[non_exhaustive]
-pub struct Imported {
+pub struct ImportedSnapshot {
     /// The state of a group of the machine `kv`.
     pub state: FrozenHost,
     /// The revision of the source.
@@ -77,7 +77,7 @@ impl<F> fmt::Debug for SnapshotFile<F> {
     }
 }
 
-impl fmt::Debug for Imported {
+impl fmt::Debug for ImportedSnapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
             .debug_struct("Imported")
@@ -139,18 +139,18 @@ impl<F: Read + Seek> SnapshotFile<F> {
             hash,
             has_hash,
         };
-        opened.meta = opened.small(META)?;
+        opened.meta = opened.read_bucket(META)?;
         Ok(opened)
     }
 
     /// How far the `db` of a member has followed its log. `None` for a snapshot, which has no log.
     #[must_use]
-    pub fn applied(&self) -> Option<Applied> {
+    pub fn applied(&self) -> Option<AppliedIndex> {
         let index = self
             .meta
             .get(&b"consistent_index"[..])
             .and_then(|it| it.first_chunk());
-        (!self.has_hash).then(|| Applied {
+        (!self.has_hash).then(|| AppliedIndex {
             index: index.map_or(0, |it| u64::from_be_bytes(*it)),
             is_exact: self.meta.contains_key(&b"term"[..]),
         })
@@ -161,10 +161,10 @@ impl<F: Read + Seek> SnapshotFile<F> {
     ///
     /// # Errors
     /// The file is damaged, or has what a keyspace cannot hold.
-    pub fn import(mut self, keeps_revision: bool) -> Result<Imported> {
+    pub fn import(mut self, keeps_revision: bool) -> Result<ImportedSnapshot> {
         let compacted = self.compacted()?;
         let mut import = Import::new(compacted, keeps_revision);
-        let leases = self.each(LEASES, |_, lease: StoredLease| {
+        let leases = self.decode_each(LEASES, |_, lease: StoredLease| {
             let remaining = if lease.remaining_ttl > 0 {
                 lease.remaining_ttl
             } else {
@@ -175,12 +175,12 @@ impl<F: Read + Seek> SnapshotFile<F> {
                 .add_lease(lease.id, ttl, remaining)
                 .map_err(|_| damaged("a lease has no id of its own"))
         })?;
-        self.each(KEYS, |place, pair: KeyValue| {
-            add_change(&mut import, place, &pair)
+        self.decode_each(KEYS, |revision_key, pair: KeyValue| {
+            add_change(&mut import, revision_key, &pair)
         })?;
-        let roles = self.each(ROLES, |_, role: StoredRole| add_role(&mut import, &role))?;
-        let users = self.each(USERS, |_, user: StoredUser| add_user(&mut import, &user))?;
-        let auth = self.small(AUTH)?;
+        let roles = self.decode_each(ROLES, |_, role: StoredRole| add_role(&mut import, &role))?;
+        let users = self.decode_each(USERS, |_, user: StoredUser| add_user(&mut import, &user))?;
+        let auth = self.read_bucket(AUTH)?;
         let is_auth_enabled = auth
             .get(AUTH_ENABLED.as_bytes())
             .is_some_and(|it| *it == [1]);
@@ -196,7 +196,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
             auth_revision.map_or(0, |it| u64::from_be_bytes(*it).saturating_sub(1));
         let is_corrupt =
             |key: &Vec<u8>| AlarmMember::decode(&key[..]).is_ok_and(|it| it.alarm == CORRUPT);
-        let was_corrupt = self.small(ALARMS)?.keys().any(is_corrupt);
+        let was_corrupt = self.read_bucket(ALARMS)?.keys().any(is_corrupt);
         let (revision, keys, bytes) = (import.revision(), import.key_count(), import.bytes());
         if revision.max(account_changes) > REVISION_MAX {
             return Err(SnapshotError::Unfit(
@@ -215,7 +215,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
             .freeze()
             .expect("it has not stopped");
         let (bytes_max, has_hash) = (limits.bytes_max, self.has_hash);
-        Ok(Imported {
+        Ok(ImportedSnapshot {
             voters: self.voters()?,
             state,
             revision,
@@ -237,7 +237,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
             serde_json::from_slice(member)
                 .is_ok_and(|it: serde_json::Value| it["isLearner"] == true)
         };
-        let members = self.small(MEMBERS)?;
+        let members = self.read_bucket(MEMBERS)?;
         Ok(members.values().filter(|it| !is_learner(it)).count())
     }
 
@@ -267,7 +267,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
     }
 
     /// All entries of a bucket, which may be missing.
-    fn small(&mut self, name: &str) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+    fn read_bucket(&mut self, name: &str) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
         let mut all = BTreeMap::new();
         self.walk(name, |key, value| {
             Ok(_ = all.insert(key.to_vec(), value.to_vec()))
@@ -276,7 +276,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
     }
 
     /// Decodes each value of a bucket. Returns their number.
-    fn each<M: Message + Default>(
+    fn decode_each<M: Message + Default>(
         &mut self,
         name: &str,
         mut take: impl FnMut(&[u8], M) -> Result<()>,
@@ -305,9 +305,9 @@ impl<F: Read + Seek> SnapshotFile<F> {
     }
 }
 
-fn add_change(import: &mut Import, place: &[u8], stored: &KeyValue) -> Result<()> {
+fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Result<()> {
     let (revision, is_deletion) =
-        read_key(place).ok_or_else(|| damaged("the revision of a key cannot be read"))?;
+        read_key(revision_key).ok_or_else(|| damaged("the revision of a key cannot be read"))?;
     let mut pair = Pair::deleted(&stored.key, revision);
     let is_sound = stored.mod_revision.cast_unsigned() == revision
         && (1..=stored.mod_revision).contains(&stored.create_revision)
@@ -355,7 +355,7 @@ pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
         .try_for_each(|((key, range_end), access)| {
             let change =
                 Manage::GrantPermission(&role.name, Permission::new(access, key, range_end));
-            unless(Denial::Unfit, import.manage(&change)).map_err(unfit)
+            ignore_denial(Denial::Unfit, import.manage(&change)).map_err(unfit)
         })
 }
 
@@ -371,7 +371,7 @@ fn add_user(import: &mut Import, user: &StoredUser) -> Result<()> {
         .map_err(unfit)?;
     let mut roles = user.roles.iter();
     roles.try_for_each(|role| {
-        unless(
+        ignore_denial(
             Denial::NoRole,
             import.manage(&Manage::GrantRole(&user.name, role)),
         )
@@ -380,7 +380,7 @@ fn add_user(import: &mut Import, user: &StoredUser) -> Result<()> {
 }
 
 /// Passes over what has allowed nothing in etcd either.
-fn unless(
+fn ignore_denial(
     harmless: Denial,
     result: std::result::Result<(), Refused>,
 ) -> std::result::Result<(), Refused> {

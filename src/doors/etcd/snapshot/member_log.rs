@@ -44,7 +44,7 @@ struct Request {
 
 /// How far a `db` has followed its log.
 #[derive(Clone, Copy, Debug)]
-pub struct Applied {
+pub struct AppliedIndex {
     pub(super) index: u64,
     /// Before etcd 3.5, the index moves only when a key changes.
     pub(super) is_exact: bool,
@@ -67,7 +67,7 @@ impl MemberLog {
     ///
     /// # Errors
     /// The system does not give its bytes.
-    pub fn beside(db: &Path, applied: Applied) -> io::Result<Option<Self>> {
+    pub fn beside(db: &Path, applied: AppliedIndex) -> io::Result<Option<Self>> {
         let snap = db.canonicalize()?.with_file_name("");
         let wal = snap.with_file_name("wal");
         let files = files_in(&wal, "wal")?;

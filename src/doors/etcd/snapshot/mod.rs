@@ -29,8 +29,8 @@ mod writer;
 use margay_resources::kv::Position;
 
 pub(super) use export::send;
-pub use import::{Imported, SnapshotFile};
-pub use member_log::{Applied, MemberLog};
+pub use import::{ImportedSnapshot, SnapshotFile};
+pub use member_log::{AppliedIndex, MemberLog};
 pub use reader::SnapshotError;
 
 const KEYS: &str = "key";

@@ -4,7 +4,7 @@ use super::import::add_role;
 use super::pages::{BRANCH, HEADER_BYTES};
 use super::reader::{Reader, SnapshotError};
 use super::writer::{Buckets, Layout};
-use super::{HASH_BYTES, Imported, SnapshotFile};
+use super::{HASH_BYTES, ImportedSnapshot, SnapshotFile};
 use crate::etcd::protocol::accounts::{Permission, StoredRole};
 use margay_machine::{Host, Registry};
 use margay_resources::kv::{Import, Kv, Manage};
@@ -30,12 +30,12 @@ fn without_hash(version: &str) -> Vec<u8> {
     file[..file.len() - HASH_BYTES].to_vec()
 }
 
-fn import(file: &[u8], keeps_revision: bool) -> Result<Imported, SnapshotError> {
+fn import(file: &[u8], keeps_revision: bool) -> Result<ImportedSnapshot, SnapshotError> {
     SnapshotFile::open(Cursor::new(file))?.import(keeps_revision)
 }
 
 /// Returns its bytes, which a node must be able to read.
-fn checkpoint(imported: &Imported) -> Vec<u8> {
+fn checkpoint(imported: &ImportedSnapshot) -> Vec<u8> {
     let mut bytes = Vec::new();
     imported.state.encode(&mut bytes);
     Host::restore(&Registry::new().machine::<Kv>("kv"), &bytes).unwrap();

@@ -146,11 +146,11 @@ impl Tail {
 /// unless it is the only one: bbolt relies on that of its branches.
 fn split(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usize)> {
     let (count, mut nodes, mut node) = (sizes.len(), Vec::new(), (0..0, HEADER_BYTES));
-    for (place, bytes) in sizes.map(|it| ELEMENT_BYTES + it).enumerate() {
-        if node.0.len() >= 2 && count - place >= 2 && node.1 + bytes > PAGE_BYTES {
-            nodes.push(std::mem::replace(&mut node, (place..place, HEADER_BYTES)));
+    for (index, bytes) in sizes.map(|it| ELEMENT_BYTES + it).enumerate() {
+        if node.0.len() >= 2 && count - index >= 2 && node.1 + bytes > PAGE_BYTES {
+            nodes.push(std::mem::replace(&mut node, (index..index, HEADER_BYTES)));
         }
-        (node.0.end, node.1) = (place + 1, node.1 + bytes);
+        (node.0.end, node.1) = (index + 1, node.1 + bytes);
     }
     nodes.push(node);
     nodes
@@ -158,14 +158,14 @@ fn split(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usiz
 
 fn leaf(page: usize, flags: u32, entries: &[Entry]) -> Vec<u8> {
     let (mut elements, mut data) = (Vec::new(), Vec::new());
-    for (place, (key, value)) in entries.iter().enumerate() {
-        let offset = (entries.len() - place) * ELEMENT_BYTES + data.len();
+    for (index, (key, value)) in entries.iter().enumerate() {
+        let offset = (entries.len() - index) * ELEMENT_BYTES + data.len();
         elements.extend(
             [
                 flags.to_le_bytes(),
-                four(offset),
-                four(key.len()),
-                four(value.len()),
+                u32_le(offset),
+                u32_le(key.len()),
+                u32_le(value.len()),
             ]
             .concat(),
         );
@@ -177,11 +177,11 @@ fn leaf(page: usize, flags: u32, entries: &[Entry]) -> Vec<u8> {
 
 fn branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
     let (mut elements, mut data) = (Vec::new(), Vec::new());
-    for (place, (key, child)) in children.iter().enumerate() {
+    for (index, (key, child)) in children.iter().enumerate() {
         elements.extend(
             [
-                four((children.len() - place) * ELEMENT_BYTES + data.len()),
-                four(key.len()),
+                u32_le((children.len() - index) * ELEMENT_BYTES + data.len()),
+                u32_le(key.len()),
             ]
             .concat(),
         );
@@ -196,7 +196,7 @@ fn meta(page: usize, root: usize, page_count: usize) -> Vec<u8> {
     let mut meta = [
         MAGIC.to_le_bytes(),
         VERSION.to_le_bytes(),
-        four(PAGE_BYTES),
+        u32_le(PAGE_BYTES),
         [0; 4],
     ]
     .concat();
@@ -216,13 +216,13 @@ fn finish(page: usize, kind: u16, count: usize, parts: &[&[u8]]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(pages * PAGE_BYTES);
     bytes.extend((page as u64).to_le_bytes());
     bytes.extend([kind, count].map(u16::to_le_bytes).concat());
-    bytes.extend(four(pages - 1));
+    bytes.extend(u32_le(pages - 1));
     parts.iter().for_each(|it| bytes.extend_from_slice(it));
     bytes.resize(pages * PAGE_BYTES, 0);
     bytes
 }
 
-fn four(number: usize) -> [u8; 4] {
+fn u32_le(number: usize) -> [u8; 4] {
     u32::try_from(number)
         .expect("a node has a few values of at most 256 MiB")
         .to_le_bytes()

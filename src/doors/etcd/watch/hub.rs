@@ -1,18 +1,18 @@
 //! Follows the store for all watchers of a door.
 
 use super::event::Event;
-use super::passes::Passes;
-use super::pull::{Pulled, VALUE_HEAD_BYTES, pull};
+use super::history_cache::HistoryCache;
+use super::pull::{PullResult, VALUE_HEAD_BYTES, pull};
 use super::ring::Ring;
 use super::shared_read::SharedRead;
 use crate::Budget;
 use crate::etcd::failure::{Result, TOO_LARGE};
-use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
+use crate::etcd::limits::{CATCH_UPS_MAX, PULL_DIVISOR, RING_DIVISOR, WATCH_POOL_DIVISOR};
 use crate::etcd::protocol::messages::WatchCreateRequest;
 use margay_client::clock::now_ns;
 
 use crate::etcd::store::Store;
-use crate::room::{Room, Share};
+use crate::memory_pool::{MemoryPool, Reservation};
 use margay_client::Session;
 use margay_resources::kv::{Changes, Keys, Kv, Position, Situation};
 use margay_types::Index;
@@ -41,27 +41,27 @@ const PULL_BYTES_BY_WATCHER: usize = 16 << 10;
 
 pub(in crate::etcd) struct Hub {
     /// Pays for the events that streams have taken.
-    pub(in crate::etcd) room: Room,
+    pub(in crate::etcd) pool: MemoryPool,
     pub(super) catch_ups: Semaphore,
     pull_bytes_max: usize,
     ring: Mutex<Ring>,
-    passes: Mutex<Passes>,
-    looks: SharedRead<Situation>,
-    bell: Notify,
-    moved: Notify,
+    history_cache: Mutex<HistoryCache>,
+    situation_reads: SharedRead<Situation>,
+    watcher_added: Notify,
+    head_moved: Notify,
 }
 
 impl Hub {
     pub(in crate::etcd) fn new(budget: Budget) -> Self {
         Self {
-            room: Room::new(budget.bytes() / WATCH_ROOM_SHARE),
-            pull_bytes_max: budget.bytes() / PULL_SHARE,
+            pool: MemoryPool::new(budget.bytes() / WATCH_POOL_DIVISOR),
+            pull_bytes_max: budget.bytes() / PULL_DIVISOR,
             catch_ups: Semaphore::new(CATCH_UPS_MAX),
-            ring: Mutex::new(Ring::within(budget.bytes() / RING_SHARE)),
-            passes: Mutex::default(),
-            looks: SharedRead::new(),
-            bell: Notify::new(),
-            moved: Notify::new(),
+            ring: Mutex::new(Ring::within(budget.bytes() / RING_DIVISOR)),
+            history_cache: Mutex::default(),
+            situation_reads: SharedRead::new(),
+            watcher_added: Notify::new(),
+            head_moved: Notify::new(),
         }
     }
 
@@ -73,21 +73,23 @@ impl Hub {
         self.ring().watcher_count()
     }
 
-    fn passes(&self) -> MutexGuard<'_, Passes> {
-        self.passes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn history_cache(&self) -> MutexGuard<'_, HistoryCache> {
+        self.history_cache
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits for an answer of the store: an error would end all watchers of a stream for good.
-    pub(super) async fn look(&self, store: &Store) -> Situation {
+    pub(super) async fn read_situation(&self, store: &Store) -> Situation {
         let read = async {
             loop {
-                match store.look().await {
+                match store.read_situation().await {
                     Ok(now) => break now,
                     Err(_) => sleep(RETRY).await,
                 }
             }
         };
-        self.looks.get(read).await
+        self.situation_reads.get(read).await
     }
 
     /// The next events of a watcher that is behind the ring, with the revision through which they are complete; or the
@@ -97,12 +99,12 @@ impl Hub {
         store: &Store,
         request: &WatchCreateRequest,
         from: u64,
-        share: &mut Share,
+        reservation: &mut Reservation,
     ) -> Result<std::result::Result<(Vec<Event>, u64), u64>> {
         // Who waits for a turn may find that those before have done the work.
-        let _turn = self.catch_ups.acquire().await;
+        let _permit = self.catch_ups.acquire().await;
         let wanted = from..=self.ring().head();
-        if let Some(found) = self.passes().find(request, &wanted) {
+        if let Some(found) = self.history_cache().find(request, &wanted) {
             return Ok(Ok(found));
         }
         let mut query = Changes::new(
@@ -111,14 +113,14 @@ impl Hub {
         );
         (query.through, query.has_previous) = (*wanted.end(), request.prev_kv);
         Ok(
-            match pull(store, &store.sessions().reads, query, share, |_| true).await? {
-                Pulled::Events {
+            match pull(store, &store.sessions().reads, query, reservation, |_| true).await? {
+                PullResult::Events {
                     events, through, ..
                 } => {
-                    self.passes().note(request, from..=through, &events);
+                    self.history_cache().note(request, from..=through, &events);
                     Ok((events, through))
                 }
-                Pulled::Compacted(revision) => Err(revision),
+                PullResult::Compacted(revision) => Err(revision),
             },
         )
     }
@@ -132,21 +134,21 @@ impl Hub {
         let from = request.start_revision.cast_unsigned();
         if self.ring().is_behind(from) && !request.key.is_empty() {
             // In no room at all, so that it ends at once if the pass is too large to be noted.
-            let mut share = Room::new(0).share();
+            let mut reservation = MemoryPool::new(0).reserve();
             // The watcher meets any failure again.
-            let _ = self.history(store, request, from, &mut share).await;
+            let _ = self.history(store, request, from, &mut reservation).await;
         }
         pending().await
     }
 
     /// There is a watcher.
     pub(super) fn wake(&self) {
-        self.bell.notify_one();
+        self.watcher_added.notify_one();
     }
 
     /// Is ready when the head has moved after this call.
-    pub(super) fn moved(&self) -> Notified<'_> {
-        self.moved.notified()
+    pub(super) fn head_moved(&self) -> Notified<'_> {
+        self.head_moved.notified()
     }
 
     /// Runs for ever. Without watchers, it has no session and costs the store nothing.
@@ -157,7 +159,7 @@ impl Hub {
                 // All streams end with it, and no later one may get events of the store before.
                 () = store.replaced() => {
                     self.ring().skip_to(0);
-                    *self.passes() = Passes::default();
+                    *self.history_cache() = HistoryCache::default();
                 }
                 () = Box::pin(self.follow_one(store)) => {}
             }
@@ -167,7 +169,7 @@ impl Hub {
     async fn follow_one(&self, store: &Store) {
         loop {
             while self.watcher_count() == 0 {
-                self.bell.notified().await;
+                self.watcher_added.notified().await;
             }
             if self.listen(store).await.is_err() {
                 sleep(RETRY).await;
@@ -210,7 +212,7 @@ impl Hub {
         head_bytes: &mut u32,
     ) -> Result<Index> {
         // No watcher that holds room can stop the hub.
-        let room = Room::new(
+        let pool = MemoryPool::new(
             self.pull_bytes_max
                 .min(PULL_BYTES_MIN + self.watcher_count() * PULL_BYTES_BY_WATCHER),
         );
@@ -224,7 +226,7 @@ impl Hub {
                 store,
                 waiting.as_ref().unwrap_or(session),
                 query,
-                &mut room.share(),
+                &mut pool.reserve(),
                 is_wanted,
             )
             .await;
@@ -233,9 +235,9 @@ impl Hub {
             if ring.head() != head {
                 continue;
             }
-            self.moved.notify_waiters();
+            self.head_moved.notify_waiters();
             match pulled {
-                Ok(Pulled::Events {
+                Ok(PullResult::Events {
                     events,
                     through,
                     revision,
@@ -248,7 +250,7 @@ impl Hub {
                         return Ok(index);
                     }
                 }
-                Ok(Pulled::Compacted(revision)) => ring.skip_to(revision - 1),
+                Ok(PullResult::Compacted(revision)) => ring.skip_to(revision - 1),
                 // Most watchers want little of that revision, and can get it by themselves.
                 Err(failure) if failure == TOO_LARGE => ring.skip_to(head + 1),
                 Err(failure) => return Err(failure),

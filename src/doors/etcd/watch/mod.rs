@@ -11,9 +11,9 @@
 //! events when the client has room for them.
 
 mod event;
+mod history_cache;
 mod hub;
 mod index;
-mod passes;
 mod pull;
 mod rights;
 mod ring;

@@ -1,12 +1,12 @@
 //! Reads whole revisions from the store, as events.
 
 use super::event::Event;
-use crate::etcd::acting::{Answered, Source};
 use crate::etcd::failure::Result;
 use crate::etcd::protocol::messages::KeyValue;
-use crate::etcd::range::{whole, with_bytes};
+use crate::etcd::range::{with_bytes, with_full_value};
 use crate::etcd::store::Store;
-use crate::room::Share;
+use crate::etcd::store_access::{QueryAnswer, ReadSource};
+use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use margay_client::{QueryLevel, Session};
@@ -24,7 +24,7 @@ const PULL_BYTES_MAX: usize = 3 << 20;
 const VALUES_AT_ONCE: usize = 64;
 
 /// What the store has from some revision on.
-pub(super) enum Pulled {
+pub(super) enum PullResult {
     /// All events up to `through`, while the store was at `revision`, and its log at `index`.
     Events {
         events: Vec<Event>,
@@ -37,12 +37,12 @@ pub(super) enum Pulled {
 }
 
 /// A page of changes. Only version 3 of the machine has rights, and etcd's previous values.
-enum Asked<'a> {
-    Plain(Answered<Changes<'a>>),
-    Followed(Answered<Follow<'a>>),
+enum ChangesAnswer<'a> {
+    Plain(QueryAnswer<Changes<'a>>),
+    Followed(QueryAnswer<Follow<'a>>),
 }
 
-impl<'a> Asked<'a> {
+impl<'a> ChangesAnswer<'a> {
     /// Returns the page with the index of its state.
     async fn of(
         store: &Store,
@@ -69,16 +69,16 @@ impl<'a> Asked<'a> {
         }
     }
 
-    fn share(&self, part: &[u8]) -> Bytes {
+    fn slice(&self, part: &[u8]) -> Bytes {
         match self {
-            Self::Plain(answer) => answer.share(part),
-            Self::Followed(answer) => answer.share(part),
+            Self::Plain(answer) => answer.slice(part),
+            Self::Followed(answer) => answer.slice(part),
         }
     }
 
     /// The event of a change whose values are all in the page.
     fn event(&self, change: &Change<'_>) -> Event {
-        let shared = |it: &Pair<'_>| with_bytes(it, self.share(it.key), self.share(it.value));
+        let shared = |it: &Pair<'_>| with_bytes(it, self.slice(it.key), self.slice(it.value));
         Event::new(shared(&change.pair), change.previous.as_ref().map(shared))
     }
 }
@@ -88,13 +88,13 @@ pub(super) async fn pull(
     store: &Store,
     session: &Session<Kv>,
     mut query: Changes<'_>,
-    share: &mut Share,
+    reservation: &mut Reservation,
     is_wanted: impl Fn(&[u8]) -> bool,
-) -> Result<Pulled> {
+) -> Result<PullResult> {
     let (mut events, first) = (Vec::new(), query.from.revision);
     let mut level = QueryLevel::Sequential;
     loop {
-        let (answer, index) = Asked::of(store, session, query, level).await?;
+        let (answer, index) = ChangesAnswer::of(store, session, query, level).await?;
         let (rights_epoch, page) = answer.read()?;
         let was = std::mem::replace(&mut level, QueryLevel::Sequential);
         if was == QueryLevel::Sequential && matches!(page, Err(Refused::FutureRevision)) {
@@ -103,7 +103,7 @@ pub(super) async fn pull(
         }
         store.note_rights(rights_epoch);
         let page = match page {
-            Err(Refused::Compacted(revision)) => return Ok(Pulled::Compacted(revision)),
+            Err(Refused::Compacted(revision)) => return Ok(PullResult::Compacted(revision)),
             page => page?,
         };
         let (mut next, mut taken) = (page.next.revision, Vec::new());
@@ -124,12 +124,12 @@ pub(super) async fn pull(
             if revision > first
                 && (revision == next
                     || (!taken.is_empty() || !events.is_empty())
-                        && share.bytes() + bytes > PULL_BYTES_MAX)
+                        && reservation.bytes() + bytes > PULL_BYTES_MAX)
             {
                 next = revision;
                 break;
             }
-            share.grow(bytes)?;
+            reservation.grow(bytes)?;
             for (change, is_omitted) in changes {
                 if is_omitted {
                     // A large revision has more pages of them.
@@ -138,7 +138,12 @@ pub(super) async fn pull(
                 let is_whole = pairs(change).all(|it| it.value.len() as u64 == it.value_bytes);
                 match is_whole && !is_omitted && taken.is_empty() {
                     true => events.push(answer.event(change)),
-                    false => taken.push(event(store, Source::Session(session), change, is_omitted)),
+                    false => taken.push(event(
+                        store,
+                        ReadSource::Session(session),
+                        change,
+                        is_omitted,
+                    )),
                 }
             }
         }
@@ -147,7 +152,7 @@ pub(super) async fn pull(
             events.push(event);
         }
         if next > first || page.next.change == 0 {
-            return Ok(Pulled::Events {
+            return Ok(PullResult::Events {
                 events,
                 through: next - 1,
                 revision: page.revision,
@@ -178,7 +183,7 @@ fn memory_bytes((change, is_omitted): &(&Change<'_>, bool)) -> usize {
 
 async fn event(
     store: &Store,
-    source: Source<'_>,
+    source: ReadSource<'_>,
     change: &Change<'_>,
     is_omitted: bool,
 ) -> Result<Event> {
@@ -189,11 +194,11 @@ async fn event(
         ));
     }
     let previous = match &change.previous {
-        Some(previous) => Some(whole(store, source, previous).await?),
+        Some(previous) => Some(with_full_value(store, source, previous).await?),
         None => None,
     };
     Ok(Event::new(
-        whole(store, source, &change.pair).await?,
+        with_full_value(store, source, &change.pair).await?,
         previous,
     ))
 }

@@ -1,8 +1,8 @@
 //! Asks whether a caller may watch.
 
 use super::hub::RETRY;
-use crate::etcd::acting::{Acting, Credential};
 use crate::etcd::failure::{Code, Failure};
+use crate::etcd::store_access::{Credential, StoreAccess};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use margay_resources::kv::{Authorize, Keys};
@@ -12,17 +12,17 @@ const CHECKS_AT_ONCE: usize = 256;
 
 /// Waits until the store says whether the caller may watch these keys. Returns the user, or the reason as etcd has it.
 pub(super) async fn authorize(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     key: &[u8],
     end: &[u8],
 ) -> Result<Option<Credential>, String> {
     loop {
-        match acting
+        match access
             .authorize(Authorize::Read(Keys::of_range(key, end)))
             .await
         {
             Ok(user) => {
-                acting.store.used_tokens.note(acting.caller);
+                access.store.used_tokens.note(access.caller);
                 return Ok(user);
             }
             Err(Failure {
@@ -38,11 +38,11 @@ pub(super) async fn authorize(
 
 /// Of these watchers with their ranges, those that are not allowed, with the reason.
 pub(super) async fn denied(
-    acting: Acting<'_>,
+    access: StoreAccess<'_>,
     all: Vec<(i64, Bytes, Bytes)>,
 ) -> Vec<(i64, String)> {
     let check = |(id, key, end): (i64, Bytes, Bytes)| async move {
-        Some((id, authorize(acting, &key, &end).await.err()?))
+        Some((id, authorize(access, &key, &end).await.err()?))
     };
     let denied = stream::iter(all)
         .map(check)

@@ -6,7 +6,7 @@ use super::event::{Event, OMITTED};
 use super::index::{Index, WatcherId};
 use crate::etcd::limits::{RING_BYTES_MAX, SMALL_BYTES_MAX, WATCHED_BYTES_MAX, WATCHERS_MAX};
 use crate::etcd::protocol::messages::WatchCreateRequest;
-use crate::room::{Lack, Share};
+use crate::memory_pool::{Reservation, ReserveError};
 use margay_resources::kv::Keys;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// One look at the ring ends with the revision in which it has passed this many events.
-const LOOKED_AT_MAX: usize = 8_192;
+const SCANNED_MAX: usize = 8_192;
 
 /// A watcher with more events than this looks for them in the ring. The others are told where theirs are, or one
 /// revision for thousands of them would cost each a look at all its events.
@@ -42,14 +42,14 @@ impl Watcher {
 }
 
 /// The events that a watcher has not been handed.
-struct Owed {
+struct PendingEvents {
     /// The first revision that may have one.
     from: u64,
     /// The numbers of all of them, if those are known.
     noted: Option<Vec<usize>>,
 }
 
-impl Owed {
+impl PendingEvents {
     const fn unknown(from: u64) -> Self {
         Self { from, noted: None }
     }
@@ -64,18 +64,18 @@ impl Owed {
 #[derive(Default)]
 struct Stream {
     watchers: BTreeMap<i64, Arc<Watcher>>,
-    owed: BTreeMap<i64, Owed>,
+    pending: BTreeMap<i64, PendingEvents>,
     wake: Arc<Notify>,
 }
 
 /// What is next for a watcher.
-pub(super) enum Due {
+pub(super) enum Delivery {
     /// Its events up to this revision; perhaps none.
     Events(Vec<Event>, u64),
     /// The ring does not have this revision, or not all its values.
     Behind(u64),
     /// Its events need this many bytes of the room.
-    NoRoom(usize),
+    NoMemory(usize),
 }
 
 #[derive(Default)]
@@ -160,10 +160,10 @@ impl Ring {
             .is_some_and(|it| it.watchers.contains_key(&id))
     }
 
-    pub(super) fn is_owed(&self, (stream, id): WatcherId) -> bool {
+    pub(super) fn has_pending(&self, (stream, id): WatcherId) -> bool {
         self.streams
             .get(&stream)
-            .is_some_and(|it| it.owed.contains_key(&id))
+            .is_some_and(|it| it.pending.contains_key(&id))
     }
 
     /// Adds a watcher while the store is at `revision`, unless there are too many.
@@ -188,7 +188,9 @@ impl Ring {
         }
         let stream = self.streams.entry(stream).or_default();
         if watcher.start <= self.head {
-            stream.owed.insert(id, Owed::unknown(watcher.start));
+            stream
+                .pending
+                .insert(id, PendingEvents::unknown(watcher.start));
         }
         stream.watchers.insert(id, Arc::new(watcher));
         true
@@ -196,7 +198,7 @@ impl Ring {
 
     pub(super) fn remove(&mut self, (stream, id): WatcherId) -> bool {
         let found = self.streams.get_mut(&stream).and_then(|it| {
-            it.owed.remove(&id);
+            it.pending.remove(&id);
             it.watchers.remove(&id)
         });
         let Some(watcher) = found else { return false };
@@ -220,11 +222,11 @@ impl Ring {
                 if let Some(stream) = self.streams.get_mut(&number)
                     && let Some(watcher) = stream.watchers.get(&id).filter(|it| it.wants(&event))
                 {
-                    let owed = stream.owed.entry(id).or_insert(Owed {
+                    let pending = stream.pending.entry(id).or_insert(PendingEvents {
                         from: event.revision,
                         noted: Some(Vec::new()),
                     });
-                    if !owed.note(self.oldest_number + self.events.len()) {
+                    if !pending.note(self.oldest_number + self.events.len()) {
                         let request = &watcher.request;
                         self.index
                             .remove(&request.key, &request.range_end, (number, id));
@@ -258,11 +260,11 @@ impl Ring {
                 .filter(|(_, it)| it.start <= revision)
             {
                 stream
-                    .owed
+                    .pending
                     .entry(*id)
-                    .or_insert(Owed::unknown(watcher.start.max(self.head + 1)));
+                    .or_insert(PendingEvents::unknown(watcher.start.max(self.head + 1)));
             }
-            stream.owed.values_mut().for_each(|it| it.noted = None);
+            stream.pending.values_mut().for_each(|it| it.noted = None);
             stream.wake.notify_one();
         }
         (self.events, self.bytes) = (VecDeque::new(), 0);
@@ -270,30 +272,28 @@ impl Ring {
     }
 
     /// What is due to the next watcher after the one with the id `last`, so that all get their turn.
-    /// `share` pays for it.
+    /// `reserve` pays for it.
     pub(super) fn take_due(
         &mut self,
         stream: u64,
         last: i64,
-        share: &mut Share,
-    ) -> Option<(i64, Arc<Watcher>, Due)> {
+        reservation: &mut Reservation,
+    ) -> Option<(i64, Arc<Watcher>, Delivery)> {
         let found = self.streams.get(&stream)?;
-        let (&id, owed) = found
-            .owed
+        let (&id, pending) = found
+            .pending
             .range((Excluded(last), Unbounded))
-            .chain(&found.owed)
+            .chain(&found.pending)
             .next()?;
-        let (watcher, from) = (Arc::clone(found.watchers.get(&id)?), owed.from);
+        let (watcher, from) = (Arc::clone(found.watchers.get(&id)?), pending.from);
         if from < self.first {
-            return Some((id, watcher, Due::Behind(from)));
+            return Some((id, watcher, Delivery::Behind(from)));
         }
 
         let (mut events, mut bytes, mut through) = (Vec::new(), 0, self.head);
         let mut revision = from;
-        for (looked_at, event) in self.candidates(owed).enumerate() {
-            if event.revision > revision
-                && (bytes > SMALL_BYTES_MAX / 2 || looked_at > LOOKED_AT_MAX)
-            {
+        for (scanned, event) in self.candidates(pending).enumerate() {
+            if event.revision > revision && (bytes > SMALL_BYTES_MAX / 2 || scanned > SCANNED_MAX) {
                 through = event.revision - 1;
                 break;
             }
@@ -304,38 +304,40 @@ impl Ring {
             }
         }
         if events.iter().any(|it| it.kind == OMITTED) {
-            return Some((id, watcher, Due::Behind(from)));
+            return Some((id, watcher, Delivery::Behind(from)));
         }
-        match share.resize(bytes) {
+        match reservation.resize(bytes) {
             Ok(()) => {}
-            Err(Lack::Taken) => return Some((id, watcher, Due::NoRoom(bytes))),
-            Err(Lack::TooLarge) => return Some((id, watcher, Due::Behind(from))),
+            Err(ReserveError::Exhausted) => return Some((id, watcher, Delivery::NoMemory(bytes))),
+            Err(ReserveError::TooLarge) => return Some((id, watcher, Delivery::Behind(from))),
         }
         let events = events.into_iter().cloned().collect();
-        self.hand_over((stream, id), through);
-        Some((id, watcher, Due::Events(events, through)))
+        self.mark_delivered((stream, id), through);
+        Some((id, watcher, Delivery::Events(events, through)))
     }
 
     /// The events among which are all that a watcher is owed. The ring has their revisions.
-    fn candidates(&self, owed: &Owed) -> impl Iterator<Item = &Event> + use<'_> {
-        let start = match owed.noted {
+    fn candidates(&self, pending: &PendingEvents) -> impl Iterator<Item = &Event> + use<'_> {
+        let start = match pending.noted {
             Some(_) => self.events.len(),
-            None => self.events.partition_point(|it| it.revision < owed.from),
+            None => self.events.partition_point(|it| it.revision < pending.from),
         };
-        let noted = owed.noted.clone().into_iter().flatten();
+        let noted = pending.noted.clone().into_iter().flatten();
         let noted = noted.map(|number| &self.events[number - self.oldest_number]);
         noted.chain(self.events.range(start..))
     }
 
     /// A watcher has its events up to this revision, which is not after the head.
-    pub(super) fn hand_over(&mut self, (number, id): WatcherId, through: u64) {
+    pub(super) fn mark_delivered(&mut self, (number, id): WatcherId, through: u64) {
         let Some(stream) = self.streams.get_mut(&number) else {
             return;
         };
         if through < self.head {
-            stream.owed.insert(id, Owed::unknown(through + 1));
+            stream
+                .pending
+                .insert(id, PendingEvents::unknown(through + 1));
         } else if let Some(watcher) = stream.watchers.get(&id) {
-            stream.owed.remove(&id);
+            stream.pending.remove(&id);
             self.index.insert(
                 &watcher.request.key,
                 &watcher.request.range_end,
@@ -349,7 +351,7 @@ impl Ring {
 mod tests {
     use super::*;
 
-    use crate::room::Room;
+    use crate::memory_pool::MemoryPool;
     use bytes::Bytes;
 
     fn watcher(key: &'static str, start: u64) -> Watcher {
@@ -364,8 +366,8 @@ mod tests {
         }
     }
 
-    fn take(ring: &mut Ring, stream: u64) -> Option<(i64, Arc<Watcher>, Due)> {
-        ring.take_due(stream, 0, &mut Room::new(usize::MAX).share())
+    fn take(ring: &mut Ring, stream: u64) -> Option<(i64, Arc<Watcher>, Delivery)> {
+        ring.take_due(stream, 0, &mut MemoryPool::new(usize::MAX).reserve())
     }
 
     fn put(ring: &mut Ring, key: &'static str, value: &Bytes) {
@@ -383,21 +385,21 @@ mod tests {
         for revision in 2..100 {
             put(&mut ring, "a", &value);
             let due = take(&mut ring, reader);
-            let Some((0, _, Due::Events(all, through))) = due else {
+            let Some((0, _, Delivery::Events(all, through))) = due else {
                 panic!("no events are due")
             };
             assert_eq!((all.len(), through), (1, revision));
-            assert!(ring.bytes <= RING_BYTES_MAX && !ring.is_owed((reader, 0)));
+            assert!(ring.bytes <= RING_BYTES_MAX && !ring.has_pending((reader, 0)));
         }
         assert!(matches!(
             take(&mut ring, deaf),
-            Some((0, _, Due::Behind(2)))
+            Some((0, _, Delivery::Behind(2)))
         ));
         assert!(take(&mut ring, other).is_none());
         ring.skip_to(200);
         assert!(matches!(
             take(&mut ring, other),
-            Some((0, _, Due::Behind(100)))
+            Some((0, _, Delivery::Behind(100)))
         ));
     }
 
@@ -416,7 +418,7 @@ mod tests {
                 usize::from(count <= NOTED_MAX)
             );
             let due = take(&mut ring, stream);
-            assert!(matches!(due, Some((0, _, Due::Events(all, _))) if all.len() == count));
+            assert!(matches!(due, Some((0, _, Delivery::Events(all, _))) if all.len() == count));
         }
     }
 
@@ -429,10 +431,10 @@ mod tests {
             (0..count).for_each(|_| put(&mut ring, key, &value));
         }
         assert!(ring.oldest_number > 0);
-        let looked_at = ring.candidates(&ring.streams[&stream].owed[&0]);
-        assert!(looked_at.map(|it| it.revision).eq([502, 513]));
+        let scanned = ring.candidates(&ring.streams[&stream].pending[&0]);
+        assert!(scanned.map(|it| it.revision).eq([502, 513]));
         assert!(
-            matches!(take(&mut ring, stream), Some((0, _, Due::Events(all, 523))) if all.len() == 2)
+            matches!(take(&mut ring, stream), Some((0, _, Delivery::Events(all, 523))) if all.len() == 2)
         );
     }
 
@@ -443,14 +445,14 @@ mod tests {
         assert!(ring.add((stream, 0), watcher("a", 2), 1));
         put(&mut ring, "a", &vec![0; 1 << 20].into());
         assert!(ring.is_watched(b"a") && !ring.is_watched(b"b"));
-        let mut other = Room::new(2 << 20).share();
+        let mut other = MemoryPool::new(2 << 20).reserve();
         other.grow(2 << 20).unwrap();
-        let due = ring.take_due(stream, 0, &mut other.room().share());
-        assert!(matches!(due, Some((0, _, Due::NoRoom(bytes))) if bytes > 1 << 20));
+        let due = ring.take_due(stream, 0, &mut other.pool().reserve());
+        assert!(matches!(due, Some((0, _, Delivery::NoMemory(bytes))) if bytes > 1 << 20));
         ring.events[0].kind = OMITTED;
         assert!(matches!(
             take(&mut ring, stream),
-            Some((0, _, Due::Behind(2)))
+            Some((0, _, Delivery::Behind(2)))
         ));
     }
 

@@ -6,15 +6,15 @@
 use super::event::Event;
 use super::hub::{Hub, RETRY};
 use super::rights::{authorize, denied};
-use super::ring::{Due, Watcher};
-use crate::etcd::acting::{Acting, Credential};
+use super::ring::{Delivery, Watcher};
 use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
 use crate::etcd::limits::EVENT_COPIES;
 use crate::etcd::protocol::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::etcd::protocol::{Inlet, Outlet};
+use crate::etcd::protocol::{RequestReader, ResponseWriter};
 use crate::etcd::range::positive;
 use crate::etcd::store::Store;
-use crate::room::Share;
+use crate::etcd::store_access::{Credential, StoreAccess};
+use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use margay_resources::kv::{Caller, Situation};
 use prost::Message;
@@ -32,10 +32,10 @@ const NO_WATCHER: i64 = -1;
 const REQUESTS_AT_ONCE: usize = 256;
 
 pub(in crate::etcd) async fn serve(
-    Acting { store, caller }: Acting<'_>,
+    StoreAccess { store, caller }: StoreAccess<'_>,
     hub: &Hub,
-    inlet: &mut Inlet,
-    outlet: &mut Outlet,
+    reader: &mut RequestReader,
+    writer: &mut ResponseWriter,
 ) -> Result<()> {
     let (number, wake) = hub.ring().open();
     let mut stream = Stream {
@@ -45,7 +45,7 @@ pub(in crate::etcd) async fn serve(
         rights_epoch: 0,
         rights_changes: store.rights_changes(),
         hub,
-        outlet,
+        writer,
         is_open: true,
         number,
         next_id: 0,
@@ -54,7 +54,7 @@ pub(in crate::etcd) async fn serve(
         progress_wanted: VecDeque::new(),
         busy: BTreeSet::new(),
     };
-    stream.run(inlet, &wake).await
+    stream.run(reader, &wake).await
 }
 
 struct Stream<'a> {
@@ -67,7 +67,7 @@ struct Stream<'a> {
     /// The changes of rights that the stream has followed.
     rights_changes: u64,
     hub: &'a Hub,
-    outlet: &'a mut Outlet,
+    writer: &'a mut ResponseWriter,
     /// Whether more requests may come. The watchers of a client that has no more to say live on.
     is_open: bool,
     number: u64,
@@ -89,7 +89,7 @@ impl Drop for Stream<'_> {
 }
 
 impl Stream<'_> {
-    async fn run(&mut self, inlet: &mut Inlet, wake: &Arc<Notify>) -> Result<()> {
+    async fn run(&mut self, reader: &mut RequestReader, wake: &Arc<Notify>) -> Result<()> {
         let mut period = interval(
             self.store
                 .settings
@@ -100,21 +100,21 @@ impl Stream<'_> {
         period.reset();
         loop {
             self.follow_rights().await?;
-            let moved = self.hub.moved();
+            let moved = self.hub.head_moved();
             let has_served = self.serve_next().await?;
             if !has_served {
-                self.tell_progress().await?;
-                self.outlet.flush().await?;
+                self.send_progress().await?;
+                self.writer.flush().await?;
             }
             let is_early = !self.progress_wanted.is_empty();
             tokio::select! {
                 biased;
-                requests = inlet.batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.is_open => {
+                requests = reader.batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.is_open => {
                     let requests = requests?;
                     self.is_open = !requests.is_empty();
                     self.on_requests(requests).await?;
                 }
-                _ = period.tick() => self.tell_quiet_watchers().await?,
+                _ = period.tick() => self.notify_quiet_watchers().await?,
                 () = tokio::task::consume_budget(), if has_served => {}
                 () = moved, if is_early => {}
                 () = wake.notified() => {}
@@ -135,11 +135,11 @@ impl Stream<'_> {
             ] if create.start_revision > 0 => {
                 tokio::select! {
                     biased;
-                    now = self.look() => now?,
+                    now = self.refresh_situation() => now?,
                     never = Box::pin(hub.read_ahead(store, create)) => match never {},
                 }
             }
-            _ => self.look().await?,
+            _ => self.refresh_situation().await?,
         };
         for request in requests {
             if let Some(create) = request.create_request {
@@ -160,9 +160,9 @@ impl Stream<'_> {
     }
 
     /// Asks how the store stands, and cancels the watchers that have lost their right.
-    async fn look(&mut self) -> Result<Situation> {
-        self.outlet.flush().await?;
-        let now = self.hub.look(self.store).await;
+    async fn refresh_situation(&mut self) -> Result<Situation> {
+        self.writer.flush().await?;
+        let now = self.hub.read_situation(self.store).await;
         self.revision = now.standing.revision;
         if std::mem::replace(&mut self.rights_epoch, now.rights_epoch) != now.rights_epoch
             && now.has_users
@@ -175,13 +175,13 @@ impl Stream<'_> {
     async fn follow_rights(&mut self) -> Result<()> {
         while self.rights_changes < self.store.rights_changes() {
             self.rights_changes = self.store.rights_changes();
-            Box::pin(self.look()).await?;
+            Box::pin(self.refresh_situation()).await?;
         }
         Ok(())
     }
 
     async fn cancel_denied(&mut self) -> Result<()> {
-        let acting = Acting {
+        let access = StoreAccess {
             store: self.store,
             caller: self.user.as_ref().map_or(self.caller, Credential::caller),
         };
@@ -189,7 +189,7 @@ impl Stream<'_> {
             |(id, it): (i64, &Watcher)| (id, it.request.key.clone(), it.request.range_end.clone());
         let all: Vec<(i64, Bytes, Bytes)> =
             self.hub.ring().watchers(self.number).map(watched).collect();
-        for (id, reason) in denied(acting, all).await {
+        for (id, reason) in denied(access, all).await {
             let mut response = self.response(id, self.revision);
             response.cancel_reason.clone_from(&reason);
             self.cancel(id, response).await?;
@@ -215,11 +215,11 @@ impl Stream<'_> {
             .collect();
         let mut allowed = Ok(());
         if now.has_users {
-            let acting = Acting {
+            let access = StoreAccess {
                 store: self.store,
                 caller: self.caller,
             };
-            allowed = Box::pin(authorize(acting, &request.key, &request.range_end))
+            allowed = Box::pin(authorize(access, &request.key, &request.range_end))
                 .await
                 .map(|it| self.user = it);
         }
@@ -243,7 +243,7 @@ impl Stream<'_> {
         if let Err(reason) = &added {
             (response.canceled, response.cancel_reason) = (true, reason.clone());
         }
-        self.outlet.send(response).await?;
+        self.writer.send(response).await?;
         match added {
             Ok(id) if start < now.compacted => self.cancel_as_compacted(id, now.compacted).await,
             _ => Ok(()),
@@ -291,7 +291,7 @@ impl Stream<'_> {
         }
         self.busy.remove(&id);
         response.canceled = true;
-        self.outlet.queue(response).await
+        self.writer.queue(response).await
     }
 
     async fn cancel_as_compacted(&mut self, id: i64, compacted: u64) -> Result<()> {
@@ -302,33 +302,35 @@ impl Stream<'_> {
 
     /// Serves one watcher, and returns whether any was owed something.
     async fn serve_next(&mut self) -> Result<bool> {
-        let (hub, mut share) = (self.hub, self.hub.room.share_of_copies(EVENT_COPIES));
+        let (hub, mut reservation) = (self.hub, self.hub.pool.reserve_copies(EVENT_COPIES));
         loop {
             let due = hub
                 .ring()
-                .take_due(self.number, self.last_served, &mut share);
+                .take_due(self.number, self.last_served, &mut reservation);
             let Some((id, watcher, due)) = due else {
                 return Ok(false);
             };
             match due {
-                Due::NoRoom(bytes) => {
-                    share.resize(0)?;
-                    self.outlet.flush().await?;
-                    while share.resize(bytes).is_err() {
+                Delivery::NoMemory(bytes) => {
+                    reservation.resize(0)?;
+                    self.writer.flush().await?;
+                    while reservation.resize(bytes).is_err() {
                         sleep(RETRY).await;
                     }
                     continue;
                 }
-                Due::Events(events, through) => {
+                Delivery::Events(events, through) => {
                     let is_far = events.is_empty() && through < hub.ring().head();
                     self.deliver(id, &watcher, events, through).await?;
                     if is_far {
-                        self.outlet.flush().await?;
-                        let _turn = hub.catch_ups.acquire().await;
+                        self.writer.flush().await?;
+                        let _permit = hub.catch_ups.acquire().await;
                         yield_now().await;
                     }
                 }
-                Due::Behind(from) => Box::pin(self.fetch(id, &watcher, from, share)).await?,
+                Delivery::Behind(from) => {
+                    Box::pin(self.fetch(id, &watcher, from, reservation)).await?
+                }
             }
             self.last_served = id;
             return Ok(true);
@@ -341,18 +343,18 @@ impl Stream<'_> {
         id: i64,
         watcher: &Watcher,
         from: u64,
-        mut share: Share,
+        mut reservation: Reservation,
     ) -> Result<()> {
-        share.resize(0)?;
-        self.outlet.flush().await?;
+        reservation.resize(0)?;
+        self.writer.flush().await?;
         match self
             .hub
-            .history(self.store, &watcher.request, from, &mut share)
+            .history(self.store, &watcher.request, from, &mut reservation)
             .await
         {
             Ok(Ok((mut events, through))) => {
                 events.retain(|it| watcher.wants(it));
-                self.hub.ring().hand_over((self.number, id), through);
+                self.hub.ring().mark_delivered((self.number, id), through);
                 self.deliver(id, watcher, events, through).await
             }
             Ok(Err(revision)) => self.cancel_as_compacted(id, revision).await,
@@ -363,7 +365,7 @@ impl Stream<'_> {
                 self.cancel(id, response).await
             }
             Err(_) => {
-                drop(share);
+                drop(reservation);
                 sleep(RETRY).await;
                 Ok(())
             }
@@ -392,7 +394,7 @@ impl Stream<'_> {
             {
                 response.fragment = true;
                 let next = self.response(id, through);
-                self.outlet
+                self.writer
                     .send(std::mem::replace(&mut response, next))
                     .await?;
                 bytes = event.encoded_len();
@@ -405,11 +407,11 @@ impl Stream<'_> {
         if watcher.request.progress_notify {
             self.busy.insert(id);
         }
-        self.outlet.queue(response).await
+        self.writer.queue(response).await
     }
 
     /// Answers a request for progress. A stream with a watcher that starts in the future gets none, as from etcd.
-    async fn tell_progress(&mut self) -> Result<()> {
+    async fn send_progress(&mut self) -> Result<()> {
         let head = {
             let ring = self.hub.ring();
             let (head, wanted) = (ring.head(), self.progress_wanted.len());
@@ -421,17 +423,18 @@ impl Stream<'_> {
             last_start.filter(|start| *start <= head + 1).map(|_| head)
         };
         match head {
-            Some(head) => self.outlet.send(self.response(NO_WATCHER, head)).await,
+            Some(head) => self.writer.send(self.response(NO_WATCHER, head)).await,
             None => Ok(()),
         }
     }
 
-    async fn tell_quiet_watchers(&mut self) -> Result<()> {
+    async fn notify_quiet_watchers(&mut self) -> Result<()> {
         let busy = std::mem::take(&mut self.busy);
         let (head, quiet): (u64, Vec<i64>) = {
             let ring = self.hub.ring();
             let quiet = ring.watchers(self.number).filter(|(id, it)| {
-                let is_current = it.start <= ring.head() + 1 && !ring.is_owed((self.number, *id));
+                let is_current =
+                    it.start <= ring.head() + 1 && !ring.has_pending((self.number, *id));
                 it.request.progress_notify && is_current && !busy.contains(id)
             });
             (ring.head(), quiet.map(|(id, _)| id).collect())
@@ -441,7 +444,7 @@ impl Stream<'_> {
             .filter(|_| head >= self.revision)
             .collect::<Vec<_>>()
         {
-            self.outlet.send(self.response(id, head)).await?;
+            self.writer.send(self.response(id, head)).await?;
         }
         Ok(())
     }

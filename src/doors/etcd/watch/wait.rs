@@ -1,21 +1,21 @@
 //! Lets the door itself wait for a change.
 
 use super::hub::Hub;
-use super::pull::{Pulled, pull};
-use super::ring::{Due, Watcher};
+use super::pull::{PullResult, pull};
+use super::ring::{Delivery, Watcher};
 use crate::etcd::failure::{Result, TOO_MANY};
 use crate::etcd::protocol::messages::WatchCreateRequest;
 use crate::etcd::store::Store;
-use crate::room::Room;
+use crate::memory_pool::MemoryPool;
 use bytes::Bytes;
 use margay_resources::kv::Keys;
 use margay_resources::kv::{Changes, Position};
 use tokio::task::consume_budget;
 
 /// A stream of the ring, until this is dropped.
-struct Opened<'a>(&'a Hub, u64);
+struct StreamGuard<'a>(&'a Hub, u64);
 
-impl Drop for Opened<'_> {
+impl Drop for StreamGuard<'_> {
     fn drop(&mut self) {
         self.0.ring().close(self.1);
     }
@@ -30,7 +30,7 @@ pub(in crate::etcd) async fn next_change(
     after: u64,
 ) -> Result<u64> {
     let (number, wake) = hub.ring().open();
-    let _opened = Opened(hub, number);
+    let _guard = StreamGuard(hub, number);
     for (id, (key, range_end)) in (0..).zip(ranges) {
         let request = WatchCreateRequest {
             key,
@@ -48,34 +48,34 @@ pub(in crate::etcd) async fn next_change(
     }
     hub.wake();
     // The events are dropped at once, so they need no room.
-    let mut share = Room::new(usize::MAX).share();
+    let mut reservation = MemoryPool::new(usize::MAX).reserve();
     loop {
-        let due = hub.ring().take_due(number, 0, &mut share);
+        let due = hub.ring().take_due(number, 0, &mut reservation);
         match due {
             None => wake.notified().await,
-            Some((_, _, Due::Events(events, _))) => match events.first() {
+            Some((_, _, Delivery::Events(events, _))) => match events.first() {
                 Some(first) => return Ok(first.revision),
                 None => consume_budget().await,
             },
-            Some((id, watcher, Due::Behind(from))) => {
+            Some((id, watcher, Delivery::Behind(from))) => {
                 let request = &watcher.request;
                 let mut query = Changes::new(
                     Keys::of_range(&request.key, &request.range_end),
                     Position::new(from, 0),
                 );
                 (query.through, query.value_bytes_max) = (hub.ring().head(), 0);
-                let (_turn, sessions) = (hub.catch_ups.acquire().await, store.sessions());
-                match pull(store, &sessions.reads, query, &mut share, |_| false).await {
-                    Ok(Pulled::Events {
+                let (_permit, sessions) = (hub.catch_ups.acquire().await, store.sessions());
+                match pull(store, &sessions.reads, query, &mut reservation, |_| false).await {
+                    Ok(PullResult::Events {
                         events, through, ..
                     }) => match events.first() {
                         Some(first) => return Ok(first.revision),
-                        None => hub.ring().hand_over((number, id), through),
+                        None => hub.ring().mark_delivered((number, id), through),
                     },
-                    Ok(Pulled::Compacted(_)) | Err(_) => return Ok(from),
+                    Ok(PullResult::Compacted(_)) | Err(_) => return Ok(from),
                 }
             }
-            Some((_, _, Due::NoRoom(_))) => return Ok(after + 1),
+            Some((_, _, Delivery::NoMemory(_))) => return Ok(after + 1),
         }
     }
 }

@@ -9,15 +9,15 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
 /// The pause between two lines with the same cause.
-const LINE_PAUSE_NS: u64 = 10_000_000_000;
+const LOG_INTERVAL_NS: u64 = 10_000_000_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Endings {
+pub(crate) struct Disconnects {
     counts: Family<[(&'static str, &'static str); 1], Counter>,
     logged_ns: Mutex<BTreeMap<&'static str, u64>>,
 }
 
-impl Endings {
+impl Disconnects {
     /// `cause` is one word, for the label of the metric.
     pub(crate) fn note(&self, client: SocketAddr, cause: &'static str, reason: impl Display) {
         let total = self.counts.get_or_create(&[("cause", cause)]).inc() + 1;
@@ -27,7 +27,7 @@ impl Endings {
             .unwrap_or_else(PoisonError::into_inner);
         if logged_ns
             .get(cause)
-            .is_none_or(|it| now_ns() - it > LINE_PAUSE_NS)
+            .is_none_or(|it| now_ns() - it > LOG_INTERVAL_NS)
         {
             logged_ns.insert(cause, now_ns());
             match cause {

@@ -2,12 +2,12 @@
 
 use super::backlog::Backlog;
 use super::messages::TxnRequest;
-use super::pacing::Brake;
+use super::pacing::Throttle;
 use super::{Dialect, Message, PREFIX_BYTES, transaction};
-use crate::decoding::Decoder;
+use crate::body_worker::BodyWorker;
 use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_FAR_AHEAD, TOO_MANY_OPERATIONS};
-use crate::etcd::limits::{ITEM_BYTES, ITEMS_HERE_MAX, RequestLimits, SMALL_BYTES_MAX};
-use crate::room::{Lack, Room, Share};
+use crate::etcd::limits::{INLINE_ITEMS_MAX, ITEM_BYTES, RequestLimits, SMALL_BYTES_MAX};
+use crate::memory_pool::{MemoryPool, Reservation, ReserveError};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -34,38 +34,38 @@ impl Source {
 }
 
 /// The body of a request.
-pub(in crate::etcd) struct Inlet {
+pub(in crate::etcd) struct RequestReader {
     body: Option<Source>,
     dialect: Dialect,
     limits: RequestLimits,
     buffer: BytesMut,
-    scan: Scan,
+    scanner: JsonScanner,
     /// The most bytes that may wait in the buffer of a stream.
     buffer_bytes_max: usize,
-    share: Share,
+    reservation: Reservation,
 }
 
-impl Inlet {
+impl RequestReader {
     pub(in crate::etcd) fn new(
         body: Incoming,
         dialect: Dialect,
         limits: RequestLimits,
-        share: Share,
+        reservation: Reservation,
     ) -> Self {
         Self {
             body: Some(Source::Direct(body)),
             dialect,
             limits,
             buffer: BytesMut::new(),
-            scan: Scan::default(),
+            scanner: JsonScanner::default(),
             buffer_bytes_max: usize::MAX,
-            share,
+            reservation,
         }
     }
 
     /// The next message, or `None` when the client sends no more. Dropping the future loses none.
     pub(in crate::etcd) async fn next<M: Message>(&mut self) -> Result<Option<M>> {
-        self.share.resize(self.buffer.len())?;
+        self.reservation.resize(self.buffer.len())?;
         loop {
             if let Some(message) = self.buffered()? {
                 return Ok(Some(message));
@@ -86,11 +86,11 @@ impl Inlet {
         self.buffer_bytes_max = bytes_max;
     }
 
-    /// From now on, takes the frames of this stream even while nobody asks for a message. `room` pays for them.
-    pub(in crate::etcd) fn read_ahead(&mut self, room: &Room, brake: Option<Brake>) {
+    /// From now on, takes the frames of this stream even while nobody asks for a message. `memory_pool` pays for them.
+    pub(in crate::etcd) fn read_ahead(&mut self, pool: &MemoryPool, throttle: Option<Throttle>) {
         if let Some(Source::Direct(body)) = self.body.take_if(|it| matches!(it, Source::Direct(_)))
         {
-            self.body = Some(Source::Queued(Backlog::start(body, room.clone(), brake)));
+            self.body = Some(Source::Queued(Backlog::start(body, pool.clone(), throttle)));
         }
     }
 
@@ -102,9 +102,9 @@ impl Inlet {
         match body.next().await? {
             None => self.body = None,
             Some(data) => {
-                match self.share.grow(data.len()) {
+                match self.reservation.grow(data.len()) {
                     // Only after this failure does a client resume the other watchers of its stream.
-                    Err(Lack::Taken) if is_stream => return Err(TOO_FAR_AHEAD),
+                    Err(ReserveError::Exhausted) if is_stream => return Err(TOO_FAR_AHEAD),
                     grown => grown?,
                 }
                 self.buffer.extend_from_slice(&data);
@@ -116,7 +116,7 @@ impl Inlet {
     /// Drops what is left of a body in JSON. A client that is still sending would miss its refusal.
     async fn drain(&mut self) {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
-        self.share.force(0);
+        self.reservation.force(0);
         while self.dialect == Dialect::Json
             && read_bytes <= self.limits.json_bytes()
             && let Some(body) = &mut self.body
@@ -128,7 +128,10 @@ impl Inlet {
 
     /// The message of a call that has one. JSON may leave it out. It is decoded when the whole body is there, so a
     /// caller that keeps back the last byte holds no more than it has sent.
-    pub(in crate::etcd) async fn only<M: Message>(&mut self, decoder: &Decoder) -> Result<M> {
+    pub(in crate::etcd) async fn read_unary<M: Message>(
+        &mut self,
+        worker: &BodyWorker,
+    ) -> Result<M> {
         while self.body.is_some() {
             if let Err(failure) = self.receive().await {
                 self.drain().await;
@@ -149,17 +152,17 @@ impl Inlet {
             (self.dialect, self.limits, std::mem::take(&mut self.buffer));
         let separators = || buffer.iter().filter(|it| matches!(it, b',' | b'{')).count();
         let is_large = buffer.len() > SMALL_BYTES_MAX
-            || (dialect == Dialect::Json && separators() > ITEMS_HERE_MAX);
+            || (dialect == Dialect::Json && separators() > INLINE_ITEMS_MAX);
         let decode = move || {
-            let decoded = take_message(dialect, limits, &mut Scan::default(), &mut buffer)?;
+            let decoded = take_message(dialect, limits, &mut JsonScanner::default(), &mut buffer)?;
             match (buffer.trim_ascii().is_empty(), decoded) {
                 (true, decoded) => Ok(decoded.unwrap_or_default()),
                 (false, Some(_)) => Err(malformed("another one follows it")),
                 (false, None) => Err(malformed("it ends too early")),
             }
         };
-        let (message, items): (M, usize) = decoder.run(is_large, decode).await.ok_or(GONE)??;
-        self.share.grow(items * ITEM_BYTES)?;
+        let (message, items): (M, usize) = worker.run(is_large, decode).await.ok_or(GONE)??;
+        self.reservation.grow(items * ITEM_BYTES)?;
         Ok(message)
     }
 
@@ -176,7 +179,12 @@ impl Inlet {
 
     fn buffered<M: Message>(&mut self) -> Result<Option<M>> {
         let had_bytes = self.buffer.len();
-        let message = take_message(self.dialect, self.limits, &mut self.scan, &mut self.buffer)?;
+        let message = take_message(
+            self.dialect,
+            self.limits,
+            &mut self.scanner,
+            &mut self.buffer,
+        )?;
         // Otherwise the rest keeps the memory of the message for as long as the stream lives.
         if had_bytes - self.buffer.len() > SMALL_BYTES_MAX {
             self.buffer = BytesMut::from(&self.buffer[..]);
@@ -189,11 +197,11 @@ impl Inlet {
 fn take_message<M: Message>(
     dialect: Dialect,
     limits: RequestLimits,
-    scan: &mut Scan,
+    scanner: &mut JsonScanner,
     buffer: &mut BytesMut,
 ) -> Result<Option<(M, usize)>> {
     if dialect == Dialect::Json {
-        return scan
+        return scanner
             .take_object(buffer, limits)?
             .map(|(text, items)| Ok((parse(&text, limits)?, items)))
             .transpose();
@@ -265,7 +273,7 @@ fn parse<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
 
 /// Looks for the end of an object of JSON, and looks at no byte twice however slowly it comes.
 #[derive(Default)]
-struct Scan {
+struct JsonScanner {
     seen: usize,
     items: usize,
     depth: usize,
@@ -273,7 +281,7 @@ struct Scan {
     is_escaped: bool,
 }
 
-impl Scan {
+impl JsonScanner {
     /// Returns the object with about the number of its values.
     fn take_object(
         &mut self,
@@ -312,23 +320,26 @@ mod tests {
     #[test]
     fn objects_are_found_wherever_the_bytes_are_cut() {
         let objects = [r#"{"a": {"b": "}\"{\\"}}"#, "\n{}"];
-        let (mut scan, mut buffer, mut found) = (Scan::default(), BytesMut::new(), Vec::new());
+        let (mut scanner, mut buffer, mut found) =
+            (JsonScanner::default(), BytesMut::new(), Vec::new());
         for byte in objects.concat().bytes() {
             buffer.extend_from_slice(&[byte]);
             found.extend(
-                scan.take_object(&mut buffer, LIMITS)
+                scanner
+                    .take_object(&mut buffer, LIMITS)
                     .unwrap()
                     .map(|it| it.0),
             );
         }
         assert_eq!(found, objects);
         assert!(
-            scan.take_object(&mut BytesMut::from("[1]"), LIMITS)
+            scanner
+                .take_object(&mut BytesMut::from("[1]"), LIMITS)
                 .is_err()
         );
         let many = format!(r#"{{"compare": [{}"#, "{},".repeat(LIMITS.items()));
         assert_eq!(
-            Scan::default().take_object(&mut many.as_str().into(), LIMITS),
+            JsonScanner::default().take_object(&mut many.as_str().into(), LIMITS),
             Err(TOO_MANY_OPERATIONS)
         );
     }

@@ -3,7 +3,7 @@
 //! The HTTP/2 library flushes after each answer above a kilobyte. So its flushes are put off until it has nothing more
 //! to do.
 
-use crate::etcd::limits::{GATHERED_BYTES_MAX, WIDE_GATHERED_BYTES_MAX, WIDE_GATHERINGS_MAX};
+use crate::etcd::limits::{LARGE_WRITE_BUFFER_BYTES, LARGE_WRITE_BUFFERS_MAX, WRITE_BUFFER_BYTES};
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -13,36 +13,36 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A socket whose flushes wait. Only one task uses it, so its lock is always free.
-pub(in crate::etcd) struct Gathering<S>(Arc<Mutex<Buffered<S>>>);
+pub(in crate::etcd) struct CoalescingSocket<S>(Arc<Mutex<WriteBuffer<S>>>);
 
 /// The connections of this process that may gather more than usual.
-static WIDE: Semaphore = Semaphore::const_new(WIDE_GATHERINGS_MAX);
+static LARGE_BUFFERS: Semaphore = Semaphore::const_new(LARGE_WRITE_BUFFERS_MAX);
 
-struct Buffered<S> {
+struct WriteBuffer<S> {
     socket: S,
     bytes: Vec<u8>,
     /// How many of them the socket has taken.
     written: usize,
-    wide: Option<SemaphorePermit<'static>>,
+    large_permit: Option<SemaphorePermit<'static>>,
 }
 
-impl<S: AsyncWrite + Unpin> Buffered<S> {
+impl<S: AsyncWrite + Unpin> WriteBuffer<S> {
     fn poll_write(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        if self.wide.is_none() && self.bytes.len() + bytes.len() > GATHERED_BYTES_MAX {
-            self.wide = WIDE.try_acquire().ok();
+        if self.large_permit.is_none() && self.bytes.len() + bytes.len() > WRITE_BUFFER_BYTES {
+            self.large_permit = LARGE_BUFFERS.try_acquire().ok();
         }
         let limit = self
-            .wide
+            .large_permit
             .as_ref()
-            .map_or(GATHERED_BYTES_MAX, |_| WIDE_GATHERED_BYTES_MAX);
+            .map_or(WRITE_BUFFER_BYTES, |_| LARGE_WRITE_BUFFER_BYTES);
         if self.bytes.len() == limit {
             ready!(self.poll_drain(context))?;
         }
-        let room = limit - self.bytes.len();
-        self.bytes.reserve_exact(room);
+        let space = limit - self.bytes.len();
+        self.bytes.reserve_exact(space);
         self.bytes
-            .extend_from_slice(&bytes[..bytes.len().min(room)]);
-        Poll::Ready(Ok(bytes.len().min(room)))
+            .extend_from_slice(&bytes[..bytes.len().min(space)]);
+        Poll::Ready(Ok(bytes.len().min(space)))
     }
 
     fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -61,7 +61,7 @@ impl<S: AsyncWrite + Unpin> Buffered<S> {
 
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_drain(context))?;
-        if self.wide.take().is_some() {
+        if self.large_permit.take().is_some() {
             self.bytes = Vec::new();
         }
         Pin::new(&mut self.socket).poll_flush(context)
@@ -69,19 +69,19 @@ impl<S: AsyncWrite + Unpin> Buffered<S> {
 }
 
 /// Runs a conversation on a socket, and flushes whenever that waits or ends. `None` if the socket fails first.
-pub(in crate::etcd) async fn gather<S: AsyncWrite + Unpin, F: Future>(
+pub(in crate::etcd) async fn coalesce_writes<S: AsyncWrite + Unpin, F: Future>(
     socket: S,
-    converse: impl FnOnce(Gathering<S>) -> F,
+    serve: impl FnOnce(CoalescingSocket<S>) -> F,
 ) -> Option<F::Output> {
-    let own = Gathering(Arc::new(Mutex::new(Buffered {
+    let own = CoalescingSocket(Arc::new(Mutex::new(WriteBuffer {
         socket,
         bytes: Vec::new(),
         written: 0,
-        wide: None,
+        large_permit: None,
     })));
-    let mut conversation = pin!(converse(Gathering(Arc::clone(&own.0))));
+    let mut serving = pin!(serve(CoalescingSocket(Arc::clone(&own.0))));
     poll_fn(|context| {
-        let ended = conversation.as_mut().poll(context).map(Some);
+        let ended = serving.as_mut().poll(context).map(Some);
         match own.socket().poll_flush(context) {
             Poll::Ready(Err(_)) if ended.is_pending() => Poll::Ready(None),
             // A client that reads nothing must not keep a connection whose conversation is over.
@@ -91,13 +91,13 @@ pub(in crate::etcd) async fn gather<S: AsyncWrite + Unpin, F: Future>(
     .await
 }
 
-impl<S> Gathering<S> {
-    fn socket(&self) -> MutexGuard<'_, Buffered<S>> {
+impl<S> CoalescingSocket<S> {
+    fn socket(&self) -> MutexGuard<'_, WriteBuffer<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for CoalescingSocket<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -107,7 +107,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingSocket<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -158,7 +158,7 @@ mod tests {
     #[tokio::test]
     async fn the_answers_of_one_turn_leave_in_one_write() {
         let writes = Mutex::default();
-        gather(Writes(&writes), async |mut socket| {
+        coalesce_writes(Writes(&writes), async |mut socket| {
             for count in [3, 1, 40] {
                 yield_now().await;
                 for _ in 0..count {

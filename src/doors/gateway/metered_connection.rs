@@ -4,7 +4,7 @@
 //! Without room a large message waits. To refuse it would end the session, and its locks.
 
 use super::limits::{BODY_BYTES_MAX, SMALL_BYTES_MAX};
-use crate::room::Share;
+use crate::memory_pool::Reservation;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use std::io;
@@ -17,20 +17,20 @@ use tokio::time::{Sleep, sleep};
 /// The pause between two looks for room.
 const RETRY: Duration = Duration::from_millis(50);
 
-pub(super) struct Metered {
+pub(super) struct MeteredConnection {
     connection: TokioIo<Upgraded>,
-    share: Share,
+    reservation: Reservation,
     largest_bytes: usize,
     /// What was read since the last whole message.
     read_bytes: usize,
     waiting: Option<Pin<Box<Sleep>>>,
 }
 
-impl Metered {
-    pub(super) fn new(connection: Upgraded, share: Share) -> Self {
+impl MeteredConnection {
+    pub(super) fn new(connection: Upgraded, reservation: Reservation) -> Self {
         Self {
             connection: TokioIo::new(connection),
-            share,
+            reservation,
             largest_bytes: 0,
             read_bytes: 0,
             waiting: None,
@@ -41,7 +41,7 @@ impl Metered {
     pub(super) fn on_message(&mut self, bytes: usize) {
         self.largest_bytes = self.largest_bytes.max(bytes);
         self.read_bytes = 0;
-        self.share.force(self.largest_bytes);
+        self.reservation.force(self.largest_bytes);
     }
 
     /// Is it the gateway that does not read?
@@ -50,7 +50,7 @@ impl Metered {
     }
 }
 
-impl AsyncRead for Metered {
+impl AsyncRead for MeteredConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -58,7 +58,7 @@ impl AsyncRead for Metered {
     ) -> Poll<io::Result<()>> {
         // It pays for the largest message at once. Otherwise many half messages could wait for each other.
         while self.read_bytes > SMALL_BYTES_MAX.max(self.largest_bytes)
-            && self.share.resize(BODY_BYTES_MAX).is_err()
+            && self.reservation.resize(BODY_BYTES_MAX).is_err()
         {
             ready!(
                 self.waiting
@@ -76,7 +76,7 @@ impl AsyncRead for Metered {
     }
 }
 
-impl AsyncWrite for Metered {
+impl AsyncWrite for MeteredConnection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -3,10 +3,10 @@
 //! A put must not take effect long after its caller has left. So the command is then cancelled, and if that succeeds,
 //! the other puts are sent alone.
 
-use super::acting::{Acting, Credential};
 use super::failure::{Failure, GONE, Result};
-use super::limits::{JOINED_PUT_BYTES_MAX, JOINED_PUTS_GRACE};
+use super::limits::{BATCHED_PUT_BYTES_MAX, PUT_BATCH_GRACE};
 use super::protocol::messages::PutRequest;
+use super::store_access::{Credential, StoreAccess};
 use futures_util::future::select_all;
 use margay_client::clock::now_ns;
 use margay_client::{ClientError, Fate, Refusal, Session, SubmitError};
@@ -17,27 +17,27 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 /// What became of a put.
-pub(super) enum Joined {
+pub(super) enum BatchOutcome {
     /// Its revision, or its failure.
     Answered(Result<u64>),
     /// It was not applied, and must be sent alone. So much of its time is spent.
     Alone(Duration),
 }
 
-struct Waiting {
+struct PendingPut {
     credential: Credential,
     request: PutRequest,
-    answer: oneshot::Sender<Joined>,
+    answer: oneshot::Sender<BatchOutcome>,
 }
 
 type Revisions = std::result::Result<Vec<std::result::Result<u64, Refused>>, Refused>;
 
 /// The puts of this turn.
 #[derive(Default)]
-pub(super) struct Puts(Mutex<Vec<Waiting>>);
+pub(super) struct PutBatch(Mutex<Vec<PendingPut>>);
 
-impl Puts {
-    fn waiting(&self) -> MutexGuard<'_, Vec<Waiting>> {
+impl PutBatch {
+    fn waiting(&self) -> MutexGuard<'_, Vec<PendingPut>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -51,18 +51,22 @@ pub(super) fn translate(request: &PutRequest) -> Put<'_> {
 }
 
 /// Sends a valid put of this size with the others of this turn, if it allows that.
-pub(super) async fn join(acting: Acting<'_>, request: &PutRequest, bytes: usize) -> Joined {
+pub(super) async fn join_batch(
+    access: StoreAccess<'_>,
+    request: &PutRequest,
+    bytes: usize,
+) -> BatchOutcome {
     // A user's right to a lease can take long to check, and a command of several puts cannot pause.
-    let is_quick =
-        bytes <= JOINED_PUT_BYTES_MAX && (request.lease == 0 || acting.caller == Caller::Anonymous);
-    let may_join = is_quick && !request.prev_kv && acting.store.joins_puts();
-    let Some(credential) = Credential::of(acting.caller).filter(|_| may_join) else {
-        return Joined::Alone(Duration::ZERO);
+    let is_quick = bytes <= BATCHED_PUT_BYTES_MAX
+        && (request.lease == 0 || access.caller == Caller::Anonymous);
+    let may_join = is_quick && !request.prev_kv && access.store.can_batch_puts();
+    let Some(credential) = Credential::of(access.caller).filter(|_| may_join) else {
+        return BatchOutcome::Alone(Duration::ZERO);
     };
-    let (sessions, (answer, answered)) = (acting.store.sessions(), oneshot::channel());
+    let (sessions, (answer, answered)) = (access.store.sessions(), oneshot::channel());
     let is_first = {
         let mut waiting = sessions.puts.waiting();
-        waiting.push(Waiting {
+        waiting.push(PendingPut {
             credential,
             request: request.clone(),
             answer,
@@ -83,18 +87,18 @@ pub(super) async fn join(acting: Acting<'_>, request: &PutRequest, bytes: usize)
             send(&sessions.writes, first).await;
         });
     }
-    answered.await.unwrap_or(Joined::Answered(Err(GONE)))
+    answered.await.unwrap_or(BatchOutcome::Answered(Err(GONE)))
 }
 
 /// Sends one command, and answers its puts.
-async fn send(writes: &Session<Kv>, mut puts: Vec<Waiting>) {
+async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
     let began_ns = now_ns();
     let failure: Option<Failure> = match commit(writes, &mut puts).await {
         Fate::Done(Ok(revisions)) => {
             for (put, revision) in puts.into_iter().zip(revisions) {
                 let _ = put
                     .answer
-                    .send(Joined::Answered(revision.map_err(Failure::from)));
+                    .send(BatchOutcome::Answered(revision.map_err(Failure::from)));
             }
             return;
         }
@@ -108,16 +112,16 @@ async fn send(writes: &Session<Kv>, mut puts: Vec<Waiting>) {
     };
     let spent = Duration::from_nanos(now_ns() - began_ns);
     for put in puts {
-        let joined = failure
-            .clone()
-            .map_or(Joined::Alone(spent), |it| Joined::Answered(Err(it)));
-        let _ = put.answer.send(joined);
+        let outcome = failure.clone().map_or(BatchOutcome::Alone(spent), |it| {
+            BatchOutcome::Answered(Err(it))
+        });
+        let _ = put.answer.send(outcome);
     }
 }
 
-async fn commit(writes: &Session<Kv>, puts: &mut Vec<Waiting>) -> Fate<Revisions> {
+async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisions> {
     // The command gets a whole timeout of its own, so the puts must not have waited long for their session.
-    let Ok(Ok(session)) = timeout(JOINED_PUTS_GRACE, writes.opened()).await else {
+    let Ok(Ok(session)) = timeout(PUT_BATCH_GRACE, writes.opened()).await else {
         return Fate::NotSent(SubmitError::NotOpen.into());
     };
     puts.retain(|it| !it.answer.is_closed());
@@ -129,7 +133,7 @@ async fn commit(writes: &Session<Kv>, puts: &mut Vec<Waiting>) -> Fate<Revisions
         .map(|it| (it.credential.caller(), translate(&it.request)));
     let mut call = session.call(&PutAs(all.collect()));
     let caller_left = async {
-        sleep(JOINED_PUTS_GRACE).await;
+        sleep(PUT_BATCH_GRACE).await;
         select_all(puts.iter_mut().map(|it| Box::pin(it.answer.closed()))).await;
     };
     let fate = tokio::select! {

@@ -1,6 +1,6 @@
 //! Whether the cluster can count on the replica that the node of a door has of the store.
 
-use super::list::Place;
+use super::door_list::ReplicaLocation;
 use margay_client::clock::now_ns;
 use margay_client::operator::{Deadline, Line};
 use margay_types::{GroupId, Index, NodeId};
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 /// A replica that needs longer for what its leader had applied is behind. A busy one nearly always lacks something.
 const LAG_NS_MAX: u64 = 3_000_000_000;
-const PATIENCE: Duration = Duration::from_nanos(LAG_NS_MAX);
+const STATUS_TIMEOUT: Duration = Duration::from_nanos(LAG_NS_MAX);
 
 /// With these codes, a replica has forgotten, has another history, is damaged, is rebuilt, or has left.
-const FLAWS: [u16; 5] = [204, 205, 210, 217, 235];
+const UNHEALTHY_CODES: [u16; 5] = [204, 205, 210, 217, 235];
 const NODE_STOPPING: u16 = 218;
 
 /// The result of a look.
@@ -34,7 +34,7 @@ impl Default for ReplicaView {
 }
 
 #[derive(Default)]
-pub(super) struct Replica {
+pub(super) struct ReplicaMonitor {
     line: Option<Line>,
     group: Option<GroupId>,
     progress: Progress,
@@ -42,14 +42,14 @@ pub(super) struct Replica {
     leader_changes: u64,
 }
 
-impl Replica {
+impl ReplicaMonitor {
     /// `leaders_index` was applied by the leader of the group a moment ago.
-    pub(super) fn look(
+    pub(super) fn poll(
         &mut self,
-        place: Option<Place>,
+        location: Option<ReplicaLocation>,
         (group, leaders_index): (GroupId, Option<Index>),
     ) -> ReplicaView {
-        let asked = self.ask(place, group);
+        let asked = self.ask(location, group);
         let status = asked.as_ref().ok().cloned().flatten();
         if status.is_none() || self.group.replace(group) != Some(group) {
             self.progress = Progress::default();
@@ -70,30 +70,38 @@ impl Replica {
     }
 
     /// The replica if it is fit, and `None` if the node needs none.
-    fn ask(&mut self, place: Option<Place>, group: GroupId) -> Result<Option<GroupStatus>, String> {
-        let place = place.ok_or("its node is not in the cluster")?;
-        self.line.take_if(|it| it.address() != place.address);
-        let line = self.line.get_or_insert_with(|| Line::to(place.address));
+    fn ask(
+        &mut self,
+        location: Option<ReplicaLocation>,
+        group: GroupId,
+    ) -> Result<Option<GroupStatus>, String> {
+        let location = location.ok_or("its node is not in the cluster")?;
+        self.line.take_if(|it| it.address() != location.address);
+        let line = self.line.get_or_insert_with(|| Line::to(location.address));
         let asked = StatusRequest {
             from_group: group,
             groups_max: 1,
         };
-        let status = line.ask(&asked, Deadline::after(PATIENCE));
+        let status = line.ask(&asked, Deadline::after(STATUS_TIMEOUT));
         let status = status.map_err(|error| format!("its node does not answer: {error}"))?;
-        if !matches!(status.formation, Formation::Member { node, .. } if node == place.node) {
+        if !matches!(status.formation, Formation::Member { node, .. } if node == location.node) {
             return Err("another node has the address of its own".to_owned());
         }
-        let is_flaw = |it: &&HealthReason| {
-            it.code == NODE_STOPPING || (it.group == Some(group) && FLAWS.contains(&it.code))
+        let is_unhealthy = |it: &&HealthReason| {
+            it.code == NODE_STOPPING
+                || (it.group == Some(group) && UNHEALTHY_CODES.contains(&it.code))
         };
-        if let Some(flaw) = status.health.iter().find(is_flaw) {
-            return Err(format!("its node reports M{}: {}", flaw.code, flaw.text));
+        if let Some(reason) = status.health.iter().find(is_unhealthy) {
+            return Err(format!(
+                "its node reports M{}: {}",
+                reason.code, reason.text
+            ));
         }
         match status.groups.into_iter().find(|it| it.group == group) {
             Some(own) if own.role == ReplicaRole::Inactive || own.stopped.is_some() => {
                 Err("the replica of its node does not run".to_owned())
             }
-            None if place.is_member => Err("its node lacks its replica".to_owned()),
+            None if location.is_member => Err("its node lacks its replica".to_owned()),
             own => Ok(own),
         }
     }

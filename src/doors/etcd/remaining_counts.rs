@@ -13,17 +13,17 @@ const REMAINDERS_MAX: usize = 128;
 const BOUND_BYTES_MAX: usize = 2 << 10;
 
 #[derive(Default)]
-pub(super) struct Remainders(Mutex<VecDeque<Remainder>>);
+pub(super) struct RemainingCounts(Mutex<VecDeque<RemainingCount>>);
 
-struct Remainder {
+struct RemainingCount {
     state: Position,
     start: Vec<u8>,
     end: Vec<u8>,
     count: u64,
 }
 
-impl Remainders {
-    fn all(&self) -> MutexGuard<'_, VecDeque<Remainder>> {
+impl RemainingCounts {
+    fn all(&self) -> MutexGuard<'_, VecDeque<RemainingCount>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -32,7 +32,7 @@ impl Remainders {
         if last.len() + end.len() <= BOUND_BYTES_MAX {
             let (start, end, mut all) = ([last, &[0]].concat(), end.to_vec(), self.all());
             all.truncate(REMAINDERS_MAX - 1);
-            all.push_front(Remainder {
+            all.push_front(RemainingCount {
                 state,
                 start,
                 end,
@@ -42,7 +42,8 @@ impl Remainders {
     }
 
     pub(super) fn find(&self, state: Position, start: &[u8], end: &[u8]) -> Option<u64> {
-        let is_meant = |it: &&Remainder| it.state == state && it.start == start && it.end == end;
+        let is_meant =
+            |it: &&RemainingCount| it.state == state && it.start == start && it.end == end;
         self.all().iter().find(is_meant).map(|it| it.count)
     }
 }
@@ -53,13 +54,14 @@ mod tests {
 
     #[test]
     fn only_the_very_next_page_of_a_recent_list_is_known() {
-        let (remainders, [state, other]) = (Remainders::default(), [5, 6].map(Position::after));
-        remainders.note(state, b"a", b"z", 7);
-        assert_eq!(remainders.find(state, b"a\0", b"z"), Some(7));
-        assert_eq!(remainders.find(other, b"a\0", b"z"), None);
-        assert_eq!(remainders.find(state, b"a", b"z"), None);
-        assert_eq!(remainders.find(state, b"a\0", b"y"), None);
-        (0..REMAINDERS_MAX).for_each(|_| remainders.note(other, b"a", b"z", 1));
-        assert_eq!(remainders.find(state, b"a\0", b"z"), None);
+        let (remaining_counts, [state, other]) =
+            (RemainingCounts::default(), [5, 6].map(Position::after));
+        remaining_counts.note(state, b"a", b"z", 7);
+        assert_eq!(remaining_counts.find(state, b"a\0", b"z"), Some(7));
+        assert_eq!(remaining_counts.find(other, b"a\0", b"z"), None);
+        assert_eq!(remaining_counts.find(state, b"a", b"z"), None);
+        assert_eq!(remaining_counts.find(state, b"a\0", b"y"), None);
+        (0..REMAINDERS_MAX).for_each(|_| remaining_counts.note(other, b"a", b"z", 1));
+        assert_eq!(remaining_counts.find(state, b"a\0", b"z"), None);
     }
 }

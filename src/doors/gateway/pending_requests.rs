@@ -1,6 +1,6 @@
 //! The requests of a WebSocket that are under way, and the order in which their answers leave.
 
-use super::outcome::Received;
+use super::outcome::EncodedOutcome;
 use futures_util::future::BoxFuture;
 use margay_json::Kind;
 
@@ -9,22 +9,22 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 /// The id of a request as JSON, the size of its message, and what became of it.
-pub(super) type Answer = (String, usize, Received);
+pub(super) type Answer = (String, usize, EncodedOutcome);
 
 /// Where an answer stands in the log. At one index, the command comes first, then its events, and then queries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct AnswerPosition {
     index: u64,
     is_query: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Unanswered {
+pub(super) struct PendingRequests {
     commands: VecDeque<BoxFuture<'static, Answer>>,
     queries: Vec<BoxFuture<'static, Answer>>,
 }
 
-impl Place {
+impl AnswerPosition {
     /// A request that has failed stands before all.
     fn of((_, _, outcome): &Answer) -> Self {
         outcome.as_ref().map_or(Self::default(), |done| Self {
@@ -39,7 +39,7 @@ impl Place {
     }
 }
 
-impl Unanswered {
+impl PendingRequests {
     pub(super) fn len(&self) -> usize {
         self.commands.len() + self.queries.len()
     }
@@ -62,25 +62,25 @@ impl Unanswered {
 
     /// All answers that are there, in their order. Unlike a stream of futures, it never says `Pending` only to be
     /// fair, which would let a later event overtake an answer.
-    pub(super) async fn ready(&mut self) -> Vec<(Place, Answer)> {
+    pub(super) async fn ready(&mut self) -> Vec<(AnswerPosition, Answer)> {
         poll_fn(|context| {
-            let (mut answers, mut place) = (Vec::new(), Place::default());
+            let (mut answers, mut position) = (Vec::new(), AnswerPosition::default());
             while let Some(Poll::Ready(answer)) =
                 (self.commands.front_mut()).map(|it| it.as_mut().poll(context))
             {
-                place = place.max(Place::of(&answer));
-                answers.push((place, answer));
+                position = position.max(AnswerPosition::of(&answer));
+                answers.push((position, answer));
                 self.commands.pop_front();
             }
             self.queries
                 .retain_mut(|query| match query.as_mut().poll(context) {
                     Poll::Ready(answer) => {
-                        answers.push((Place::of(&answer), answer));
+                        answers.push((AnswerPosition::of(&answer), answer));
                         false
                     }
                     Poll::Pending => true,
                 });
-            answers.sort_by_key(|(place, _)| *place);
+            answers.sort_by_key(|(position, _)| *position);
             match answers.is_empty() {
                 true => Poll::Pending,
                 false => Poll::Ready(answers),

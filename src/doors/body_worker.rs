@@ -8,12 +8,12 @@ use tokio::sync::oneshot;
 
 /// One body is worked on at a time, so only one is ever in its largest form.
 #[derive(Debug)]
-pub(crate) struct Decoder {
+pub(crate) struct BodyWorker {
     thread: Handle,
     _running: oneshot::Sender<()>,
 }
 
-impl Decoder {
+impl BodyWorker {
     pub(crate) fn start() -> io::Result<Self> {
         let (thread, running) = new_thread("decoding")?;
         Ok(Self {

@@ -10,10 +10,10 @@
 use super::limits::{CONNECTIONS_MAX, OUTPUT_BYTES_MAX, SOCKETS_MAX, UNREAD_BYTES_MIN};
 use super::outcome::{Cause, Failure};
 use crate::Budget;
-use crate::decoding::Decoder;
+use crate::body_worker::BodyWorker;
 use crate::full_nodes::FullNodes;
-use crate::listening::Places;
-use crate::room::{Room, Share};
+use crate::listening::ConnectionSlots;
+use crate::memory_pool::{MemoryPool, Reservation};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -24,12 +24,12 @@ use tokio::time::timeout;
 /// A request is in memory as JSON, encoded, and in the client's frame. An answer is there as often.
 const COPIES: usize = 3;
 
-pub(super) struct Allowance {
+pub(super) struct Capacity {
     budget: Budget,
-    pub(super) places: Arc<Places>,
-    pub(super) decoder: Decoder,
+    pub(super) slots: Arc<ConnectionSlots>,
+    pub(super) worker: BodyWorker,
     pub(super) full_nodes: FullNodes,
-    pub(super) room: Room,
+    pub(super) pool: MemoryPool,
     /// A POST waits for its leave to ask or to take, and a WebSocket for its leave to fetch the items of a take. The
     /// answer is taken at once, so no slow reader can keep one.
     pub(super) posted_queries: Semaphore,
@@ -40,16 +40,16 @@ pub(super) struct Allowance {
     pub(super) unread_bytes_max: Arc<AtomicUsize>,
 }
 
-impl Allowance {
+impl Capacity {
     pub(super) fn new(budget: Budget, endpoints: &str) -> io::Result<Self> {
         let queries = budget.bytes() / 16 / OUTPUT_BYTES_MAX;
         let sockets_max = SOCKETS_MAX.min(budget.bytes() / 2 / OUTPUT_BYTES_MAX);
         Ok(Self {
             budget,
-            places: Places::new(budget.connections(CONNECTIONS_MAX, 1)),
-            decoder: Decoder::start()?,
+            slots: ConnectionSlots::new(budget.connections(CONNECTIONS_MAX, 1)),
+            worker: BodyWorker::start()?,
             full_nodes: FullNodes::new(endpoints),
-            room: Room::new(budget.bytes() / 8 * 3),
+            pool: MemoryPool::new(budget.bytes() / 8 * 3),
             posted_queries: Semaphore::new(queries),
             socket_queries: Arc::new(Semaphore::new(queries)),
             sockets: Arc::new(Semaphore::new(sockets_max)),
@@ -59,23 +59,23 @@ impl Allowance {
     }
 
     /// A share for a request or an answer.
-    pub(super) fn share(&self) -> Share {
-        self.room.share_of_copies(COPIES)
+    pub(super) fn reserve(&self) -> Reservation {
+        self.pool.reserve_copies(COPIES)
     }
 
-    pub(super) async fn leave_to_post(
+    pub(super) async fn acquire_post_permit(
         &self,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<SemaphorePermit<'_>, Failure> {
-        let leave = timeout(patience, self.posted_queries.acquire()).await;
-        let leave = leave.ok().and_then(Result::ok);
-        leave.ok_or_else(|| Cause::Unavailable.because("too many queries are under way"))
+        let permit = timeout(wait_max, self.posted_queries.acquire()).await;
+        let permit = permit.ok().and_then(Result::ok);
+        permit.ok_or_else(|| Cause::Unavailable.because("too many queries are under way"))
     }
 
-    pub(super) fn place_for_socket(&self) -> Result<OwnedSemaphorePermit, Failure> {
-        let place = Arc::clone(&self.sockets).try_acquire_owned();
+    pub(super) fn acquire_socket_slot(&self) -> Result<OwnedSemaphorePermit, Failure> {
+        let slot = Arc::clone(&self.sockets).try_acquire_owned();
         self.divide_events();
-        place.map_err(|_| {
+        slot.map_err(|_| {
             Cause::Unavailable.because(format!("the gateway has {} WebSockets", self.sockets_max))
         })
     }
@@ -103,7 +103,7 @@ impl Allowance {
             (
                 "buffered_bytes",
                 "Memory of large requests and answers",
-                self.room.used_bytes(),
+                self.pool.used_bytes(),
             ),
             (
                 "budget_bytes",
@@ -111,6 +111,6 @@ impl Allowance {
                 self.budget.bytes(),
             ),
         ];
-        [&own[..], &self.places.counts()].concat()
+        [&own[..], &self.slots.counts()].concat()
     }
 }

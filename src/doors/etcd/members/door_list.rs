@@ -11,34 +11,34 @@ use std::net::IpAddr;
 use std::thread;
 use std::time::Duration;
 
-const MAP_PATIENCE: Duration = Duration::from_secs(5);
-const NODE_PATIENCE: Duration = Duration::from_secs(2);
+const MAP_TIMEOUT: Duration = Duration::from_secs(5);
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
-pub(super) struct List {
+pub(super) struct DoorList {
     map: Map,
     keyspace: String,
     /// The last answer of each node: the URL of its door, if it has one for `keyspace`.
-    told: BTreeMap<NodeId, Option<String>>,
+    door_urls: BTreeMap<NodeId, Option<String>>,
 }
 
 /// Where a node is, and whether it should have a replica of a group.
-pub(super) struct Place {
+pub(super) struct ReplicaLocation {
     pub(super) node: NodeId,
     pub(super) address: String,
     pub(super) is_member: bool,
 }
 
-impl List {
+impl DoorList {
     pub(super) fn read(own: NodeId, endpoints: &[String], keyspace: &str) -> Result<Self, String> {
-        let map = ask_cluster(endpoints, &MapRequest, Deadline::after(MAP_PATIENCE));
+        let map = ask_cluster(endpoints, &MapRequest, Deadline::after(MAP_TIMEOUT));
         let mut list = Self {
             map: map.map_err(|error| error.to_string())?,
             keyspace: keyspace.to_owned(),
-            told: BTreeMap::new(),
+            door_urls: BTreeMap::new(),
         };
         list.ask_nodes();
-        match list.told.get(&own) {
+        match list.door_urls.get(&own) {
             Some(Some(_)) => Ok(list),
             Some(None) => Err(format!("node {own} has no `etcd.listen`")),
             None => Err(format!("node {own} does not answer")),
@@ -48,7 +48,7 @@ impl List {
     pub(super) fn refresh(&mut self, own: NodeId, endpoints: &[String]) {
         let own = self.map.node(own).map(|it| it.address.clone());
         let asked: Vec<String> = own.into_iter().chain(endpoints.iter().cloned()).collect();
-        let map = ask_cluster(&asked, &MapRequest, Deadline::after(MAP_PATIENCE));
+        let map = ask_cluster(&asked, &MapRequest, Deadline::after(MAP_TIMEOUT));
         if let Some(map) = map.ok().filter(|it| it.cluster == self.map.cluster) {
             self.map = map;
         }
@@ -56,14 +56,14 @@ impl List {
     }
 
     fn ask_nodes(&mut self) {
-        let deadline = Deadline::after(NODE_PATIENCE);
+        let deadline = Deadline::after(NODE_TIMEOUT);
         let keyspace = &self.keyspace;
         let door_of =
             |node: &MapNode| Some((node.node, door_url(&node.address, keyspace, deadline).ok()?));
         thread::scope(|scope| {
             let start = |node| thread::Builder::new().spawn_scoped(scope, move || door_of(node));
             let asking = Vec::from_iter(self.map.nodes.iter().flat_map(start));
-            self.told
+            self.door_urls
                 .extend(asking.into_iter().filter_map(|it| it.join().ok()?));
         });
     }
@@ -72,8 +72,8 @@ impl List {
         &self.map
     }
 
-    pub(super) fn place_of(&self, node: NodeId, group: GroupId) -> Option<Place> {
-        Some(Place {
+    pub(super) fn location_of(&self, node: NodeId, group: GroupId) -> Option<ReplicaLocation> {
+        Some(ReplicaLocation {
             node,
             address: self.map.node(node)?.address.clone(),
             is_member: (self.map.group(group)).is_some_and(|it| it.members.contains(&node)),
@@ -81,21 +81,21 @@ impl List {
     }
 
     /// The members of a group that are not among [`Self::doors`].
-    pub(super) fn unlisted(&self, own: NodeId, group: GroupId) -> Vec<Place> {
+    pub(super) fn unlisted(&self, own: NodeId, group: GroupId) -> Vec<ReplicaLocation> {
         let members = self.map.group(group).into_iter().flat_map(|it| &it.members);
         let unlisted = members.filter(|node| !self.doors(own).any(|it| it.0 == **node));
         unlisted
-            .filter_map(|it| self.place_of(*it, group))
+            .filter_map(|it| self.location_of(*it, group))
             .collect()
     }
 
     /// Each node with a door that a client of this one can reach, with its name and that URL.
     pub(super) fn doors(&self, own: NodeId) -> impl Iterator<Item = (NodeId, &str, String)> {
-        let model = self.map.node(own).zip(self.told.get(&own));
+        let model = self.map.node(own).zip(self.door_urls.get(&own));
         self.map.nodes.iter().filter_map(move |node| {
-            let url = match (self.told.get(&node.node), model) {
-                (Some(told), _) => told.clone()?,
-                (None, Some((own, url))) => guess(url.as_ref()?, &own.address, &node.address),
+            let url = match (self.door_urls.get(&node.node), model) {
+                (Some(reported), _) => reported.clone()?,
+                (None, Some((own, url))) => guess_url(url.as_ref()?, &own.address, &node.address),
                 (None, None) => return None,
             };
             let (host, _) = split(&node.address);
@@ -130,7 +130,7 @@ fn door_url(
 
 /// The URL of a node that has never answered, if it has the settings of this one. On one host, its ports are as far
 /// apart.
-fn guess(own_url: &str, own_address: &str, address: &str) -> String {
+fn guess_url(own_url: &str, own_address: &str, address: &str) -> String {
     let (scheme, _) = own_url.split_once("://").unwrap_or_default();
     let port = (split(own_url).1).wrapping_add(split(address).1.wrapping_sub(split(own_address).1));
     format!("{scheme}://:{port}")
@@ -170,19 +170,19 @@ mod tests {
             keyspaces: Vec::new(),
             groups: Vec::new(),
         };
-        let told = [
+        let door_urls = [
             Some("https://:2379"),
             Some("https://b:99"),
             None,
             Some("http://127.0.0.1:2379"),
         ];
-        let told = (1..)
-            .zip(told)
+        let door_urls = (1..)
+            .zip(door_urls)
             .map(|(it, url)| (NodeId::new(it), url.map(str::to_owned)));
-        let list = List {
+        let list = DoorList {
             map,
             keyspace: "etcd".to_owned(),
-            told: told.collect(),
+            door_urls: door_urls.collect(),
         };
         let urls = Vec::from_iter(list.doors(NodeId::new(1)).map(|it| it.2));
         assert_eq!(urls, ["https://n1:2379", "https://b:99", "https://n5:2379"]);

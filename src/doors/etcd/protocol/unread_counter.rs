@@ -11,17 +11,17 @@ const OWN_BYTES_MAX: usize = 64 << 10;
 
 /// The unread bytes of one connection, and of all.
 #[derive(Clone, Debug, Default)]
-pub(in crate::etcd) struct Unread {
+pub(in crate::etcd) struct UnreadCounter {
     own: Arc<AtomicUsize>,
     all: Arc<AtomicUsize>,
 }
 
 /// Bytes that count until the connection has let go of them.
-struct Counted(Bytes, Unread);
+struct CountedBytes(Bytes, UnreadCounter);
 
-impl Unread {
+impl UnreadCounter {
     /// The count of another connection.
-    pub(in crate::etcd) fn sibling(&self) -> Self {
+    pub(in crate::etcd) fn for_new_connection(&self) -> Self {
         Self {
             own: Arc::default(),
             all: Arc::clone(&self.all),
@@ -44,17 +44,17 @@ impl Unread {
         for count in [&self.own, &self.all] {
             count.fetch_add(bytes.len(), Relaxed);
         }
-        Bytes::from_owner(Counted(bytes, self.clone()))
+        Bytes::from_owner(CountedBytes(bytes, self.clone()))
     }
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for CountedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedBytes {
     fn drop(&mut self) {
         for count in [&self.1.own, &self.1.all] {
             count.fetch_sub(self.0.len(), Relaxed);
@@ -68,12 +68,12 @@ mod tests {
 
     #[test]
     fn only_the_connection_that_does_not_read_is_refused() {
-        let slow = Unread::default();
+        let slow = UnreadCounter::default();
         let answers: Vec<Bytes> = (0..10)
             .map(|_| slow.count(vec![0; 30_000].into()))
             .collect();
         assert!(slow.allows_call(300_000) && !slow.allows_call(299_999));
-        assert!(slow.sibling().allows_call(0));
+        assert!(slow.for_new_connection().allows_call(0));
         drop(answers);
         assert_eq!(slow.all_bytes(), 0);
     }

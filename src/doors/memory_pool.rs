@@ -8,19 +8,19 @@ use tokio::sync::Notify;
 /// calls bounds these.
 pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
 /// No request or answer is larger, whatever the budget is. Clients of gRPC take less than 2 GiB.
-pub(crate) const SHARE_BYTES_MAX: usize = 2_047 << 20;
+pub(crate) const RESERVATION_BYTES_MAX: usize = 2_047 << 20;
 
 /// Why a share cannot grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lack {
+pub(crate) enum ReserveError {
     /// It would not fit into the empty room.
     TooLarge,
     /// Others have the room.
-    Taken,
+    Exhausted,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Room(Arc<Shared>);
+pub(crate) struct MemoryPool(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -29,7 +29,7 @@ struct Shared {
     refused: Notify,
 }
 
-impl Room {
+impl MemoryPool {
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self(Arc::new(Shared {
             bytes_max,
@@ -40,18 +40,18 @@ impl Room {
 
     /// Waits until somebody lacks room.
     #[cfg(feature = "etcd")]
-    pub(crate) async fn wanted(&self) {
+    pub(crate) async fn await_contention(&self) {
         self.0.refused.notified().await;
     }
 
-    pub(crate) fn share(&self) -> Share {
-        self.share_of_copies(1)
+    pub(crate) fn reserve(&self) -> Reservation {
+        self.reserve_copies(1)
     }
 
     /// A share for bytes that will be in memory this many times at once: as they came, decoded, and encoded again.
-    pub(crate) fn share_of_copies(&self, copies: usize) -> Share {
-        Share {
-            room: self.clone(),
+    pub(crate) fn reserve_copies(&self, copies: usize) -> Reservation {
+        Reservation {
+            pool: self.clone(),
             bytes: 0,
             copies,
         }
@@ -68,45 +68,45 @@ impl Room {
 
 /// What one request or answer uses, until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Share {
-    room: Room,
+pub(crate) struct Reservation {
+    pool: MemoryPool,
     bytes: usize,
     copies: usize,
 }
 
-impl Share {
+impl Reservation {
     #[cfg(feature = "etcd")]
-    pub(crate) const fn room(&self) -> &Room {
-        &self.room
+    pub(crate) const fn pool(&self) -> &MemoryPool {
+        &self.pool
     }
 
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(crate) fn resize(&mut self, bytes: usize) -> Result<(), Lack> {
-        let (room, had, needs) = (&self.room.0, self.cost(self.bytes), self.cost(bytes));
+    pub(crate) fn resize(&mut self, bytes: usize) -> Result<(), ReserveError> {
+        let (shared, had, needs) = (&self.pool.0, self.cost(self.bytes), self.cost(bytes));
         if needs <= had {
             self.force(bytes);
             return Ok(());
         }
-        if bytes > SHARE_BYTES_MAX || needs > room.bytes_max {
-            return Err(Lack::TooLarge);
+        if bytes > RESERVATION_BYTES_MAX || needs > shared.bytes_max {
+            return Err(ReserveError::TooLarge);
         }
-        let next = |used: usize| Some(used - had + needs).filter(|it| *it <= room.bytes_max);
-        if room
+        let next = |used: usize| Some(used - had + needs).filter(|it| *it <= shared.bytes_max);
+        if shared
             .used_bytes
             .fetch_update(Relaxed, Relaxed, next)
             .is_err()
         {
-            room.refused.notify_waiters();
-            return Err(Lack::Taken);
+            shared.refused.notify_waiters();
+            return Err(ReserveError::Exhausted);
         }
         self.bytes = bytes;
         Ok(())
     }
 
-    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Lack> {
+    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), ReserveError> {
         self.resize(self.bytes.saturating_add(bytes))
     }
 
@@ -114,7 +114,7 @@ impl Share {
     pub(crate) fn force(&mut self, bytes: usize) {
         let (had, needs) = (self.cost(self.bytes), self.cost(bytes));
         if had != needs {
-            self.room
+            self.pool
                 .0
                 .used_bytes
                 .fetch_add(needs.wrapping_sub(had), Relaxed);
@@ -129,7 +129,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.force(0);
     }
@@ -141,19 +141,22 @@ mod tests {
 
     #[test]
     fn a_full_room_refuses_only_what_is_large() {
-        let room = Room::new(4 * SHARE_BYTES_MAX);
-        assert_eq!(room.share().grow(SHARE_BYTES_MAX + 1), Err(Lack::TooLarge));
+        let pool = MemoryPool::new(4 * RESERVATION_BYTES_MAX);
         assert_eq!(
-            room.share_of_copies(5).grow(SHARE_BYTES_MAX),
-            Err(Lack::TooLarge)
+            pool.reserve().grow(RESERVATION_BYTES_MAX + 1),
+            Err(ReserveError::TooLarge)
         );
-        let mut large = [(); 2].map(|()| room.share_of_copies(2));
-        for share in &mut large {
-            share.grow(SHARE_BYTES_MAX).unwrap();
+        assert_eq!(
+            pool.reserve_copies(5).grow(RESERVATION_BYTES_MAX),
+            Err(ReserveError::TooLarge)
+        );
+        let mut large = [(); 2].map(|()| pool.reserve_copies(2));
+        for reserve in &mut large {
+            reserve.grow(RESERVATION_BYTES_MAX).unwrap();
         }
-        assert_eq!(room.share().grow(1 << 20), Err(Lack::Taken));
-        assert_eq!(room.share().grow(SMALL_BYTES_MAX), Ok(()));
+        assert_eq!(pool.reserve().grow(1 << 20), Err(ReserveError::Exhausted));
+        assert_eq!(pool.reserve().grow(SMALL_BYTES_MAX), Ok(()));
         drop(large);
-        assert_eq!(room.used_bytes(), 0);
+        assert_eq!(pool.used_bytes(), 0);
     }
 }

@@ -7,27 +7,29 @@ use crate::roles::Principal;
 use margay_wire::admin::access::Role;
 
 /// A method that is not named here needs `write`, with which a client of the cluster could do the same.
-pub(super) fn demand(principal: &Principal, method: Method, keyspace: &str) -> Result<()> {
+pub(super) fn require_role(principal: &Principal, method: Method, keyspace: &str) -> Result<()> {
     let role = match method.name {
         // A file has the hashes of the passwords, which no reader gets.
-        "Snapshot" if principal.may_save() => Role::Backup,
+        "Snapshot" if principal.has_backup_role() => Role::Backup,
         "Check" | "MemberList" | "Status" | "Alarm" | "Authenticate" | "AuthStatus" => Role::Backup,
         "Range" | "RangeStream" | "Txn" | "Watch" | "LeaseTimeToLive" | "LeaseLeases"
         | "Leader" | "Observe" => Role::Read,
         "MoveLeader" => Role::Admin,
         _ => Role::Write,
     };
-    principal.demand(role, keyspace).map_err(|_| DENIED)
+    principal.require_role(role, keyspace).map_err(|_| DENIED)
 }
 
 /// A reader may send a transaction that writes in none of its branches.
-pub(super) fn demand_for_txn(
+pub(super) fn require_role_for_txn(
     principal: &Principal,
     txn: &TxnRequest,
     keyspace: &str,
 ) -> Result<()> {
     match writes(txn) {
-        true => principal.demand(Role::Write, keyspace).map_err(|_| DENIED),
+        true => principal
+            .require_role(Role::Write, keyspace)
+            .map_err(|_| DENIED),
         false => Ok(()),
     }
 }

@@ -43,17 +43,17 @@ impl Credential {
 
 /// The store, and for whom it is used.
 #[derive(Clone, Copy)]
-pub(super) struct Acting<'a> {
+pub(super) struct StoreAccess<'a> {
     pub(super) store: &'a Store,
     pub(super) caller: Caller<'a>,
 }
 
 /// The answer to a query, whether or not that has named its caller.
-pub(super) struct Answered<Q>(Bytes, PhantomData<fn() -> Q>);
+pub(super) struct QueryAnswer<Q>(Bytes, PhantomData<fn() -> Q>);
 
-impl<Q: Query<Kv>> Answered<Q> {
+impl<Q: Query<Kv>> QueryAnswer<Q> {
     /// A part of its value, without a copy. It keeps the whole answer in memory.
-    pub(super) fn share(&self, part: &[u8]) -> Bytes {
+    pub(super) fn slice(&self, part: &[u8]) -> Bytes {
         self.0.slice_ref(part)
     }
 
@@ -62,32 +62,32 @@ impl<Q: Query<Kv>> Answered<Q> {
     }
 }
 
-impl<Q: Query<Kv>> From<margay_client::Answered<Kv, Q>> for Answered<Q> {
+impl<Q: Query<Kv>> From<margay_client::Answered<Kv, Q>> for QueryAnswer<Q> {
     fn from(answer: margay_client::Answered<Kv, Q>) -> Self {
         Self(answer.into_reply().bytes.into(), PhantomData)
     }
 }
 
-impl Answered<Range<'_>> {
+impl QueryAnswer<Range<'_>> {
     /// Lets the answer outlive the keys that were asked for.
-    pub(super) fn detach(self) -> Answered<Range<'static>> {
-        Answered(self.0, PhantomData)
+    pub(super) fn detach(self) -> QueryAnswer<Range<'static>> {
+        QueryAnswer(self.0, PhantomData)
     }
 }
 
 /// Who answers a query.
 #[derive(Clone, Copy)]
-pub(super) enum Source<'a> {
+pub(super) enum ReadSource<'a> {
     /// The leader, in this session.
     Session(&'a Session<Kv>),
     /// Any replica, also one without a leader. It may be behind.
     Replica(&'a Session<Kv>),
 }
 
-impl Source<'_> {
+impl ReadSource<'_> {
     /// Asks for the newest state that it has.
-    pub(super) async fn ask<Q: Query<Kv>>(self, query: &Q) -> Result<Answered<Q>> {
-        Ok(Answered(
+    pub(super) async fn ask<Q: Query<Kv>>(self, query: &Q) -> Result<QueryAnswer<Q>> {
+        Ok(QueryAnswer(
             self.reply(query, QueryLevel::Linearizable).await?,
             PhantomData,
         ))
@@ -102,7 +102,7 @@ impl Source<'_> {
     }
 }
 
-impl<'a> Acting<'a> {
+impl<'a> StoreAccess<'a> {
     /// For the rest of a request whose rights were checked, and for the door's own work.
     pub(super) const fn as_owner(store: &'a Store) -> Self {
         Self {
@@ -125,10 +125,10 @@ impl<'a> Acting<'a> {
     /// The query must have the same answer with and without its caller.
     pub(super) async fn ask<Q: Query<Kv>>(
         self,
-        source: Source<'_>,
+        source: ReadSource<'_>,
         query: Q,
         level: QueryLevel,
-    ) -> Result<Answered<Q>>
+    ) -> Result<QueryAnswer<Q>>
     where
         As<'a, Q>: Query<Kv>,
     {
@@ -136,7 +136,7 @@ impl<'a> Acting<'a> {
             true => source.reply(&As(self.caller, query), level).await?,
             false => source.reply(&query, level).await?,
         };
-        Ok(Answered(reply, PhantomData))
+        Ok(QueryAnswer(reply, PhantomData))
     }
 
     /// Fails unless the caller may do this now. Returns the user, if the store has users.
@@ -154,12 +154,12 @@ impl<'a> Acting<'a> {
     }
 
     /// Under `--require-login`, fails unless the caller is a user. Operators need these calls most without a leader.
-    pub(super) async fn demand_login(self) -> Result<()> {
+    pub(super) async fn require_login(self) -> Result<()> {
         if self.store.settings.requires_login && self.store.takes_callers() {
             let sessions = self.store.sessions();
             let source = match self.store.situation() {
-                Some(_) => Source::Session(&sessions.reads),
-                None => Source::Replica(&sessions.replica),
+                Some(_) => ReadSource::Session(&sessions.reads),
+                None => ReadSource::Replica(&sessions.replica),
             };
             source
                 .ask(&As(self.caller, Authorize::Any))
@@ -170,8 +170,8 @@ impl<'a> Acting<'a> {
     }
 
     /// Fails unless version 3 is in force. The last look may be from before `upgrade finalize`.
-    pub(super) async fn demand_version_3(self) -> Result<()> {
-        match self.store.takes_callers() || self.store.look().await?.takes_callers {
+    pub(super) async fn require_version_3(self) -> Result<()> {
+        match self.store.takes_callers() || self.store.read_situation().await?.takes_callers {
             true => Ok(()),
             false => Err(NOT_FINALIZED),
         }

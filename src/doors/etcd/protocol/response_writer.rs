@@ -4,11 +4,11 @@
 //! stops reading. That of a JSON stream must go whole, and is taken back by closing the connection.
 
 use super::messages::RangeResponse;
-use super::{Dialect, Message, PREFIX_BYTES, Unread};
+use super::{Dialect, Message, PREFIX_BYTES, UnreadCounter};
 use crate::etcd::failure::{Failure, GONE, Result};
-use crate::etcd::limits::{CROWDED_STALL, SMALL_BYTES_MAX, STALL};
-use crate::listening::Busy;
-use crate::room::{Room, Share};
+use crate::etcd::limits::{CONTENDED_STALL_TIMEOUT, SMALL_BYTES_MAX, STALL_TIMEOUT};
+use crate::listening::CallGuard;
+use crate::memory_pool::{MemoryPool, Reservation};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -30,7 +30,7 @@ const JSON: &str = "application/json";
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// Larger messages are encoded by another thread, so that they hold up nobody.
-const ENCODED_HERE_BYTES_MAX: usize = 1 << 20;
+const INLINE_ENCODE_BYTES_MAX: usize = 1 << 20;
 
 /// A stream that is not read holds a few such frames, and no room pays for them.
 const QUEUED_BYTES_MAX: usize = 8 << 10;
@@ -46,14 +46,14 @@ pub(in crate::etcd) struct Body {
     has_trailers: bool,
     /// `None` ends it. If the sender goes without that, the client must not take what it has for whole.
     rest: Option<Receiver<Option<Frame<Bytes>>>>,
-    busy: Option<Busy>,
+    call_guard: Option<CallGuard>,
 }
 
 impl Body {
     /// Ties it to its connection, which is busy until its end.
-    pub(in crate::etcd) fn belong_to(&mut self, busy: Busy, unread: &Unread) {
+    pub(in crate::etcd) fn attach(&mut self, call_guard: CallGuard, unread: &UnreadCounter) {
         self.data = self.data.take().map(|it| unread.count(it));
-        self.busy = Some(busy);
+        self.call_guard = Some(call_guard);
     }
 }
 
@@ -130,18 +130,18 @@ pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<
     response
 }
 
-/// The response of a call with one message. `share` has paid for it.
+/// The response of a call with one message. `reserve` has paid for it.
 pub(in crate::etcd) fn answer<M: Message>(
     dialect: Dialect,
     message: M,
-    share: Share,
+    reservation: Reservation,
 ) -> Response<Body> {
     if message.encoded_len() > SMALL_BYTES_MAX {
-        let (mut outlet, response) = open(dialect, share.room(), None);
+        let (mut writer, response) = open(dialect, reservation.pool(), None);
         tokio::spawn(async move {
-            let sent = outlet.send(message).await;
-            drop(share);
-            outlet.end(sent).await;
+            let sent = writer.send(message).await;
+            drop(reservation);
+            writer.end(sent).await;
         });
         return response;
     }
@@ -159,35 +159,39 @@ pub(in crate::etcd) fn answer<M: Message>(
 /// The response of a call with any number of messages, which `room` pays for. `hang_up` closes its connection.
 pub(in crate::etcd) fn stream(
     dialect: Dialect,
-    room: &Room,
+    pool: &MemoryPool,
     hang_up: Arc<Notify>,
-) -> (Outlet, Response<Body>) {
-    open(dialect, room, Some(hang_up))
+) -> (ResponseWriter, Response<Body>) {
+    open(dialect, pool, Some(hang_up))
 }
 
-fn open(dialect: Dialect, room: &Room, hang_up: Option<Arc<Notify>>) -> (Outlet, Response<Body>) {
+fn open(
+    dialect: Dialect,
+    pool: &MemoryPool,
+    hang_up: Option<Arc<Notify>>,
+) -> (ResponseWriter, Response<Body>) {
     let (sender, receiver) = channel(2);
     let body = Body {
         rest: Some(receiver),
         ..Body::default()
     };
-    let outlet = Outlet {
+    let writer = ResponseWriter {
         sender,
         dialect,
-        room: room.clone(),
+        pool: pool.clone(),
         hang_up,
         is_in_message: false,
         queued: Vec::new(),
     };
     let content_type = if dialect == Dialect::Grpc { GRPC } else { JSON };
-    (outlet, response(StatusCode::OK, content_type, body))
+    (writer, response(StatusCode::OK, content_type, body))
 }
 
 /// Where the messages of a response go.
-pub(in crate::etcd) struct Outlet {
+pub(in crate::etcd) struct ResponseWriter {
     sender: Sender<Option<Frame<Bytes>>>,
     dialect: Dialect,
-    room: Room,
+    pool: MemoryPool,
     /// Only a stream has it.
     hang_up: Option<Arc<Notify>>,
     is_in_message: bool,
@@ -196,18 +200,18 @@ pub(in crate::etcd) struct Outlet {
 }
 
 /// Bytes that tell when the connection has let go of them.
-struct Tracked {
+struct TrackedBytes {
     bytes: Vec<u8>,
     _held: oneshot::Sender<()>,
 }
 
-impl AsRef<[u8]> for Tracked {
+impl AsRef<[u8]> for TrackedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Outlet {
+impl ResponseWriter {
     /// Waits until the connection has taken the message: for ever if it is small.
     pub(in crate::etcd) async fn send<M: Message>(&mut self, mut message: M) -> Result<()> {
         self.flush().await?;
@@ -224,7 +228,7 @@ impl Outlet {
             return self.put(Frame::data(encoded().into())).await;
         }
         self.is_in_message = true;
-        let encoded = match bytes > ENCODED_HERE_BYTES_MAX {
+        let encoded = match bytes > INLINE_ENCODE_BYTES_MAX {
             true => spawn_blocking(encoded).await.map_err(|_| GONE)?,
             false => encoded(),
         };
@@ -310,15 +314,16 @@ impl Outlet {
     }
 
     async fn put_piece(&self, piece: Vec<u8>) -> Result<()> {
-        self.patiently(1, self.put(Frame::data(piece.into()))).await
+        self.with_stall_timeout(1, self.put(Frame::data(piece.into())))
+            .await
     }
 
     async fn put_whole(&self, bytes: Vec<u8>) -> Result<()> {
         let pieces =
             u32::try_from(bytes.len().div_ceil(WHOLE_PIECE_BYTES)).expect("answers have a limit");
         let (held, released) = oneshot::channel();
-        let frame = Frame::data(Bytes::from_owner(Tracked { bytes, _held: held }));
-        self.patiently(pieces, async {
+        let frame = Frame::data(Bytes::from_owner(TrackedBytes { bytes, _held: held }));
+        self.with_stall_timeout(pieces, async {
             self.put(frame).await?;
             let _ = released.await;
             Ok(())
@@ -327,16 +332,20 @@ impl Outlet {
     }
 
     /// Gives the client the time for so many pieces.
-    async fn patiently(&self, pieces: u32, sent: impl Future<Output = Result<()>>) -> Result<()> {
-        let crowded = async {
-            sleep(CROWDED_STALL * pieces).await;
-            self.room.wanted().await;
+    async fn with_stall_timeout(
+        &self,
+        pieces: u32,
+        sent: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let contended = async {
+            sleep(CONTENDED_STALL_TIMEOUT * pieces).await;
+            self.pool.await_contention().await;
         };
         tokio::select! {
             biased;
             result = sent => result,
-            () = crowded => Err(GONE),
-            () = sleep(STALL), if self.hang_up.is_none() => Err(GONE),
+            () = contended => Err(GONE),
+            () = sleep(STALL_TIMEOUT), if self.hang_up.is_none() => Err(GONE),
         }
     }
 
@@ -362,7 +371,10 @@ impl Outlet {
         };
         let queued = self.take_queued();
         for frame in queued.into_iter().chain(last).map(Some).chain([None]) {
-            if !matches!(timeout(STALL, self.sender.send(frame)).await, Ok(Ok(()))) {
+            if !matches!(
+                timeout(STALL_TIMEOUT, self.sender.send(frame)).await,
+                Ok(Ok(()))
+            ) {
                 return;
             }
         }
@@ -433,55 +445,55 @@ mod tests {
     use http_body_util::BodyExt;
 
     /// A room, and a message with the share that fills it.
-    fn large() -> (Room, KeyValue, Share) {
-        let room = Room::new(500_000);
-        let mut share = room.share();
-        share.grow(500_000).unwrap();
+    fn large() -> (MemoryPool, KeyValue, Reservation) {
+        let pool = MemoryPool::new(500_000);
+        let mut reservation = pool.reserve();
+        reservation.grow(500_000).unwrap();
         let message = KeyValue {
             value: vec![7; 500_000].into(),
             ..KeyValue::default()
         };
-        (room, message, share)
+        (pool, message, reservation)
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_stops_reading_gives_back_the_room_and_sees_an_error() {
-        let (room, message, share) = large();
-        let body = answer(Dialect::Grpc, message, share).into_body();
-        sleep(STALL / 2).await;
-        assert!(room.used_bytes() > 0);
-        sleep(STALL).await;
-        assert_eq!(room.used_bytes(), 0);
+        let (pool, message, reservation) = large();
+        let body = answer(Dialect::Grpc, message, reservation).into_body();
+        sleep(STALL_TIMEOUT / 2).await;
+        assert!(pool.used_bytes() > 0);
+        sleep(STALL_TIMEOUT).await;
+        assert_eq!(pool.used_bytes(), 0);
         assert!(body.collect().await.is_err());
     }
 
     #[tokio::test(start_paused = true)]
     async fn it_has_less_time_when_another_lacks_the_room() {
-        let (room, message, share) = large();
-        let _body = answer(Dialect::Grpc, message, share);
+        let (pool, message, reservation) = large();
+        let _body = answer(Dialect::Grpc, message, reservation);
         for is_given in [false, false, true] {
-            assert_eq!(room.share().grow(500_000).is_ok(), is_given);
-            sleep(2 * CROWDED_STALL).await;
+            assert_eq!(pool.reserve().grow(500_000).is_ok(), is_given);
+            sleep(2 * CONTENDED_STALL_TIMEOUT).await;
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_that_keeps_a_whole_message_is_closed_when_the_room_is_wanted() {
-        let ((room, message, _), hang_up) = (large(), Arc::new(Notify::new()));
-        let (mut outlet, mut response) = stream(Dialect::Json, &room, Arc::clone(&hang_up));
+        let ((pool, message, _), hang_up) = (large(), Arc::new(Notify::new()));
+        let (mut writer, mut response) = stream(Dialect::Json, &pool, Arc::clone(&hang_up));
         let written = async { drop(response.body_mut().frame().await) };
         assert_eq!(
-            tokio::join!(outlet.send(message.clone()), written).0,
+            tokio::join!(writer.send(message.clone()), written).0,
             Ok(())
         );
-        assert!(timeout(STALL, hang_up.notified()).await.is_err());
-        let (mut sent, body) = (Box::pin(outlet.send(message)), response.body_mut());
-        let (waited, _kept) = tokio::join!(timeout(10 * STALL, &mut sent), body.frame());
-        let mut others = [room.share(), room.share()];
+        assert!(timeout(STALL_TIMEOUT, hang_up.notified()).await.is_err());
+        let (mut sent, body) = (Box::pin(writer.send(message)), response.body_mut());
+        let (waited, _kept) = tokio::join!(timeout(10 * STALL_TIMEOUT, &mut sent), body.frame());
+        let mut others = [pool.reserve(), pool.reserve()];
         assert!(waited.is_err() && others.iter_mut().any(|it| it.grow(500_000).is_err()));
         let sent = sent.await;
         assert_eq!(sent, Err(GONE));
-        outlet.end(sent).await;
-        assert!(timeout(STALL, hang_up.notified()).await.is_ok());
+        writer.end(sent).await;
+        assert!(timeout(STALL_TIMEOUT, hang_up.notified()).await.is_ok());
     }
 }

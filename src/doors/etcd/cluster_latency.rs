@@ -16,11 +16,11 @@ const ELECTION_TIMEOUTS_PER_OPENING: u32 = 5;
 
 /// The election timeout of a cluster, as the measure of how far apart its nodes are.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Distance {
+pub(super) struct ClusterLatency {
     election_timeout: Duration,
 }
 
-impl Distance {
+impl ClusterLatency {
     /// Asks the nodes at these addresses, which are separated by commas. Assumes close nodes if none answers.
     pub(super) fn ask(addresses: &str, timeout: Duration) -> Self {
         let endpoints: Vec<String> = addresses.split(',').map(str::to_owned).collect();

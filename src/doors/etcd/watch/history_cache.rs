@@ -12,16 +12,16 @@ use std::ops::RangeInclusive;
 /// Beyond this, the oldest passes are forgotten.
 const BYTES_MAX: usize = 1 << 20;
 /// Counts for each pass, so that there are few to search.
-const PASS_BYTES: usize = 2 << 10;
+const SCAN_OVERHEAD_BYTES: usize = 2 << 10;
 
 #[derive(Default)]
-pub(super) struct Passes {
-    all: VecDeque<Pass>,
+pub(super) struct HistoryCache {
+    all: VecDeque<CachedScan>,
     bytes: usize,
 }
 
 /// All events of some keys in some revisions, before any filter.
-struct Pass {
+struct CachedScan {
     request: WatchCreateRequest,
     revisions: RangeInclusive<u64>,
     events: Vec<Event>,
@@ -29,7 +29,7 @@ struct Pass {
     bytes: usize,
 }
 
-impl Pass {
+impl CachedScan {
     fn is_for(&self, request: &WatchCreateRequest) -> bool {
         let own = &self.request;
         own.key == request.key
@@ -38,7 +38,7 @@ impl Pass {
     }
 }
 
-impl Passes {
+impl HistoryCache {
     /// The events of the first of these revisions, and the revision through which they are complete.
     pub(super) fn find(
         &self,
@@ -49,16 +49,16 @@ impl Passes {
             .all
             .iter()
             .filter(|it| it.revisions.contains(wanted.start()) && it.is_for(request));
-        let pass = covering
+        let scan = covering
             .max_by_key(|it| it.revisions.end())
             .filter(|_| !wanted.is_empty())?;
-        let events = pass
+        let events = scan
             .events
             .iter()
             .filter(|it| wanted.contains(&it.revision));
         Some((
             events.cloned().collect(),
-            *pass.revisions.end().min(wanted.end()),
+            *scan.revisions.end().min(wanted.end()),
         ))
     }
 
@@ -70,19 +70,19 @@ impl Passes {
         events: &[Event],
     ) {
         let event_bytes: usize = events.iter().map(Event::bytes).sum();
-        let bytes = event_bytes + PASS_BYTES + request.key.len() + request.range_end.len();
-        let is_continued = |it: &&mut Pass| {
+        let bytes = event_bytes + SCAN_OVERHEAD_BYTES + request.key.len() + request.range_end.len();
+        let is_continued = |it: &&mut CachedScan| {
             it.revisions.end() + 1 == *revisions.start()
                 && it.bytes + event_bytes <= SMALL_BYTES_MAX
                 && it.is_for(request)
         };
-        if let Some(pass) = self.all.iter_mut().find(is_continued) {
-            pass.revisions = *pass.revisions.start()..=*revisions.end();
-            pass.events.extend_from_slice(events);
-            pass.bytes += event_bytes;
+        if let Some(scan) = self.all.iter_mut().find(is_continued) {
+            scan.revisions = *scan.revisions.start()..=*revisions.end();
+            scan.events.extend_from_slice(events);
+            scan.bytes += event_bytes;
             self.bytes += event_bytes;
         } else if bytes <= SMALL_BYTES_MAX {
-            self.all.push_back(Pass {
+            self.all.push_back(CachedScan {
                 // Copies, so that a pass does not keep a whole message alive.
                 request: WatchCreateRequest {
                     key: Bytes::copy_from_slice(&request.key),
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn what_is_found_is_what_the_history_has() {
-        let (mut passes, mut random, mut hits) = (Passes::default(), Random::new(1), 0);
+        let (mut passes, mut random, mut hits) = (HistoryCache::default(), Random::new(1), 0);
         for _ in 0..5_000 {
             let (key, period) = [("a", 3), ("b", 50)][random.between(0, 1) as usize];
             let request = WatchCreateRequest {

@@ -85,7 +85,9 @@ impl Server {
         let inspected = LazyLock::new(|| machines.clone().inspect());
         let program = Program {
             serve: &|start| service::run(&machines, start),
-            judge: &|group, created, stream| trial_restore(&inspected, group, created, stream),
+            validate_group: &|group, created, stream| {
+                trial_restore(&inspected, group, created, stream)
+            },
             machines: &machines,
             catalog: &self.catalog,
             version: self.version,

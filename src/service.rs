@@ -8,7 +8,7 @@ mod disk;
 mod preparation;
 
 use self::preparation::{Preparation, Publisher};
-use margay_command::{Start, describe_cluster};
+use margay_command::{PreparedNode, describe_cluster};
 use margay_engine::codes::Code;
 use margay_engine::limits;
 use margay_engine::shard::{
@@ -58,8 +58,8 @@ struct BootPlan {
 ///
 /// # Errors
 /// If the operating system refuses something, or a shard cannot start.
-pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, RuntimeError> {
-    let Start {
+pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Code>, RuntimeError> {
+    let PreparedNode {
         mut config,
         node,
         shards,

@@ -34,12 +34,12 @@ impl Arguments {
             command = command.display_name(program::name()).version(both);
         }
         let matches = command.try_get_matches_from_mut(words);
-        let mut matches = matches.map_err(|refusal| Self::with_headings(refusal, words))?;
+        let mut matches = matches.map_err(|refusal| Self::add_help_headings(refusal, words))?;
         let arguments = Self::from_arg_matches_mut(&mut matches);
         let mut arguments = arguments.map_err(|error| error.format(&mut command))?;
         arguments.globals.has_separator = words.iter().any(|word| word == "--");
-        arguments.demand_no_file()?;
-        arguments.demand_no_tls()?;
+        arguments.reject_unused_config()?;
+        arguments.reject_unused_tls()?;
         let refused = |text| Self::command().error(ErrorKind::ValueValidation, text);
         let Self { globals, verb } = &mut arguments;
         if verb.asks_cluster() {
@@ -55,7 +55,7 @@ impl Arguments {
     }
 
     /// Puts headings into a refusal that is a page of the help.
-    fn with_headings(refusal: clap::Error, words: &[OsString]) -> clap::Error {
+    fn add_help_headings(refusal: clap::Error, words: &[OsString]) -> clap::Error {
         let helps = [
             ErrorKind::DisplayHelp,
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
@@ -68,10 +68,10 @@ impl Arguments {
     }
 
     /// Refuses the options of TLS for verbs that connect to nothing. Their user may believe that they protect a node.
-    fn demand_no_tls(&self) -> Result<(), clap::Error> {
+    fn reject_unused_tls(&self) -> Result<(), clap::Error> {
         let reads_them =
             self.verb.connects() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));
-        if reads_them || self.globals.tls.typed() == Choice::default() {
+        if reads_them || self.globals.tls.explicit() == Choice::default() {
             return Ok(());
         }
         let text = "this command connects to no node, so the options of TLS have no effect\n\n  \
@@ -80,7 +80,7 @@ impl Arguments {
     }
 
     /// Refuses `--config` for verbs that do not read it, because it would have no effect.
-    fn demand_no_file(&self) -> Result<(), clap::Error> {
+    fn reject_unused_config(&self) -> Result<(), clap::Error> {
         match &self.globals.config {
             Some(path) if !self.verb.reads_file() => {
                 let text = format!(
@@ -96,7 +96,7 @@ impl Arguments {
 }
 
 /// Whether words that the parser has refused contain `-o json`, in any of its spellings.
-pub(super) fn ask_for_json(words: &[OsString]) -> bool {
+pub(super) fn requests_json(words: &[OsString]) -> bool {
     let options = words.iter().take_while(|word| *word != "--");
     let options: Vec<_> = options.map(|word| word.to_string_lossy()).collect();
     options.iter().enumerate().any(|(at, word)| {

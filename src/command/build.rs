@@ -6,17 +6,17 @@ use std::process::Command;
 
 fn main() {
     // Otherwise a change of any file would run this again, and rebuild the crate.
-    tell("rerun-if-env-changed=MARGAY_REPOSITORY");
+    print_instruction("rerun-if-env-changed=MARGAY_REPOSITORY");
     let here = std::env::var("CARGO_MANIFEST_DIR").unwrap_or_default();
     let sources = here.strip_suffix("/src/command").unwrap_or(&here);
     let named = std::env::var("MARGAY_REPOSITORY").ok();
     if let Some(address) = named.or_else(|| repository(Path::new(sources))) {
-        tell(&format!("rustc-env=MARGAY_BUILT_FROM={}", url(&address)));
+        print_instruction(&format!("rustc-env=MARGAY_BUILT_FROM={}", url(&address)));
     }
-    tell("rerun-if-env-changed=MARGAY_COMMIT");
+    print_instruction("rerun-if-env-changed=MARGAY_COMMIT");
     let named = std::env::var("MARGAY_COMMIT").ok();
     if let Some(commit) = named.or_else(|| commit(sources)) {
-        tell(&format!("rustc-env=MARGAY_BUILT_AT={commit}"));
+        print_instruction(&format!("rustc-env=MARGAY_BUILT_AT={commit}"));
     }
 }
 
@@ -24,14 +24,14 @@ fn main() {
 fn commit(sources: &str) -> Option<String> {
     if std::env::var("PROFILE").as_deref() != Ok("release") {
         let is_repository = Path::new(sources).join(".git").exists();
-        is_repository.then(|| tell(&format!("rustc-env=MARGAY_SOURCES={sources}")));
+        is_repository.then(|| print_instruction(&format!("rustc-env=MARGAY_SOURCES={sources}")));
         return None;
     }
     let sources = Path::new(sources);
-    let moves = sources.join(git(sources, &["rev-parse", "--git-path", "logs/HEAD"])?);
+    let reflog = sources.join(git(sources, &["rev-parse", "--git-path", "logs/HEAD"])?);
     // Cargo takes a missing file for one that has changed.
-    if moves.exists() {
-        tell(&format!("rerun-if-changed={}", moves.display()));
+    if reflog.exists() {
+        print_instruction(&format!("rerun-if-changed={}", reflog.display()));
     }
     git(sources, &["rev-parse", "HEAD"])
 }
@@ -45,7 +45,7 @@ fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
     (output.status.success() && !text.is_empty()).then_some(text)
 }
 
-fn tell(instruction: &str) {
+fn print_instruction(instruction: &str) {
     println!("cargo::{instruction}");
 }
 

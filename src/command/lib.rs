@@ -29,10 +29,10 @@ use terminal::{Console, Outcome, print_error_object};
 use verbs::Verb;
 
 pub use cluster::describe_cluster;
-pub use verbs::{Program, Start};
+pub use verbs::{PreparedNode, Program};
 
 /// How long a failed server tries to say why.
-const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(5);
+const ERROR_PRINT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the command line. The first argument is the name of the program.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>) -> Exit {
@@ -42,30 +42,30 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>)
     }
     let arguments = match Arguments::read(&words, program.version) {
         Ok(arguments) => arguments,
-        Err(refusal) => return refuse(&refusal, &words),
+        Err(refusal) => return print_usage_error(&refusal, &words),
     };
     let console = Console::new(&arguments.globals);
     let is_server = arguments.verb.is_server();
     let outcome = execute(&console, arguments, program);
-    let outcome = outcome.and_then(|exit| console.demand_printed().map(|()| exit));
+    let outcome = outcome.and_then(|exit| console.require_printed().map(|()| exit));
     match outcome {
         Ok(exit) => exit,
         Err(failure) => {
-            let _printed = is_server.then(|| exit_soon(failure.exit()));
+            let _printed = is_server.then(|| start_exit_watchdog(failure.exit()));
             if is_server {
                 margay_node::runtime::host::systemd::notify_status(&failure.summary());
             }
-            console.give_up(&failure);
+            console.print_fatal(&failure);
             failure.exit()
         }
     }
 }
 
 /// Ends the process unless the result is dropped in time. A failed server must end, even if nobody reads its output.
-fn exit_soon(exit: Exit) -> Sender<()> {
+fn start_exit_watchdog(exit: Exit) -> Sender<()> {
     let (printed, dropped) = channel();
     let wait = move || {
-        if dropped.recv_timeout(LAST_WORDS_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+        if dropped.recv_timeout(ERROR_PRINT_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             std::process::exit(exit.number().into());
         }
     };
@@ -76,7 +76,7 @@ fn exit_soon(exit: Exit) -> Sender<()> {
 
 fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Outcome {
     let Arguments { mut globals, verb } = arguments;
-    interruption::obey_as_init();
+    interruption::exit_on_signals_as_init();
     if matches!(verb, Verb::Lock(_)) {
         // It belongs to the command that runs under the lock.
         console.yield_output();
@@ -89,7 +89,7 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     }
     // A server first takes its signals and its address.
     if verb.asks_cluster() && !verb.is_server() {
-        cluster::choose(console, &mut globals)?;
+        cluster::select_cluster(console, &mut globals)?;
     }
     let asks_cluster = verb.asks_cluster();
     let outcome = verb.execute(console, &globals, program, Arguments::command);
@@ -100,7 +100,7 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
 }
 
 /// Prints the help, the version, or what is wrong with the arguments.
-fn refuse(refusal: &clap::Error, words: &[OsString]) -> Exit {
+fn print_usage_error(refusal: &clap::Error, words: &[OsString]) -> Exit {
     // If the reader is gone, nothing needs to be printed.
     let _ = refusal.print();
     if refusal.exit_code() == 0 {
@@ -110,7 +110,7 @@ fn refuse(refusal: &clap::Error, words: &[OsString]) -> Exit {
     let reason = text.split("\n\nUsage:").next().unwrap_or_default();
     let reason = reason.split("\n\nFor more").next().unwrap_or_default();
     let failure = Failure::new(Code::Misused).with("reason", reason.trim_start_matches("error: "));
-    if arguments::ask_for_json(words) {
+    if arguments::requests_json(words) {
         print_error_object(&failure);
     }
     failure.exit()

@@ -78,7 +78,7 @@ const CONFINED: [Confined; 13] = [
         word: "SystemTime",
         // They show the time of a round of a watch and of a backup. Only `restore --above now` goes by it.
         places: &[
-            "src/command/terminal/rounds.rs",
+            "src/command/terminal/watch_output.rs",
             "src/command/verbs/backup/manifest.rs",
         ],
         reason: WALL_CLOCK,

@@ -1,15 +1,15 @@
 //! When each keyspace was last saved, as `status` and the page show it.
 
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::{counted, date};
 use margay_client::operator::{Deadline, ask};
 use margay_wire::admin::backup_times::{BackupTimesRequest, LastBackup};
 
 /// What the first node that can tell knows. Empty if the nodes are too old.
-pub(crate) fn last_backups(survey: &Survey, deadline: Deadline) -> Vec<LastBackup> {
-    let mut answers = survey.up().map(|(node, _)| {
+pub(crate) fn last_backups(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<LastBackup> {
+    let mut answers = snapshot.up().map(|(node, _)| {
         ask(
-            survey.reach(node),
+            snapshot.contact_address(node),
             &BackupTimesRequest::default(),
             deadline.share(2),
         )

@@ -2,13 +2,13 @@
 //!
 //! The cluster carries a change out. A verb only watches, so it may end at any time, and be repeated.
 
-use super::choice::with_members;
-use super::fitting::Needs;
+use super::capacity_needs::CapacityNeeds;
+use super::cluster_choice::with_members;
 use super::handle::Cluster;
+use super::leader_error::LeaderError;
 use super::map::read_map;
 use super::named_node::node_name;
 use super::operator_failure::endpoint_failure;
-use super::unanswered::Unanswered;
 use super::usage::Usage;
 use crate::terminal::{Console, Globals, Outcome, Progress, counted, refused, rough_size, table};
 use clap::Args;
@@ -25,16 +25,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The time between two looks at a change. It grows with a long one, because each costs a pass over all groups.
-const LOOK_PAUSE_MIN: Duration = Duration::from_millis(100);
-const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(100);
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Without `--timeout`, a verb waits this long for a change that cannot go on, or for a cluster that does not answer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Most moves in a table for people. The others are only counted.
 const MOVES_SHOWN_MAX: usize = 20;
 
 /// How far a verb goes.
 #[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct ChangeOptions {
     /// Only show what would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -54,7 +54,7 @@ pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
 ) -> Result<Q::Answer, Failure> {
     Cluster::of(globals).try_ask(question).map_err(|error| {
         if error.refusal() == Some(&Refusal::BadRequest) {
-            return Unanswered::NotUnderstood.into();
+            return LeaderError::NotUnderstood.into();
         }
         endpoint_failure(error)
     })
@@ -145,12 +145,12 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
 /// Is nothing left of this change that waiting could bring about? What the cluster does by itself for other reasons
 /// holds no verb, and neither do replicas of a lost node that have nowhere to go.
 fn has_ended(change: &Change) -> bool {
-    let is_aside = matches!(change.cause, Cause::Refill | Cause::Survey);
-    let is_homeless = matches!(
+    let is_background = matches!(change.cause, Cause::Refill | Cause::Survey);
+    let lacks_target_node = matches!(
         (&change.cause, &change.stuck),
         (Cause::Remove(_), Some((_, Obstacle::NoNode)))
     );
-    change.stuck_count == change.left_count && (is_aside || is_homeless)
+    change.stuck_count == change.left_count && (is_background || lacks_target_node)
 }
 
 /// Only group 0 is left of a leave. It lets the node go as soon as that holds nothing else.
@@ -185,13 +185,13 @@ pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
 /// # Errors
 /// When `--timeout` has passed. Without one: when nothing could go on for a while.
 pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Result<(), Failure> {
-    let whole = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
-    let (mut progress, mut count, mut moved) = (Progress::new(console), 0, Duration::ZERO);
+    let deadline = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
+    let (mut progress, mut count, mut last_progress) = (Progress::new(console), 0, Duration::ZERO);
     // A group that is being asked may turn out to lack a member.
     let is_meant = |it: &Change| {
         causes.contains(&it.cause) || (it.cause == Cause::Survey && causes.contains(&Cause::Refill))
     };
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let mut failure = Failure::new(Code::ChangeUnfinished);
         match list(globals) {
@@ -199,7 +199,7 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
                 changes.retain(is_meant);
                 let stuck = changes.iter().filter_map(|it| Some((it, it.stuck_text()?)));
                 for (change, text) in stuck {
-                    if told.insert((
+                    if reported.insert((
                         change.cause.clone(),
                         change.stuck.as_ref().map(|it| it.1.to_string()),
                     )) {
@@ -215,7 +215,7 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
                     .iter()
                     .any(|it| it.stuck_count < it.left_count && !awaits_empty_node(it))
                 {
-                    moved = whole.elapsed();
+                    last_progress = deadline.elapsed();
                 }
                 if changes.iter().any(awaits_empty_node) {
                     let why = "the node still holds a replica that no group counts on; margay health   names it";
@@ -224,17 +224,18 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
                 count = count.max(changes.iter().map(|it| u64::from(it.left_count)).sum());
                 let (permille, text) = progress_of(&changes, count);
                 progress.show(
-                    whole.elapsed(),
+                    deadline.elapsed(),
                     permille,
                     &format!("{}: {text}", first.cause),
                 );
                 failure = failure.with("change", &first.cause).with("done", text);
             }
-            Err(silence) => failure = failure.with("reason", silence.summary()),
+            Err(error) => failure = failure.with("reason", error.summary()),
         }
-        let is_hopeless = globals.timeout.is_none() && whole.elapsed() > moved + PATIENCE;
-        let pause = (whole.elapsed() / 5).clamp(LOOK_PAUSE_MIN, LOOK_PAUSE_MAX);
-        if is_hopeless || !whole.pause(pause) {
+        let is_stalled =
+            globals.timeout.is_none() && deadline.elapsed() > last_progress + STALL_TIMEOUT;
+        let pause = (deadline.elapsed() / 5).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX);
+        if is_stalled || !deadline.pause(pause) {
             return Err(failure
                 .remedy("the cluster goes on with it; margay change list   shows how far it is"));
         }
@@ -245,7 +246,7 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
 #[derive(Serialize)]
 struct Report {
     change: String,
-    /// `planned`, `begun` or `done`.
+    /// `planned`, `begun` or `done_text`.
     state: &'static str,
     moves: Vec<ReportMove>,
     /// The groups that keep their members, and get another preferred leader.
@@ -295,43 +296,48 @@ pub(crate) fn moves_text(moves: &[Move]) -> String {
 }
 
 /// An order of an operator, with what its verb says about it.
-pub(crate) struct Errand {
+pub(crate) struct ChangeJob {
     pub(crate) order: Order,
     /// The name of the change that it begins.
     pub(crate) cause: Cause,
     /// What is true once it is done.
-    pub(crate) done: String,
+    pub(crate) done_text: String,
     /// What to add if there was nothing to do.
     pub(crate) advice: Option<String>,
 }
 
-impl Errand {
+impl ChangeJob {
     /// Plans the change, begins it, waits for it, and prints the result.
     ///
     /// # Errors
     /// When it is refused, cancelled meanwhile, or not finished in time.
-    pub(crate) fn carry_out(&self, console: &Console, globals: &Globals, pace: Pace) -> Outcome {
+    pub(crate) fn run(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        options: ChangeOptions,
+    ) -> Outcome {
         let globals = &with_members(globals)?;
-        let planned = self.send(console, globals, Intent::Plan, pace)?;
+        let planned = self.send(console, globals, Intent::Plan, options)?;
         let is_only_leader = |it: &Move| self.order == Order::Rebalance && it.before == it.after;
         let (leader_changes, moves): (Vec<_>, Vec<_>) =
             planned.into_iter().partition(is_only_leader);
         if !moves.is_empty() {
             let map = read_map(globals)?;
             let usage = Usage::of_map(&map);
-            Needs::of_moves(&usage, &moves).demand_room(&usage, &map)?;
+            CapacityNeeds::of_moves(&usage, &moves).require_capacity(&usage, &map)?;
         }
         let is_under_way = |it: &Change| it.cause == self.cause;
         let mut state = "planned";
-        if !pace.dry_run {
-            self.send(console, globals, Intent::Begin, pace)?;
+        if !options.dry_run {
+            self.send(console, globals, Intent::Begin, options)?;
             state = "begun";
         }
-        if !pace.dry_run && !pace.no_wait {
+        if !options.dry_run && !options.no_wait {
             wait(console, globals, std::slice::from_ref(&self.cause))?;
-            self.demand_kept(globals)?;
+            self.require_not_cancelled(globals)?;
             state = "done";
-        } else if moves.is_empty() && (leader_changes.is_empty() || !pace.dry_run) {
+        } else if moves.is_empty() && (leader_changes.is_empty() || !options.dry_run) {
             let is_begun = list(globals)?.iter().any(is_under_way);
             state = if is_begun { "begun" } else { "done" };
         }
@@ -351,7 +357,7 @@ impl Errand {
         console: &Console,
         globals: &Globals,
         intent: Intent,
-        pace: Pace,
+        options: ChangeOptions,
     ) -> Result<Vec<Move>, Failure> {
         let request = ChangeRequest::new(self.order.clone(), intent);
         let mut awaited = BTreeSet::new();
@@ -359,7 +365,7 @@ impl Errand {
             match ask(globals, &request)? {
                 Ok(moves) => return Ok(moves),
                 Err(ChangeRefusal::Busy(other))
-                    if !pace.no_wait && !pace.dry_run && awaited.insert(other.clone()) =>
+                    if !options.no_wait && !options.dry_run && awaited.insert(other.clone()) =>
                 {
                     console.note(&format!("waiting for the change {other}"));
                     wait(console, globals, &[other])?;
@@ -370,7 +376,7 @@ impl Errand {
     }
 
     /// A change also leaves the list when it is cancelled. Then there is something to do again.
-    fn demand_kept(&self, globals: &Globals) -> Result<(), Failure> {
+    fn require_not_cancelled(&self, globals: &Globals) -> Result<(), Failure> {
         let request = ChangeRequest::new(self.order.clone(), Intent::Plan);
         if self.order == Order::Rebalance || ask(globals, &request)? == Ok(Vec::new()) {
             return Ok(());
@@ -391,11 +397,11 @@ impl Errand {
                 let advice = self.advice.iter().map(|it| format!("\n{it}"));
                 format!(
                     "nothing to move: {}{}",
-                    self.done,
+                    self.done_text,
                     advice.collect::<String>()
                 )
             }
-            _ => self.done.clone(),
+            _ => self.done_text.clone(),
         };
         let table = (!moves.is_empty()).then(|| moves_text(moves));
         let leaders = (leader_count > 0).then(|| {

@@ -6,14 +6,14 @@ use margay_engine::codes::{Code, Failure};
 use std::time::Duration;
 
 /// The time to find out why a command was refused.
-const EXPLAINING_TIME: Duration = Duration::from_secs(2);
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Adds to a refusal for lack of space which nodes are full, and of what.
 pub(crate) fn name_full_nodes(failure: Failure, globals: &Globals) -> Failure {
     if failure.code() != Code::LittleSpace {
         return failure;
     }
-    let nodes = full_nodes(&globals.addresses(), EXPLAINING_TIME).unwrap_or_default();
+    let nodes = full_nodes(&globals.addresses(), DIAGNOSIS_TIMEOUT).unwrap_or_default();
     let failure =
         failure.remedy("a `kv` of version 1 holds deleted keys until: margay kv compact KEYSPACE");
     nodes

@@ -9,7 +9,7 @@ use margay_wire::admin::Map;
 ///
 /// # Errors
 /// `Refused`, with the numbers that exist.
-pub(crate) fn demand_known(group: GroupId, map: &Map) -> Result<(), Failure> {
+pub(crate) fn require_known_group(group: GroupId, map: &Map) -> Result<(), Failure> {
     if map.group(group).is_some() {
         return Ok(());
     }

@@ -8,7 +8,7 @@
 //!
 //! A replica counts as leader only if it says so itself. What others say about the leader may be outdated.
 
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use margay_machine::Stopped;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Term};
 use margay_wire::admin::{GroupStatus, Keyspace, MapGroup, MemberStatus, MemberType, ReplicaRole};
@@ -60,7 +60,7 @@ pub(crate) struct MemberOverview<'a> {
     pub(crate) replica: Option<ReplicaNumber>,
     pub(crate) member_type: MemberType,
     /// What its own node reports; `None` when the node does not answer or has no such replica.
-    pub(crate) told: Option<&'a GroupStatus>,
+    pub(crate) status: Option<&'a GroupStatus>,
     /// The highest index that the leader knows to be on its disk.
     pub(crate) match_index: Option<Index>,
     /// How long the leader has not heard from it, in milliseconds.
@@ -70,31 +70,32 @@ pub(crate) struct MemberOverview<'a> {
 }
 
 /// The reports about one group, from all nodes that answer.
-type Told<'a> = Vec<(NodeId, &'a GroupStatus)>;
+type ReplicaReports<'a> = Vec<(NodeId, &'a GroupStatus)>;
 
 impl<'a> GroupOverview<'a> {
     /// All groups of a cluster, by id.
-    pub(crate) fn all(survey: &'a Survey) -> Vec<Self> {
-        let mut told: BTreeMap<GroupId, Told<'a>> = BTreeMap::new();
-        for (node, status) in survey.up() {
+    pub(crate) fn all(snapshot: &'a ClusterSnapshot) -> Vec<Self> {
+        let mut reports: BTreeMap<GroupId, ReplicaReports<'a>> = BTreeMap::new();
+        for (node, status) in snapshot.up() {
             for group in &status.groups {
-                told.entry(group.group)
+                reports
+                    .entry(group.group)
                     .or_default()
                     .push((node.node, group));
             }
         }
         let mut keyspaces: BTreeMap<GroupId, &'a Keyspace> = BTreeMap::new();
-        for keyspace in &survey.map.keyspaces {
+        for keyspace in &snapshot.map.keyspaces {
             keyspaces.extend(keyspace.groups.iter().map(|group| (*group, keyspace)));
         }
-        let groups = survey.map.groups.iter();
+        let groups = snapshot.map.groups.iter();
         groups
             .map(|group| {
-                let told = told.remove(&group.group).unwrap_or_default();
-                let mut overview = Self::new(group, keyspaces.get(&group.group).copied(), &told);
+                let reports = reports.remove(&group.group).unwrap_or_default();
+                let mut overview = Self::new(group, keyspaces.get(&group.group).copied(), &reports);
                 // A leader that cannot be asked from here is known by those who follow it.
-                let mut followed = told.iter().filter_map(|(_, replica)| replica.leader);
-                let unasked = followed.find(|node| survey.is_out_of_reach(*node));
+                let mut followed = reports.iter().filter_map(|(_, replica)| replica.leader);
+                let unasked = followed.find(|node| snapshot.is_out_of_reach(*node));
                 overview.leader = overview.leader.or(unasked);
                 overview.state = overview.state();
                 overview
@@ -102,19 +103,23 @@ impl<'a> GroupOverview<'a> {
             .collect()
     }
 
-    fn new(group: &'a MapGroup, keyspace: Option<&'a Keyspace>, told: &Told<'a>) -> Self {
+    fn new(
+        group: &'a MapGroup,
+        keyspace: Option<&'a Keyspace>,
+        reports: &ReplicaReports<'a>,
+    ) -> Self {
         let leads = |(_, replica): &&(NodeId, &GroupStatus)| replica.role == ReplicaRole::Leader;
-        let leader = told.iter().filter(leads).max_by_key(|(_, it)| it.term);
-        let members = told.iter().filter(|it| !is_removed(it, group, told));
+        let leader = reports.iter().filter(leads).max_by_key(|(_, it)| it.term);
+        let members = reports.iter().filter(|it| !is_removed(it, group, reports));
         let best = leader.or_else(|| members.max_by_key(|(_, it)| (it.term, it.commit)));
-        let commit = told.iter().map(|(_, it)| it.commit).max();
+        let commit = reports.iter().map(|(_, it)| it.commit).max();
         let commit = commit.unwrap_or_default();
         let mut members = match best {
-            Some((_, best)) => members_by(best, told),
+            Some((_, best)) => members_by_replica(best, reports),
             None => members_by_map(group),
         };
         for member in &mut members {
-            member.lag_entries = member.told.map(|it| commit.since(it.applied));
+            member.lag_entries = member.status.map(|it| commit.since(it.applied));
         }
         members.sort_by_key(|member| member.node);
         Self {
@@ -127,7 +132,11 @@ impl<'a> GroupOverview<'a> {
             },
             state: GroupState::Ok,
             leader: leader.map(|(node, _)| *node),
-            term: told.iter().map(|(_, it)| it.term).max().unwrap_or_default(),
+            term: reports
+                .iter()
+                .map(|(_, it)| it.term)
+                .max()
+                .unwrap_or_default(),
             commit,
             sessions: best.map_or(0, |(_, it)| it.sessions),
             members,
@@ -142,7 +151,7 @@ impl<'a> GroupOverview<'a> {
             GroupState::Stopped
         } else if !is_led {
             GroupState::NotLed
-        } else if self.members.iter().any(|member| member.told.is_none()) {
+        } else if self.members.iter().any(|member| member.status.is_none()) {
             GroupState::Degraded
         } else {
             GroupState::Ok
@@ -158,7 +167,7 @@ impl<'a> GroupOverview<'a> {
 
     /// The voters whose nodes answer and have their replica.
     pub(crate) fn voters_present(&self) -> impl Iterator<Item = &MemberOverview<'a>> {
-        self.voters().filter(|member| member.told.is_some())
+        self.voters().filter(|member| member.status.is_some())
     }
 
     /// Number of voters in a quorum.
@@ -168,8 +177,8 @@ impl<'a> GroupOverview<'a> {
 
     /// Whether the machine of any replica has stopped.
     pub(crate) fn has_stopped_replica(&self) -> bool {
-        let mut told = self.members.iter().filter_map(|member| member.told);
-        told.any(|replica| {
+        let mut reports = self.members.iter().filter_map(|member| member.status);
+        reports.any(|replica| {
             replica
                 .stopped
                 .as_ref()
@@ -180,7 +189,7 @@ impl<'a> GroupOverview<'a> {
 
 impl GroupState {
     /// The state in one word.
-    pub(crate) const fn word(self) -> &'static str {
+    pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Degraded => "degraded",
@@ -192,27 +201,34 @@ impl GroupState {
 }
 
 /// Has the group gone on without this replica, whether or not it knows? Then its voters are those of the past.
-fn is_removed((node, own): &(NodeId, &GroupStatus), group: &MapGroup, told: &Told<'_>) -> bool {
+fn is_removed(
+    (node, own): &(NodeId, &GroupStatus),
+    group: &MapGroup,
+    reports: &ReplicaReports<'_>,
+) -> bool {
     // Numbers only grow, so a configuration with a greater one is the later one.
     let is_later = |other: &GroupStatus| {
         let greatest = |it: &GroupStatus| it.members.iter().map(|it| it.replica).max();
         greatest(other) > greatest(own).max(Some(own.replica))
             && other.members.iter().all(|it| it.replica != own.replica)
     };
-    !group.members.contains(node) || told.iter().any(|(_, other)| is_later(other))
+    !group.members.contains(node) || reports.iter().any(|(_, other)| is_later(other))
 }
 
 /// The members according to a replica's configuration.
-fn members_by<'a>(best: &GroupStatus, told: &Told<'a>) -> Vec<MemberOverview<'a>> {
+fn members_by_replica<'a>(
+    best: &GroupStatus,
+    reports: &ReplicaReports<'a>,
+) -> Vec<MemberOverview<'a>> {
     let member = |member: &MemberStatus| {
         // Its node may have another replica: the one that it replaces, or that replaces it.
-        let mut told = told.iter();
-        let own = told.find(|(node, own)| (*node, own.replica) == (member.node, member.replica));
+        let mut reports = reports.iter();
+        let own = reports.find(|(node, own)| (*node, own.replica) == (member.node, member.replica));
         MemberOverview {
             node: member.node,
             replica: Some(member.replica),
             member_type: member.member_type,
-            told: own.map(|(_, own)| *own),
+            status: own.map(|(_, own)| *own),
             match_index: member.match_index,
             silent_ms: member.silent_ms,
             lag_entries: None,
@@ -228,7 +244,7 @@ fn members_by_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
         node: *node,
         replica: None,
         member_type: MemberType::Active,
-        told: None,
+        status: None,
         match_index: None,
         silent_ms: None,
         lag_entries: None,
@@ -253,14 +269,14 @@ pub(crate) struct GroupSummary {
 
 impl GroupSummary {
     /// The summary of a group in a survey.
-    pub(crate) fn new(survey: &Survey, group: &GroupOverview<'_>) -> Self {
+    pub(crate) fn new(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Self {
         Self {
             group: group.group.number(),
             keyspace: group.keyspace.to_owned(),
             machine: group.machine.to_owned(),
-            state: group.state.word(),
+            state: group.state.label(),
             leader: group.leader.map(NodeId::number),
-            leader_address: group.leader.map(|node| survey.address(node)),
+            leader_address: group.leader.map(|node| snapshot.address(node)),
             term: group.term.number(),
             commit: group.commit.number(),
             sessions: group.sessions,

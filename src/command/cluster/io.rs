@@ -1,7 +1,7 @@
 //! The I/O drivers of the nodes, as `status` and the page show them.
 
-use super::parallel::at_once;
-use super::survey::Survey;
+use super::parallel::in_parallel;
+use super::snapshot::ClusterSnapshot;
 use super::timing::by_nodes;
 use super::warning::Warning;
 use margay_client::operator::{Deadline, ask};
@@ -22,10 +22,15 @@ pub(crate) struct IoOverview {
 
 impl IoOverview {
     /// Asks the nodes that are up. Those of older versions are left out.
-    pub(crate) fn all(survey: &Survey, deadline: Deadline) -> Vec<Self> {
-        let nodes: Vec<&MapNode> = survey.up().map(|(node, _)| node).collect();
-        let answers = at_once(&nodes, |node| {
-            let report = ask(survey.reach(node), &IoRequest::default(), deadline).ok()?;
+    pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
+        let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
+        let answers = in_parallel(&nodes, |node| {
+            let report = ask(
+                snapshot.contact_address(node),
+                &IoRequest::default(),
+                deadline,
+            )
+            .ok()?;
             Some(Self {
                 node: node.node,
                 driver: report.driver(),
@@ -45,10 +50,10 @@ impl IoOverview {
         )
     }
 
-    pub(crate) fn warnings(&self, survey: &Survey) -> impl Iterator<Item = Warning> {
+    pub(crate) fn warnings(&self, snapshot: &ClusterSnapshot) -> impl Iterator<Item = Warning> {
         self.report.warnings.iter().filter_map(|(number, text)| {
             let code = Code::from_number(*number)?;
-            Some(Warning::new(survey, code, self.node, Some(text.clone())))
+            Some(Warning::new(snapshot, code, self.node, Some(text.clone())))
         })
     }
 }

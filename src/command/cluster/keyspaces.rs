@@ -1,7 +1,7 @@
 //! Finds keyspaces by name.
 
 use super::client_failure::{call_failure, client_failure};
-use super::machine_types::{machine_trouble, with_stop};
+use super::machine_types::{machine_trouble, with_stop_reason};
 use super::operator_failure::endpoint_failure;
 use super::polling::{attempts, retry};
 use crate::terminal::{Console, Globals, refused};
@@ -55,7 +55,7 @@ pub(crate) fn connect_to_any<'a>(
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, Slots, &'a str), Failure> {
-    let (client, known) = reach(console, globals, name, options, deadline)?;
+    let (client, known) = connect_with_map(console, globals, name, options, deadline)?;
     let keyspace = named(&known.map.keyspaces, name)?;
     let machine = machines.iter().find(|it| keyspace.machine == **it);
     if let Some((slots, machine)) = known.slots_of(name).zip(machine) {
@@ -73,14 +73,14 @@ pub(crate) fn connect_to_any<'a>(
 ///
 /// # Errors
 /// When no node answers, or the keyspace does not exist.
-pub(crate) fn reach(
+pub(crate) fn connect_with_map(
     console: &Console,
     globals: &Globals,
     name: &str,
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, SlotMap), Failure> {
-    let mut known = find(&globals.addresses(), name, deadline)?;
+    let mut known = find_slot_map(&globals.addresses(), name, deadline)?;
     let (cluster, endpoints) = globals.addresses_for_client();
     let failed = |error| client_failure(&endpoints, error);
     let left = deadline.left().unwrap_or_default();
@@ -114,25 +114,25 @@ pub(crate) fn typed<M: Machine>(
     name: &str,
     deadline: Deadline,
 ) -> Result<sync::Keyspace<M>, Failure> {
-    patiently(client, endpoints, name, deadline, || client.keyspace(name))
+    retry_lookup(client, endpoints, name, deadline, || client.keyspace(name))
 }
 
 /// Repeats a search of the client for a keyspace that is known to exist.
 ///
 /// # Errors
 /// Those of the search.
-pub(crate) fn patiently<T>(
+pub(crate) fn retry_lookup<T>(
     client: &Client,
     endpoints: &[String],
     name: &str,
     deadline: Deadline,
-    find: impl Fn() -> Result<T, ClientError>,
+    lookup: impl Fn() -> Result<T, ClientError>,
 ) -> Result<T, Failure> {
     // The node of the client may learn of a new keyspace later than the one that has named it.
     let found = retry(
         deadline,
         PAUSE,
-        find,
+        lookup,
         |it| matches!(it, Err(ClientError::NoKeyspace(missing)) if missing == name),
     );
     found.map_err(|error| {
@@ -142,7 +142,7 @@ pub(crate) fn patiently<T>(
             .ok()
             .filter(|_| error == ClientError::TimedOut);
         let trouble = keyspace.and_then(|it| machine_trouble(endpoints, *it.groups.first()?));
-        with_stop(call_failure(client.driver(), endpoints, error), trouble)
+        with_stop_reason(call_failure(client.driver(), endpoints, error), trouble)
     })
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn failure(
 
 /// Finds a map with a keyspace. A node may learn of a new keyspace a little after the cluster confirmed its
 /// creation, and one that is cut off never does. So this tries again, beginning with the next node.
-fn find(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
+fn find_slot_map(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
     let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
     for () in attempts(deadline, PAUSE) {
         let left = deadline.left().unwrap_or_default();

@@ -1,9 +1,9 @@
 //! Reaches the leader of a group through any one endpoint, and says why if there is none.
 
+use super::leader_error::LeaderError;
 use super::named_node::node_names;
 use super::operator_failure::endpoint_failure;
 use super::restores::groups_being_restored;
-use super::unanswered::Unanswered;
 use crate::terminal::{Globals, refused};
 use margay_client::operator::{self, Deadline, OperatorError, Question};
 use margay_engine::codes::Code;
@@ -14,41 +14,41 @@ use margay_wire::admin::Map;
 /// Asks the leader of a group, and waits out an election or a move until the deadline. The map may be old.
 ///
 /// # Errors
-/// See [`Unanswered`], which converts into a [`Failure`].
+/// See [`LeaderError`], which converts into a [`Failure`].
 pub(crate) fn ask_leader<Q: Question>(
     globals: &Globals,
     map: &Map,
     group: GroupId,
     question: &Q,
     deadline: Deadline,
-) -> Result<Q::Answer, Unanswered> {
+) -> Result<Q::Answer, LeaderError> {
     match operator::ask_leader(&globals.addresses(), (map, group), question, deadline) {
-        Ok(answer) => answer.ok_or(Unanswered::Gone(group)),
-        Err(error) => Err(unanswered(map, group, error, || {
+        Ok(answer) => answer.ok_or(LeaderError::Gone(group)),
+        Err(error) => Err(classify_error(map, group, error, || {
             groups_being_restored(globals).contains(&group)
         })),
     }
 }
 
 /// A group without a leader may still have all its data, so the remedies name only commands that change nothing.
-fn unanswered(
+fn classify_error(
     map: &Map,
     group: GroupId,
     error: OperatorError,
     is_being_restored: impl FnOnce() -> bool,
-) -> Unanswered {
+) -> LeaderError {
     let is_leaderless = match error.refusal() {
-        Some(Refusal::BadRequest) => return Unanswered::NotUnderstood,
+        Some(Refusal::BadRequest) => return LeaderError::NotUnderstood,
         Some(refusal) => matches!(refusal, Refusal::NotLeader { .. } | Refusal::UnknownGroup),
         None => matches!(error, OperatorError::TimedOut { .. }),
     };
     if !is_leaderless {
-        return Unanswered::Failed(endpoint_failure(error));
+        return LeaderError::Failed(endpoint_failure(error));
     }
     if is_being_restored() {
         let reason = format!("its keyspace is being restored ({})", Code::BeingRestored);
         let failure = refused::group(group).because(reason);
-        return Unanswered::Failed(
+        return LeaderError::Failed(
             failure.remedy("wait for `margay restore`; if that was interrupted, repeat it"),
         );
     }
@@ -60,7 +60,7 @@ fn unanswered(
         .remedy(format!(
             "if its nodes are lost for good: margay recover plan {group}"
         ));
-    Unanswered::Failed(failure)
+    LeaderError::Failed(failure)
 }
 
 #[cfg(test)]
@@ -78,7 +78,7 @@ mod tests {
             refusal: Refusal::UnknownGroup,
         };
         let tell = |is_restored: bool| {
-            Failure::from(unanswered(&map, GroupId::new(4), error.clone(), || {
+            Failure::from(classify_error(&map, GroupId::new(4), error.clone(), || {
                 is_restored
             }))
             .to_string()

@@ -1,6 +1,6 @@
 //! What the nodes say about their logs, and about the entries that machines keep there.
 
-use super::parallel::at_once;
+use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, ask};
 use margay_types::NodeId;
 use margay_wire::admin::{LogsReport, LogsRequest};
@@ -12,8 +12,8 @@ pub(crate) fn logs_of<'a>(
     deadline: Deadline,
 ) -> BTreeMap<NodeId, LogsReport> {
     let nodes: Vec<(NodeId, &str)> = nodes.collect();
-    let told = at_once(&nodes, |(node, address)| {
+    let reports = in_parallel(&nodes, |(node, address)| {
         Some((*node, ask(address, &LogsRequest, deadline).ok()?))
     });
-    told.into_iter().flatten().collect()
+    reports.into_iter().flatten().collect()
 }

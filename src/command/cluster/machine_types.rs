@@ -1,8 +1,8 @@
 //! The types that the nodes have for the machines of their author.
 
 use super::named_node::node_names;
-use super::parallel::at_once;
-use super::survey::Survey;
+use super::parallel::in_parallel;
+use super::snapshot::ClusterSnapshot;
 use margay_client::operator::{Deadline, ask, ask_cluster};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time to find out why a call has failed.
-const EXPLAINING_TIME: Duration = Duration::from_secs(2);
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the nodes have told. One that is too old for the question has no types.
 #[derive(Debug, Default)]
@@ -23,13 +23,13 @@ impl NodeTypes {
         deadline: Deadline,
     ) -> Self {
         let nodes: Vec<(NodeId, &str)> = nodes.collect();
-        let told = at_once(&nodes, |(node, address)| {
+        let answers = in_parallel(&nodes, |(node, address)| {
             (
                 *node,
                 ask(address, &TypesRequest, deadline).unwrap_or_default(),
             )
         });
-        Self(told.into_iter().collect())
+        Self(answers.into_iter().collect())
     }
 
     /// The types of a machine on each node that has told some.
@@ -69,15 +69,15 @@ impl NodeTypes {
 }
 
 /// The refusal for these flaws of a machine.
-pub(crate) fn flawed(machine: &str, flaws: &[String]) -> Failure {
+pub(crate) fn flaws_failure(machine: &str, flaws: &[String]) -> Failure {
     let failure = Failure::new(Code::TypeFlawed).with("machine", machine);
     flaws.iter().fold(failure, |all, it| all.with("flaw", it))
 }
 
 /// The flaws that some node sees in a machine.
 pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
-    let told = ask_cluster(endpoints, &TypesRequest, Deadline::after(EXPLAINING_TIME));
-    let mut machines = told.unwrap_or_default().into_iter();
+    let answers = ask_cluster(endpoints, &TypesRequest, Deadline::after(DIAGNOSIS_TIMEOUT));
+    let mut machines = answers.unwrap_or_default().into_iter();
     machines
         .find(|it| it.name == machine)
         .map(|it| it.flaws)
@@ -86,8 +86,9 @@ pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
 
 /// Why the machine of a group does not answer, if a node knows: it has stopped, or a query panics.
 pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(Code, String)> {
-    let survey = Survey::of_group(endpoints, group, Deadline::after(EXPLAINING_TIME)).ok()?;
-    let mut reasons = survey.up().flat_map(|(_, status)| &status.health);
+    let snapshot =
+        ClusterSnapshot::of_group(endpoints, group, Deadline::after(DIAGNOSIS_TIMEOUT)).ok()?;
+    let mut reasons = snapshot.up().flat_map(|(_, status)| &status.health);
     reasons.find_map(|reason| {
         let code = Code::from_number(reason.code)?;
         let has_stopped =
@@ -97,7 +98,7 @@ pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(C
 }
 
 /// Adds to a failure that the machine has stopped, if that is its [trouble](machine_trouble).
-pub(crate) fn with_stop(failure: Failure, trouble: Option<(Code, String)>) -> Failure {
+pub(crate) fn with_stop_reason(failure: Failure, trouble: Option<(Code, String)>) -> Failure {
     match trouble.filter(|(code, _)| *code != Code::QueryPanicked) {
         Some((code, text)) => failure
             .with("the machine has stopped", text)
@@ -107,15 +108,15 @@ pub(crate) fn with_stop(failure: Failure, trouble: Option<(Code, String)>) -> Fa
 }
 
 /// The replicas whose binary cannot run their group: the node, the machine, and what the node says.
-pub(crate) fn unfit_replicas(
+pub(crate) fn incompatible_replicas(
     endpoints: &[String],
     map: &Map,
     deadline: Deadline,
 ) -> Vec<(NodeId, String, String)> {
-    let Ok(survey) = Survey::of_group(endpoints, GroupId::SYSTEM, deadline) else {
+    let Ok(snapshot) = ClusterSnapshot::of_group(endpoints, GroupId::SYSTEM, deadline) else {
         return Vec::new();
     };
-    let reasons = survey
+    let reasons = snapshot
         .up()
         .flat_map(|(node, status)| status.health.iter().map(|it| (node.node, it)));
     reasons

@@ -81,7 +81,7 @@ fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
 ///
 /// # Errors
 /// It means all interfaces, as in the `listen` setting of a server. Other machines cannot use it to reach the node.
-pub(crate) fn demand_one_machine(endpoint: &Endpoint) -> Result<(), Failure> {
+pub(crate) fn reject_wildcard_address(endpoint: &Endpoint) -> Result<(), Failure> {
     let text = endpoint.to_string();
     let is_any = |it: SocketAddr| it.ip().to_canonical().is_unspecified();
     // The resolver also reads `0` and `0.0` as that address.
@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn no_node_gets_the_address_of_every_machine() {
-        let is_taken = |text: &str| demand_one_machine(&text.parse().expect("it parses")).is_ok();
+        let is_taken =
+            |text: &str| reject_wildcard_address(&text.parse().expect("it parses")).is_ok();
         for text in ["0.0.0.0", "0:7400", "0.0:1", "[::]:1", "[::ffff:0.0.0.0]"] {
             assert!(!is_taken(text), "{text}");
         }

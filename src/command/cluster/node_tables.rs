@@ -2,7 +2,7 @@
 
 use super::changes;
 use super::named_node::node_at;
-use super::operator_failure::{Named, endpoint_failure, operator_failure};
+use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
 use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
 use margay_engine::admin::recovery::dropped_rows;
@@ -16,7 +16,7 @@ use margay_wire::admin::{
 use std::time::Duration;
 
 /// The pause between two looks at the table.
-pub(crate) const LOOK_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The copy of one node. It needs no quorum. `None` if its binary is too old to have one.
 ///
@@ -29,7 +29,7 @@ pub(crate) fn fetch_table(
     match ask(address, &KnownNodesRequest, deadline) {
         Ok(known) => Ok(Some(known)),
         Err(error) if is_too_old(&error) => Ok(None),
-        Err(error) => Err(operator_failure(error, Named::Plainly)),
+        Err(error) => Err(operator_failure(error, AddressSource::Positional)),
     }
 }
 
@@ -58,8 +58,8 @@ pub(crate) fn change_table(
     loop {
         let answer = ask_for_change(endpoints, request, deadline)?;
         // The connections to a machine that has just failed take some seconds to end.
-        let may_pass = answer == Err(NodeRefusal::Connected);
-        if !may_pass || deadline.left() < Some(2 * LOOK_PAUSE) || !deadline.pause(LOOK_PAUSE) {
+        let is_transient = answer == Err(NodeRefusal::Connected);
+        if !is_transient || deadline.left() < Some(2 * POLL_PAUSE) || !deadline.pause(POLL_PAUSE) {
             return answer.map_err(|refusal| node_refused(&refusal));
         }
     }
@@ -106,7 +106,7 @@ pub(crate) fn row_name(row: &NodeRow) -> String {
 
 /// The failure for a change that the cluster refuses.
 pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
-    const LOOK: &str = "margay node list   shows all nodes";
+    const LIST_NODES: &str = "margay node list   shows all nodes";
     let (reason, remedy) = match refusal {
         NodeRefusal::Invalid(text) => return Failure::new(Code::ValueRefused).with("reason", text),
         NodeRefusal::Groups(refusal) => return changes::refused(refusal, None),
@@ -115,8 +115,8 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
             "upgrade all nodes, then: margay upgrade finalize",
         ),
         NodeRefusal::State(row) => match row.end {
-            Some(end) => (format!("{} is gone: {end}", row_name(row)), LOOK),
-            None => (format!("{} is {}", row_name(row), row.state), LOOK),
+            Some(end) => (format!("{} is gone: {end}", row_name(row)), LIST_NODES),
+            None => (format!("{} is {}", row_name(row), row.state), LIST_NODES),
         },
         NodeRefusal::AddressTaken(row) => (
             format!("{} has this address", row_name(row)),
@@ -138,7 +138,7 @@ pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
             "the node is not dead: the cluster is connected to it".to_owned(),
             "a running node goes by margay node leave; if it has just failed, repeat this in some seconds",
         ),
-        NodeRefusal::NoSuchNode | _ => ("the cluster has no such node".to_owned(), LOOK),
+        NodeRefusal::NoSuchNode | _ => ("the cluster has no such node".to_owned(), LIST_NODES),
     };
     let failure = refused::because(reason);
     failure.remedy(remedy)

@@ -8,32 +8,32 @@ use margay_wire::Refusal;
 
 /// The option that names the nodes. The remedy mentions it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Named {
+pub(crate) enum AddressSource {
     /// `--endpoints`, which all verbs have.
-    WithEndpoints,
+    EndpointsOption,
     /// `--nodes` of a bootstrap.
-    WithNodes,
+    NodesOption,
     /// An argument without a name.
-    Plainly,
+    Positional,
 }
 
-impl Named {
+impl AddressSource {
     const fn remedy(self) -> &'static str {
         match self {
-            Self::WithEndpoints => "or name running nodes with --endpoints or MARGAY_ENDPOINTS",
-            Self::WithNodes => "or correct its address in --nodes",
-            Self::Plainly => "or correct its address in this command",
+            Self::EndpointsOption => "or name running nodes with --endpoints or MARGAY_ENDPOINTS",
+            Self::NodesOption => "or correct its address in --nodes",
+            Self::Positional => "or correct its address in this command",
         }
     }
 }
 
 /// [`operator_failure`] for nodes that were found through `--endpoints`.
 pub(crate) fn endpoint_failure(error: OperatorError) -> Failure {
-    operator_failure(error, Named::WithEndpoints)
+    operator_failure(error, AddressSource::EndpointsOption)
 }
 
 /// The code of an error, with its facts and its remedy.
-pub(crate) fn operator_failure(error: OperatorError, named: Named) -> Failure {
+pub(crate) fn operator_failure(error: OperatorError, source: AddressSource) -> Failure {
     match error {
         OperatorError::NoAddress => Failure::new(Code::Unreachable)
             .with("reason", "no node address was given")
@@ -49,12 +49,12 @@ pub(crate) fn operator_failure(error: OperatorError, named: Named) -> Failure {
             .with("node", address)
             .with("reason", reason)
             .remedy("start the node,")
-            .remedy(named.remedy()),
+            .remedy(source.remedy()),
         OperatorError::TimedOut { address } => Failure::new(Code::TimedOut)
             .with("node", address)
             .with("changed", "nothing")
             .remedy("repeat the command, with a longer --timeout if the node is busy,")
-            .remedy(named.remedy()),
+            .remedy(source.remedy()),
         OperatorError::OutcomeUnknown { address, reason } => Failure::new(Code::OutcomeUnknown)
             .with("node", address)
             .with("reason", reason)
@@ -188,7 +188,7 @@ mod tests {
             (REFUSED(Refusal::NotFormed), 5),
             (REFUSED(Refusal::BadRequest), 5),
         ] {
-            let failure = operator_failure(error.clone(), Named::WithEndpoints);
+            let failure = operator_failure(error.clone(), AddressSource::EndpointsOption);
             assert_eq!(failure.exit().number(), exit, "{error:?}");
         }
     }

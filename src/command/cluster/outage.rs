@@ -11,7 +11,7 @@
 
 use super::groups::{GroupOverview, MemberOverview};
 use super::restores::awaits_restore;
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::{Console, counted};
 use margay_engine::codes::{Code, Failure};
 use margay_types::mutant::{self, Mutant};
@@ -42,33 +42,33 @@ pub(crate) struct Outage {
 
 /// The groups that have a vote on the nodes that are `away`, and would stop without them.
 pub(crate) fn outage(
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
     away: &[NodeId],
     is_ready: impl Fn(&GroupOverview<'_>, &MemberOverview<'_>) -> bool,
 ) -> Vec<Outage> {
-    let reports = || survey.quorums.values();
+    let reports = || snapshot.quorums.values();
     let wanted: BTreeMap<_, _> = reports().flat_map(|it| &it.wanted).cloned().collect();
     let of_group = |group: &GroupOverview<'_>| {
         // Such a group serves nobody, and its state is still in the backup.
-        if group.leader.is_none() && awaits_restore(survey, group) {
+        if group.leader.is_none() && awaits_restore(snapshot, group) {
             return None;
         }
         let voters = Voters {
-            survey,
+            snapshot,
             group,
             away,
         };
-        let judge = |set: &Vec<NodeId>| voters.judge(set, |it| is_ready(group, it));
+        let evaluate = |set: &Vec<NodeId>| voters.evaluate(set, |it| is_ready(group, it));
         // Voters that are only wanted have promised nothing, and the change can be cancelled.
-        let later = wanted.get(&group.group).and_then(judge);
+        let later = wanted.get(&group.group).and_then(evaluate);
         let later = later.map(|it| Outage {
             needs_recovery: false,
             may_lose_writes: false,
             ..it
         });
         let sets = voters.sets();
-        let outages = later.into_iter().chain(sets.iter().filter_map(judge));
+        let outages = later.into_iter().chain(sets.iter().filter_map(evaluate));
         outages.max_by_key(|it| (it.may_lose_writes, it.needs_recovery))
     };
     groups.iter().filter_map(of_group).collect()
@@ -76,7 +76,7 @@ pub(crate) fn outage(
 
 /// What may be lost if the directory that answers as a node is a copy, and its original never returns.
 #[derive(Default)]
-pub(crate) struct LostWithOriginal<'a> {
+pub(crate) struct CopyDataLoss<'a> {
     /// The copy lacks their replica, or has an older one.
     pub(crate) known: Vec<(GroupId, &'a str)>,
     /// No other node can tell whether the copy has all their writes.
@@ -84,28 +84,28 @@ pub(crate) struct LostWithOriginal<'a> {
 }
 
 /// Judges the directory that answers as this node.
-pub(crate) fn lost_with_original<'a>(
-    survey: &Survey,
+pub(crate) fn copy_data_loss<'a>(
+    snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'a>],
     node: NodeId,
-) -> LostWithOriginal<'a> {
-    let outages = outage(survey, groups, &[node], |_, _| true).into_iter();
+) -> CopyDataLoss<'a> {
+    let outages = outage(snapshot, groups, &[node], |_, _| true).into_iter();
     let needing: BTreeSet<GroupId> = outages
         .filter(|it| it.may_lose_writes)
         .map(|it| it.group)
         .collect();
     // A restart turns the first code into the second.
     let codes = [Code::OlderDiskInUse, Code::CommandsMayBeLost].map(Code::number);
-    let reasons = survey.status(node).into_iter().flat_map(|it| &it.health);
+    let reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);
     let older: BTreeSet<GroupId> = reasons
         .filter(|it| codes.contains(&it.code))
         .filter_map(|it| it.group)
         .collect();
-    let mut lost = LostWithOriginal::default();
+    let mut lost = CopyDataLoss::default();
     for group in groups {
         let has_replica = group
             .voters()
-            .any(|it| it.node == node && is_intact(survey, group.group, it));
+            .any(|it| it.node == node && is_intact(snapshot, group.group, it));
         let is_needed = needing.contains(&group.group);
         if older.contains(&group.group) || is_needed && !has_replica {
             lost.known.push((group.group, group.keyspace));
@@ -117,22 +117,26 @@ pub(crate) fn lost_with_original<'a>(
 }
 
 /// Does the node of a member answer, with a replica that may vote?
-pub(super) fn is_intact(survey: &Survey, group: GroupId, member: &MemberOverview<'_>) -> bool {
+pub(super) fn is_intact(
+    snapshot: &ClusterSnapshot,
+    group: GroupId,
+    member: &MemberOverview<'_>,
+) -> bool {
     let forgot = (!mutant::is(Mutant::ForgetfulVoterCounted)).then_some(Code::ReplicaForgot);
     let flaws = [Code::GroupSplit, Code::DamagedReplica, Code::ReplicasLeft]
         .into_iter()
         .chain(forgot);
-    let mut reasons = survey
+    let mut reasons = snapshot
         .status(member.node)
         .into_iter()
         .flat_map(|it| &it.health);
     let is_flaw = |code| flaws.clone().any(|it| it.number() == code);
-    member.told.is_some() && !reasons.any(|it| it.group == Some(group) && is_flaw(it.code))
+    member.status.is_some() && !reasons.any(|it| it.group == Some(group) && is_flaw(it.code))
 }
 
 /// One group, while some nodes are away.
 struct Voters<'a> {
-    survey: &'a Survey,
+    snapshot: &'a ClusterSnapshot,
     group: &'a GroupOverview<'a>,
     away: &'a [NodeId],
 }
@@ -140,7 +144,7 @@ struct Voters<'a> {
 impl Voters<'_> {
     /// The sets of which the group needs a majority now.
     fn sets(&self) -> Vec<Vec<NodeId>> {
-        let informed = self.survey.quorums.iter();
+        let informed = self.snapshot.quorums.iter();
         let informed = informed.filter(|(node, _)| self.group.leader.is_none_or(|it| it == **node));
         let mut joint = informed.flat_map(|(_, report)| &report.joint);
         match joint.find(|it| it.group == self.group.group) {
@@ -150,7 +154,7 @@ impl Voters<'_> {
     }
 
     /// `None` if this set has no vote on the nodes that are away, or keeps its quorum.
-    fn judge(
+    fn evaluate(
         &self,
         set: &[NodeId],
         is_ready: impl Fn(&MemberOverview<'_>) -> bool,
@@ -161,14 +165,18 @@ impl Voters<'_> {
             .filter(|it| !self.away.contains(it))
             .collect();
         // A voter that is only wanted gets its vote when it has caught up.
-        let such = |is_such: &dyn Fn(&MemberOverview<'_>) -> bool| -> Vec<NodeId> {
+        let intact_where = |predicate: &dyn Fn(&MemberOverview<'_>) -> bool| -> Vec<NodeId> {
             let counts = |node: &NodeId| match self.voter(*node) {
-                Some(it) => is_intact(self.survey, self.group.group, it) && is_such(it),
+                Some(it) => is_intact(self.snapshot, self.group.group, it) && predicate(it),
                 None => self.is_available(*node),
             };
             staying.iter().copied().filter(counts).collect()
         };
-        let (intact, ready, needed) = (such(&|_| true), such(&is_ready), set.len() / 2 + 1);
+        let (intact, ready, needed) = (
+            intact_where(&|_| true),
+            intact_where(&is_ready),
+            set.len() / 2 + 1,
+        );
         let reached = |leader: &NodeId| -> Vec<NodeId> {
             let is_linked = |it: &NodeId| self.hears(*leader, *it) && self.hears(*it, *leader);
             ready.iter().copied().filter(is_linked).collect()
@@ -197,21 +205,21 @@ impl Voters<'_> {
     /// Does the node answer, and is it not about to be stopped?
     fn is_available(&self, node: NodeId) -> bool {
         let is_draining = self
-            .survey
-            .rows()
+            .snapshot
+            .member_rows()
             .any(|it| it.node == node && it.state == NodeState::Draining);
-        self.survey.status(node).is_some() && !is_draining
+        self.snapshot.status(node).is_some() && !is_draining
     }
 
     /// A node has two voters while its replica is replaced. The one that it has counts.
     fn voter(&self, node: NodeId) -> Option<&MemberOverview<'_>> {
         let there = self.group.voters().filter(|it| it.node == node);
-        there.max_by_key(|it| it.told.is_some())
+        there.max_by_key(|it| it.status.is_some())
     }
 
     fn hears(&self, node: NodeId, other: NodeId) -> bool {
-        let shard = self.voter(node).and_then(|it| it.told).map(|it| it.shard);
-        let known = self.survey.quorums.get(&node).zip(shard);
+        let shard = self.voter(node).and_then(|it| it.status).map(|it| it.shard);
+        let known = self.snapshot.quorums.get(&node).zip(shard);
         known.is_none_or(|(report, shard)| !report.silent.contains(&(shard, other)))
     }
 }
@@ -230,7 +238,7 @@ impl LossPolicy<'_> {
     ///
     /// # Errors
     /// If there are any, and the operator has not accepted that.
-    pub(crate) fn judge<'a>(
+    pub(crate) fn check<'a>(
         self,
         what: &str,
         groups: impl Iterator<Item = (GroupId, &'a str)>,

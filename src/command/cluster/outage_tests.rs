@@ -1,7 +1,7 @@
 //! Tests of what a failure would do.
 
 use super::*;
-use crate::cluster::samples::{ONE, Seen, TWO, down, group, map, up};
+use crate::cluster::samples::{NodeAnswer, ONE, TWO, down, group, map, up};
 use crate::cluster::{Overview, samples};
 use margay_types::mutant::Guard;
 use margay_types::{ReplicaNumber, Revision, ShardId};
@@ -15,11 +15,11 @@ const FOUR: NodeId = NodeId::new(4);
 const GROUP: GroupId = GroupId::new(1);
 
 /// These nodes vote in group 1, and the first has this role.
-fn voting(count: u16, first: ReplicaRole) -> Survey {
-    let mut survey = samples::survey(&[1], down(), down());
+fn voting(count: u16, first: ReplicaRole) -> ClusterSnapshot {
+    let mut snapshot = samples::snapshot(&[1], down(), down());
     let nodes: Vec<NodeId> = (1..=count).map(NodeId::new).collect();
-    survey.map.groups[0].members.clone_from(&nodes);
-    survey.map.nodes.clear();
+    snapshot.map.groups[0].members.clone_from(&nodes);
+    snapshot.map.nodes.clear();
     for node in nodes.iter().copied() {
         let mut replica = group(
             1,
@@ -38,30 +38,30 @@ fn voting(count: u16, first: ReplicaRole) -> Survey {
         };
         replica.members = nodes.iter().map(member).collect();
         let mut seen = up(node, vec![replica]);
-        if let Seen::Up(status) = &mut seen {
+        if let NodeAnswer::Up(status) = &mut seen {
             status.up_ms = 9_000;
         }
-        survey.seen.insert(node, seen);
-        survey.quorums.insert(node, QuorumsReport::default());
-        survey.map.nodes.push(MapNode {
+        snapshot.answers.insert(node, seen);
+        snapshot.quorums.insert(node, QuorumsReport::default());
+        snapshot.map.nodes.push(MapNode {
             node,
             address: format!("n{node}:7400"),
             ..map(&[]).nodes[0].clone()
         });
     }
-    survey
+    snapshot
 }
 
-fn without(survey: &Survey, away: &[NodeId]) -> Option<Outage> {
-    outage(survey, &GroupOverview::all(survey), away, |_, _| true).pop()
+fn without(snapshot: &ClusterSnapshot, away: &[NodeId]) -> Option<Outage> {
+    outage(snapshot, &GroupOverview::all(snapshot), away, |_, _| true).pop()
 }
 
 #[test]
 fn a_voter_that_has_forgotten_counts_for_nothing() {
-    let mut survey = voting(3, ReplicaRole::Follower);
-    survey.seen.insert(THREE, down());
-    assert_eq!(without(&survey, &[THREE]), None);
-    let Some(Seen::Up(status)) = survey.seen.get_mut(&TWO) else {
+    let mut snapshot = voting(3, ReplicaRole::Follower);
+    snapshot.answers.insert(THREE, down());
+    assert_eq!(without(&snapshot, &[THREE]), None);
+    let Some(NodeAnswer::Up(status)) = snapshot.answers.get_mut(&TWO) else {
         unreachable!("it is up")
     };
     let code = Code::ReplicaForgot.number();
@@ -72,7 +72,7 @@ fn a_voter_that_has_forgotten_counts_for_nothing() {
         group: Some(GROUP),
         text: String::new(),
     });
-    let outage = without(&survey, &[THREE]).unwrap();
+    let outage = without(&snapshot, &[THREE]).unwrap();
     assert!(outage.may_lose_writes && outage.needs_recovery);
     assert_eq!((outage.left, outage.lacking), (vec![ONE], vec![TWO]));
 }
@@ -91,17 +91,17 @@ fn one_of_two_voters_has_all_writes_and_no_quorum() {
 
 #[test]
 fn followers_that_cannot_reach_each_other_need_their_leader_and_health_says_so() {
-    let mut survey = voting(3, ReplicaRole::Leader);
-    assert!(Overview::new(&survey).is_healthy());
-    survey
+    let mut snapshot = voting(3, ReplicaRole::Leader);
+    assert!(Overview::new(&snapshot).is_healthy());
+    snapshot
         .quorums
         .get_mut(&TWO)
         .unwrap()
         .silent
         .push((ShardId::FIRST, THREE));
-    assert_eq!(without(&survey, &[TWO]), None);
-    assert!(!without(&survey, &[ONE]).unwrap().needs_recovery);
-    let reasons = Overview::new(&survey).health;
+    assert_eq!(without(&snapshot, &[TWO]), None);
+    assert!(!without(&snapshot, &[ONE]).unwrap().needs_recovery);
+    let reasons = Overview::new(&snapshot).health;
     assert_eq!(reasons[0].code, Code::PeerUnreachable.number());
     assert!(
         reasons[0]
@@ -113,47 +113,47 @@ fn followers_that_cannot_reach_each_other_need_their_leader_and_health_says_so()
 
 #[test]
 fn each_half_of_a_joint_configuration_needs_its_majority() {
-    let mut survey = voting(5, ReplicaRole::Leader);
-    assert_eq!(without(&survey, &[TWO, THREE]), None);
+    let mut snapshot = voting(5, ReplicaRole::Leader);
+    assert_eq!(without(&snapshot, &[TWO, THREE]), None);
     let halves = [vec![ONE, TWO, THREE], vec![ONE, FOUR, NodeId::new(5)]];
-    survey
+    snapshot
         .quorums
         .get_mut(&ONE)
         .unwrap()
         .joint
         .push(JointVoters::new(GROUP, halves));
-    assert_eq!(without(&survey, &[TWO, THREE]).unwrap().left, [ONE]);
-    assert_eq!(without(&survey, &[TWO, FOUR]), None);
+    assert_eq!(without(&snapshot, &[TWO, THREE]).unwrap().left, [ONE]);
+    assert_eq!(without(&snapshot, &[TWO, FOUR]), None);
 }
 
 #[test]
 fn the_voters_that_an_open_change_wants_count_too() {
-    let mut survey = voting(3, ReplicaRole::Leader);
-    assert_eq!(without(&survey, &[THREE, FOUR]), None);
-    survey
+    let mut snapshot = voting(3, ReplicaRole::Leader);
+    assert_eq!(without(&snapshot, &[THREE, FOUR]), None);
+    snapshot
         .quorums
         .get_mut(&ONE)
         .unwrap()
         .wanted
         .push((GROUP, vec![ONE, THREE, FOUR]));
-    assert_eq!(without(&survey, &[THREE, FOUR]).unwrap().left, [ONE]);
+    assert_eq!(without(&snapshot, &[THREE, FOUR]).unwrap().left, [ONE]);
     // The wanted voter does not answer, has nothing that could be lost, and counts once it runs.
-    assert_eq!(without(&survey, &[THREE]).unwrap().lacking, [FOUR]);
-    survey.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![FOUR];
-    assert!(!without(&survey, &[FOUR]).unwrap().may_lose_writes);
-    survey.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![ONE, THREE, FOUR];
-    survey.seen.insert(FOUR, up(FOUR, Vec::new()));
-    assert_eq!(without(&survey, &[THREE]), None);
+    assert_eq!(without(&snapshot, &[THREE]).unwrap().lacking, [FOUR]);
+    snapshot.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![FOUR];
+    assert!(!without(&snapshot, &[FOUR]).unwrap().may_lose_writes);
+    snapshot.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![ONE, THREE, FOUR];
+    snapshot.answers.insert(FOUR, up(FOUR, Vec::new()));
+    assert_eq!(without(&snapshot, &[THREE]), None);
 }
 
 #[test]
 fn a_zone_that_can_stop_a_group_and_a_drained_node_are_warned_of() {
     let codes = |zones: [&str; 4], state| {
-        let mut survey = voting(3, ReplicaRole::Leader);
+        let mut snapshot = voting(3, ReplicaRole::Leader);
         let row = |(node, zone): (u16, &str)| {
             let mut row = NodeRow::from(&MapNode {
                 node: NodeId::new(node),
-                ..survey.map.nodes[0].clone()
+                ..snapshot.map.nodes[0].clone()
             });
             (row.zone, row.state) = (
                 zone.to_owned(),
@@ -161,11 +161,11 @@ fn a_zone_that_can_stop_a_group_and_a_drained_node_are_warned_of() {
             );
             row
         };
-        survey.table = Some(NodeTable::new(
+        snapshot.table = Some(NodeTable::new(
             Revision::default(),
             (1..).zip(zones).map(row).collect(),
         ));
-        let warnings = Overview::new(&survey).warnings;
+        let warnings = Overview::new(&snapshot).warnings;
         warnings
             .iter()
             .map(|it| it.to_string()[9..13].to_owned())

@@ -2,7 +2,7 @@
 
 use super::groups::{GroupOverview, GroupState};
 use super::reason::{Reason, own_reasons, reasons};
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use super::warning::Warning;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{MapNode, MemberType, SpaceMark, Status};
@@ -58,25 +58,25 @@ pub(crate) struct GroupsOverview {
 
 impl Overview {
     /// Combines the answers of a survey.
-    pub(crate) fn new(survey: &Survey) -> Self {
-        let groups = GroupOverview::all(survey);
+    pub(crate) fn new(snapshot: &ClusterSnapshot) -> Self {
+        let groups = GroupOverview::all(snapshot);
         let mut lag: BTreeMap<NodeId, u64> = BTreeMap::new();
         for member in groups.iter().flat_map(|group| &group.members) {
             *lag.entry(member.node).or_default() += member.lag_entries.unwrap_or_default();
         }
-        let node = |node: &MapNode| match survey.status(node.node) {
+        let node = |node: &MapNode| match snapshot.status(node.node) {
             Some(status) => {
                 let lag_entries = lag.get(&node.node).copied().unwrap_or_default();
-                node_up(survey, node, status, lag_entries)
+                node_up(snapshot, node, status, lag_entries)
             }
             None => node_down(node),
         };
         Self {
-            cluster: survey.map.cluster.to_string(),
-            nodes: survey.map.nodes.iter().map(node).collect(),
+            cluster: snapshot.map.cluster.to_string(),
+            nodes: snapshot.map.nodes.iter().map(node).collect(),
             groups: GroupsOverview::new(&groups),
-            health: reasons(survey, &groups),
-            warnings: Warning::all(survey, &groups),
+            health: reasons(snapshot, &groups),
+            warnings: Warning::all(snapshot, &groups),
         }
     }
 
@@ -93,11 +93,11 @@ impl NodeOverview {
     }
 
     /// A value that only the node itself can report, or a dash if it does not answer.
-    pub(crate) fn told(&self, value: impl ToString) -> String {
+    pub(crate) fn cell(&self, value: impl ToString) -> String {
         if self.is_up() {
             value.to_string()
         } else {
-            UNTOLD.to_owned()
+            UNKNOWN_CELL.to_owned()
         }
     }
 }
@@ -106,12 +106,12 @@ impl NodeOverview {
 const DOWN: &str = "down";
 
 /// Shown in a table when a value is unknown.
-pub(crate) const UNTOLD: &str = "-";
+pub(crate) const UNKNOWN_CELL: &str = "-";
 
 /// A leader in the column LEADER of a table: `2 (n2:7400)`.
 pub(crate) fn leader_cell(node: Option<u16>, address: Option<&str>) -> String {
     let known = node.zip(address);
-    known.map_or(UNTOLD.to_owned(), |(node, address)| {
+    known.map_or(UNKNOWN_CELL.to_owned(), |(node, address)| {
         format!("{node} ({address})")
     })
 }
@@ -131,9 +131,14 @@ impl GroupsOverview {
     }
 }
 
-fn node_up(survey: &Survey, node: &MapNode, status: &Status, lag_entries: u64) -> NodeOverview {
+fn node_up(
+    snapshot: &ClusterSnapshot,
+    node: &MapNode,
+    status: &Status,
+    lag_entries: u64,
+) -> NodeOverview {
     let space = status.shards.iter().map(|shard| shard.space).max();
-    let state = if own_reasons(survey, node.node).next().is_none() {
+    let state = if own_reasons(snapshot, node.node).next().is_none() {
         "ok"
     } else {
         "unwell"
@@ -154,7 +159,7 @@ fn node_up(survey: &Survey, node: &MapNode, status: &Status, lag_entries: u64) -
             .iter()
             .map(|shard| shard.hopped_requests)
             .sum(),
-        space: space.map_or("", space_word).to_owned(),
+        space: space.map_or("", space_label).to_owned(),
         up_ms: status.up_ms,
         version: status.version.clone(),
     }
@@ -186,11 +191,11 @@ fn role(node: NodeId, status: &Status) -> &'static str {
         .iter()
         .find(|group| group.group == GroupId::SYSTEM);
     let member = system.and_then(|group| group.members.iter().find(|member| member.node == node));
-    member.map_or("", |member| member_word(member.member_type))
+    member.map_or("", |member| member_label(member.member_type))
 }
 
 /// The type of a member in one word.
-pub(crate) const fn member_word(member: MemberType) -> &'static str {
+pub(crate) const fn member_label(member: MemberType) -> &'static str {
     match member {
         MemberType::Active => "voter",
         MemberType::Passive => "passive",
@@ -198,7 +203,7 @@ pub(crate) const fn member_word(member: MemberType) -> &'static str {
     }
 }
 
-const fn space_word(space: SpaceMark) -> &'static str {
+const fn space_label(space: SpaceMark) -> &'static str {
     match space {
         SpaceMark::Free => "free",
         SpaceMark::Soft => "soft",

@@ -1,7 +1,7 @@
 //! Tests the problems that no single node can report.
 
-use super::super::samples::{ONE, TWO, down, group, survey, up};
-use super::super::survey::Seen;
+use super::super::samples::{ONE, TWO, down, group, snapshot, up};
+use super::super::snapshot::NodeAnswer;
 use super::*;
 use margay_types::ShardId;
 use margay_wire::admin::{GroupStatus, HealthReason, ReplicaRole};
@@ -15,7 +15,7 @@ fn a_group_that_no_replica_leads_is_named_whatever_hints_say() {
             group(1, ReplicaRole::Follower, 2, 2),
         ],
     );
-    let overview = Overview::new(&survey(&[0, 1], one, down()));
+    let overview = Overview::new(&snapshot(&[0, 1], one, down()));
     assert_eq!(overview.groups.without_leader, [1]);
     assert_eq!(overview.groups.without_quorum, [1]);
     assert_eq!(overview.nodes[1].state, "down");
@@ -38,7 +38,7 @@ fn a_group_that_no_replica_leads_is_named_whatever_hints_say() {
 fn lag_is_measured_against_the_greatest_commit_that_anyone_knows() {
     let one = up(ONE, vec![group(0, ReplicaRole::Leader, 100, 100)]);
     let two = up(TWO, vec![group(0, ReplicaRole::Follower, 60, 40)]);
-    let overview = Overview::new(&survey(&[0], one, two));
+    let overview = Overview::new(&snapshot(&[0], one, two));
     assert_eq!(overview.nodes[0].lag_entries, 0);
     assert_eq!(overview.nodes[1].lag_entries, 60);
     assert_eq!(overview.nodes[0].role, "voter");
@@ -51,13 +51,13 @@ fn a_stopped_machine_is_named_once() {
         stopped: Some("panicked".to_owned()),
         ..group(3, ReplicaRole::Leader, 1, 1)
     };
-    let survey = survey(&[3], up(ONE, vec![stopped()]), up(TWO, vec![stopped()]));
-    assert_eq!(Overview::new(&survey).groups.stopped, [3]);
+    let snapshot = snapshot(&[3], up(ONE, vec![stopped()]), up(TWO, vec![stopped()]));
+    assert_eq!(Overview::new(&snapshot).groups.stopped, [3]);
 }
 
 #[test]
 fn what_a_node_says_is_wrong_with_it_stands_in_the_health_of_the_whole() {
-    let Seen::Up(mut status) = up(ONE, vec![group(0, ReplicaRole::Leader, 1, 1)]) else {
+    let NodeAnswer::Up(mut status) = up(ONE, vec![group(0, ReplicaRole::Leader, 1, 1)]) else {
         unreachable!("it is up")
     };
     status.health.push(HealthReason {
@@ -68,7 +68,7 @@ fn what_a_node_says_is_wrong_with_it_stands_in_the_health_of_the_whole() {
         text: "O_DSYNC p99 4.2 s".to_owned(),
     });
     let two = up(TWO, vec![group(0, ReplicaRole::Follower, 1, 1)]);
-    let overview = Overview::new(&survey(&[0], Seen::Up(status), two));
+    let overview = Overview::new(&snapshot(&[0], NodeAnswer::Up(status), two));
     assert_eq!(overview.nodes[0].state, "unwell");
     let object = serde_json::to_value(&overview.health[0]).expect("it is JSON");
     assert_eq!(object["code"], 212);

@@ -6,7 +6,7 @@ use super::io::IoOverview;
 use super::overview::Overview;
 use super::reason::{Reason, rows};
 use super::security::SecurityOverview;
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, program};
 use margay_engine::limits::monitor::{
@@ -26,22 +26,24 @@ pub fn describe_cluster(
     cluster: ClusterId,
     endpoints: &[String],
 ) -> Result<ClusterDescription, String> {
-    let survey = Survey::of(endpoints, Deadline::after(PAGE_SNAPSHOT_TIMEOUT));
-    let survey = survey.map_err(|failure| failure.summary())?;
-    if survey.map.cluster != cluster {
+    let snapshot = ClusterSnapshot::of(endpoints, Deadline::after(PAGE_SNAPSHOT_TIMEOUT));
+    let snapshot = snapshot.map_err(|failure| failure.summary())?;
+    if snapshot.map.cluster != cluster {
         return Err("this node does not answer, and another cluster does".to_owned());
     }
-    let up = survey.up().map(|(node, _)| survey.reach(node).to_owned());
-    let mut page = describe(&survey);
-    let usage = survey.usage();
-    page["usage"] = json!({ "nodes": usage.nodes(), "keyspaces": usage.keyspaces(&survey.map) });
+    let up = snapshot
+        .up()
+        .map(|(node, _)| snapshot.contact_address(node).to_owned());
+    let mut page = describe(&snapshot);
+    let usage = snapshot.usage();
+    page["usage"] = json!({ "nodes": usage.nodes(), "keyspaces": usage.keyspaces(&snapshot.map) });
     let deadline = Deadline::after(PAGE_CHANGES_TIMEOUT);
-    page["zones"] = survey
-        .rows()
+    page["zones"] = snapshot
+        .member_rows()
         .map(|it| json!({ "node": it.node, "zone": it.zone }))
         .collect();
     // The page is open to certificates without a role, which must not learn the administrators.
-    let security = SecurityOverview::all(&survey, deadline).into_iter();
+    let security = SecurityOverview::all(&snapshot, deadline).into_iter();
     let shown = |it: SecurityOverview| {
         json!({
             "node": it.node,
@@ -50,19 +52,19 @@ pub fn describe_cluster(
         })
     };
     page["security"] = security.map(shown).collect();
-    page["backups"] = json!(last_backups(&survey, deadline));
-    let io = IoOverview::all(&survey, deadline);
-    page["drivers"] = json!(IoOverview::lines(&io, survey.map.nodes.len()));
+    page["backups"] = json!(last_backups(&snapshot, deadline));
+    let io = IoOverview::all(&snapshot, deadline);
+    page["drivers"] = json!(IoOverview::lines(&io, snapshot.map.nodes.len()));
     page["changes"] = changes(&up.collect::<Vec<_>>());
     Ok(ClusterDescription {
         json: page.to_string(),
-        group_count: survey.map.groups.len(),
+        group_count: snapshot.map.groups.len(),
     })
 }
 
-fn describe(survey: &Survey) -> Value {
-    let (overview, groups) = (Overview::new(survey), GroupOverview::all(survey));
-    let keyspaces = survey.map.keyspaces.iter();
+fn describe(snapshot: &ClusterSnapshot) -> Value {
+    let (overview, groups) = (Overview::new(snapshot), GroupOverview::all(snapshot));
+    let keyspaces = snapshot.map.keyspaces.iter();
     let keyspaces = keyspaces.map(|it| json!({ "name": it.name, "machine": it.machine }));
     let (shown, omitted) = first_of_each(&overview.health);
     json!({
@@ -80,14 +82,14 @@ fn describe(survey: &Survey) -> Value {
 fn group(group: &GroupOverview<'_>) -> Value {
     let nodes = |is_present: bool| {
         let members = group.members.iter();
-        let members = members.filter(|it| it.told.is_some() == is_present);
+        let members = members.filter(|it| it.status.is_some() == is_present);
         members.map(|it| it.node.number()).collect::<Vec<_>>()
     };
     let lag = group.members.iter().filter_map(|it| it.lag_entries).max();
     json!([
         group.group.number(),
         group.keyspace,
-        group.state.word(),
+        group.state.label(),
         group.leader.map(NodeId::number),
         nodes(true),
         nodes(false),
@@ -149,7 +151,7 @@ fn changes(endpoints: &[String]) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{ONE, down, group, survey, up};
+    use super::super::samples::{ONE, down, group, snapshot, up};
     use super::*;
     use margay_wire::admin::ReplicaRole;
 
@@ -159,7 +161,7 @@ mod tests {
         let replicas = numbers
             .iter()
             .map(|it| group(*it, ReplicaRole::Follower, 5, 5));
-        let page = describe(&survey(&numbers, up(ONE, replicas.collect()), down()));
+        let page = describe(&snapshot(&numbers, up(ONE, replicas.collect()), down()));
         assert_eq!(page["groups"][9_999][2], "no-quorum");
         assert_eq!(page["reasons"].as_array().unwrap().len(), 2);
         assert!(page["explanations"]["M305"]["remedy"].is_string());

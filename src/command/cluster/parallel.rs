@@ -4,17 +4,22 @@ use std::panic::resume_unwind;
 use std::thread;
 
 /// Asks all nodes in parallel, each in its own thread. The answers are in the order of the nodes.
-pub(crate) fn at_once<N: Sync, T: Send>(nodes: &[N], ask_node: impl Fn(&N) -> T + Sync) -> Vec<T> {
+pub(crate) fn in_parallel<N: Sync, T: Send>(
+    nodes: &[N],
+    ask_node: impl Fn(&N) -> T + Sync,
+) -> Vec<T> {
     let ask_node = &ask_node;
     thread::scope(|scope| {
-        let asked: Vec<_> = nodes
+        let threads: Vec<_> = nodes
             .iter()
             .map(|node| scope.spawn(move || ask_node(node)))
             .collect();
-        let answers = asked.into_iter().map(|asked| match asked.join() {
-            Ok(answer) => answer,
-            Err(panic) => resume_unwind(panic),
-        });
+        let answers = threads
+            .into_iter()
+            .map(|thread_handle| match thread_handle.join() {
+                Ok(answer) => answer,
+                Err(panic) => resume_unwind(panic),
+            });
         answers.collect()
     })
 }

@@ -9,16 +9,16 @@ pub(crate) fn attempts(deadline: Deadline, pause: Duration) -> impl Iterator<Ite
     std::iter::once(()).chain(later)
 }
 
-/// Repeats `attempt` while there is time and `may_pass` says that its result is transient. Returns the last result.
+/// Repeats `attempt` while there is time and `is_transient` says that its result is transient. Returns the last result.
 pub(crate) fn retry<T>(
     deadline: Deadline,
     pause: Duration,
     mut attempt: impl FnMut() -> T,
-    may_pass: impl Fn(&T) -> bool,
+    is_transient: impl Fn(&T) -> bool,
 ) -> T {
     loop {
         let result = attempt();
-        if !may_pass(&result) || !deadline.pause(pause) {
+        if !is_transient(&result) || !deadline.pause(pause) {
             return result;
         }
     }
@@ -35,8 +35,8 @@ mod tests {
         assert_eq!(attempts(Deadline::after(much), none).take(3).count(), 3);
         for (time, last) in [(none, Some(1)), (much, Some(3))] {
             let mut results = 1..;
-            let (next, may_pass) = (|| results.next(), |it: &Option<u8>| *it < Some(3));
-            assert_eq!(retry(Deadline::after(time), none, next, may_pass), last);
+            let (next, is_transient) = (|| results.next(), |it: &Option<u8>| *it < Some(3));
+            assert_eq!(retry(Deadline::after(time), none, next, is_transient), last);
         }
     }
 }

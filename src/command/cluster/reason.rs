@@ -13,7 +13,7 @@ use super::named_node::{node_at, node_name, node_names, with_addresses};
 use super::outage::{is_intact, outage};
 use super::restores::awaits_restore;
 use super::services::door_disagreement;
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::{counted, time};
 use margay_engine::codes::{Code, program};
 use margay_types::{GroupId, NodeId, ShardId};
@@ -76,45 +76,45 @@ impl Reason {
 }
 
 /// All problems: first those of nodes, then those of groups.
-pub(crate) fn reasons(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
-    let rivals = survey.rivals.iter();
+pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
+    let rivals = snapshot.history_conflicts.iter();
     let rivals = rivals.map(|(code, text)| Reason::new(*code, text.clone()));
     let mut reasons: Vec<Reason> = rivals.collect();
-    for node in &survey.map.nodes {
-        reasons.extend(of_node(survey, node.node));
+    for node in &snapshot.map.nodes {
+        reasons.extend(of_node(snapshot, node.node));
     }
-    let doors = door_disagreement(survey.services.iter().map(|(node, it)| (*node, it)));
+    let doors = door_disagreement(snapshot.services.iter().map(|(node, it)| (*node, it)));
     reasons.extend(doors.map(|text| Reason::new(Code::DoorsDisagree, text)));
-    reasons.extend(of_links(survey, groups));
-    reasons.extend(of_newcomers(survey, groups));
-    reasons.extend(groups.iter().filter_map(|group| of_group(survey, group)));
+    reasons.extend(of_links(snapshot, groups));
+    reasons.extend(of_newcomers(snapshot, groups));
+    reasons.extend(groups.iter().filter_map(|group| of_group(snapshot, group)));
     for reason in &mut reasons {
-        name_nodes(survey, reason);
+        name_nodes(snapshot, reason);
     }
     reasons
 }
 
 /// Gives each node both its number and its address.
-fn name_nodes(survey: &Survey, reason: &mut Reason) {
-    let mut nodes = survey.map.nodes.iter();
+fn name_nodes(snapshot: &ClusterSnapshot, reason: &mut Reason) {
+    let mut nodes = snapshot.map.nodes.iter();
     let node = nodes.find(|node| Some(&node.address) == reason.node.as_ref());
     let number = node.map(|node| node.node.number());
     reason.node_number = reason.node_number.or(number);
     // That text has the words of the user's machine.
     if reason.code != Code::StoppedMachine.number() {
-        reason.text = with_addresses(&survey.map, &reason.text);
+        reason.text = with_addresses(&snapshot.map, &reason.text);
     }
 }
 
-fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
-    let address = Some(survey.address(node));
-    if let Some(failure) = survey.failure(node) {
+fn of_node(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
+    let address = Some(snapshot.address(node));
+    if let Some(failure) = snapshot.failure(node) {
         let mut text = failure.summary();
         if failure.code() == Code::NotFormed {
-            let replace = format!("margay node replace {node} {}", survey.address(node));
+            let replace = format!("margay node replace {node} {}", snapshot.address(node));
             text += &format!("; if its data is lost: `{}`", program::commands(&replace));
         }
-        if survey.is_heard(node) {
+        if snapshot.is_heard(node) {
             text += "; other nodes hear it, so it runs";
         }
         return vec![Reason {
@@ -123,7 +123,7 @@ fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
             ..Reason::new(failure.code(), text)
         }];
     }
-    own_reasons(survey, node)
+    own_reasons(snapshot, node)
         .map(|reason| Reason {
             code: reason.code,
             node: address.clone(),
@@ -137,42 +137,55 @@ fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
 }
 
 /// The problems that a node reports. A leader is not blamed for a member that is behind because its disk hangs.
-pub(super) fn own_reasons(survey: &Survey, node: NodeId) -> impl Iterator<Item = &HealthReason> {
+pub(super) fn own_reasons(
+    snapshot: &ClusterSnapshot,
+    node: NodeId,
+) -> impl Iterator<Item = &HealthReason> {
     let is_of_hung_disk = move |reason: &HealthReason| {
-        let mut hung = survey.map.nodes.iter().filter(|it| hangs(survey, it.node));
+        let mut hung = snapshot
+            .map
+            .nodes
+            .iter()
+            .filter(|it| has_hung_disk(snapshot, it.node));
         reason.code == Code::MemberBehind.number()
             && hung.any(|it| reason.text.starts_with(&format!("node {} is ", it.node)))
     };
-    let told = survey.status(node).into_iter().flat_map(|it| &it.health);
-    told.filter(move |reason| !is_of_hung_disk(reason))
+    let reported = snapshot.status(node).into_iter().flat_map(|it| &it.health);
+    reported.filter(move |reason| !is_of_hung_disk(reason))
 }
 
-fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
+fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Reason> {
     let names = |members: &mut dyn Iterator<Item = &MemberOverview<'_>>| {
-        node_names(&survey.map, members.map(|it| it.node))
+        node_names(&snapshot.map, members.map(|it| it.node))
     };
     let (present, voters) = (group.voters_present().count(), group.voters().count());
     let fit = group
         .voters()
-        .filter(|it| is_intact(survey, group.group, it))
+        .filter(|it| is_intact(snapshot, group.group, it))
         .count();
-    let is_unseen = group.voters().all(|it| survey.is_out_of_reach(it.node));
-    let hung = group.voters_present().filter(|it| hangs(survey, it.node));
-    let lacking = names(&mut group.voters().filter(|it| lacks_replica(survey, group, it)));
+    let is_unseen = group.voters().all(|it| snapshot.is_out_of_reach(it.node));
+    let hung = group
+        .voters_present()
+        .filter(|it| has_hung_disk(snapshot, it.node));
+    let lacking = names(
+        &mut group
+            .voters()
+            .filter(|it| lacks_replica(snapshot, group, it)),
+    );
     let voters = counted(voters, "voter");
     let (code, text) = match group.state {
         GroupState::NoQuorum if is_unseen => return None,
-        GroupState::NotLed if awaits_restore(survey, group) => return None,
+        GroupState::NotLed if awaits_restore(snapshot, group) => return None,
         GroupState::NoQuorum => {
             let here = match names(&mut group.voters_present()) {
                 none if none.is_empty() => "none".to_owned(),
                 some => format!("{some} only"),
             };
-            let missing = names(&mut group.voters().filter(|member| member.told.is_none()));
+            let missing = names(&mut group.voters().filter(|member| member.status.is_none()));
             let needed = group.quorum();
             let reached = group
                 .voters()
-                .filter(|it| it.told.is_some() || is_only_heard(survey, it.node));
+                .filter(|it| it.status.is_some() || is_only_heard(snapshot, it.node));
             if reached.count() >= needed {
                 return None;
             }
@@ -188,7 +201,9 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
             (Code::NoQuorum, text)
         }
         GroupState::NotLed if present - hung.count() < group.quorum() => {
-            let mut hung = group.voters_present().filter(|it| hangs(survey, it.node));
+            let mut hung = group
+                .voters_present()
+                .filter(|it| has_hung_disk(snapshot, it.node));
             let (needed, hung) = (group.quorum(), names(&mut hung));
             let text = format!("needs {needed} of {voters}; the disks of {hung} hang");
             (Code::NoQuorum, text)
@@ -215,33 +230,37 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
 
 /// Is the node of this member up without the replica, and does no other reason say so? A replica that is about to be
 /// born has as long to answer its leader as any other.
-fn lacks_replica(survey: &Survey, group: &GroupOverview<'_>, member: &MemberOverview<'_>) -> bool {
-    let Some(status) = survey.status(member.node) else {
+fn lacks_replica(
+    snapshot: &ClusterSnapshot,
+    group: &GroupOverview<'_>,
+    member: &MemberOverview<'_>,
+) -> bool {
+    let Some(status) = snapshot.status(member.node) else {
         return false;
     };
     let codes = [Code::LostReplica, Code::DamagedReplica].map(Code::number);
-    let mut told = status.health.iter();
-    let is_told = told.any(|it| it.group == Some(group.group) && codes.contains(&it.code));
+    let mut reported = status.health.iter();
+    let is_reported = reported.any(|it| it.group == Some(group.group) && codes.contains(&it.code));
     let is_overdue = member.silent_ms.unwrap_or_default() >= CUT_OFF_MS;
-    member.told.is_none() && is_overdue && !is_told && group.group != GroupId::SYSTEM
+    member.status.is_none() && is_overdue && !is_reported && group.group != GroupId::SYSTEM
 }
 
 /// Does the node say that its disk hangs? Then it answers no leader, although the network is well.
-fn hangs(survey: &Survey, node: NodeId) -> bool {
-    let mut told = survey.status(node).into_iter().flat_map(|it| &it.health);
-    told.any(|reason| reason.code == Code::DiskHangs.number())
+fn has_hung_disk(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
+    let mut reported = snapshot.status(node).into_iter().flat_map(|it| &it.health);
+    reported.any(|reason| reason.code == Code::DiskHangs.number())
 }
 
 /// Finds nodes that answer, but lost everything, or have not heard from the leaders yet. Nobody knows what they lack.
-fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
+fn of_newcomers(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut empty: BTreeSet<NodeId> = BTreeSet::new();
     for group in groups {
-        let is_up = |member: &&MemberOverview<'_>| survey.status(member.node).is_some();
+        let is_up = |member: &&MemberOverview<'_>| snapshot.status(member.node).is_some();
         for member in group.members.iter().filter(is_up) {
             let is_cut_off = member.silent_ms.unwrap_or_default() >= CUT_OFF_MS;
-            match member.told {
-                Some(told) if group.leader.is_some() && !is_cut_off && has_no_leader(told) => {
+            match member.status {
+                Some(status) if group.leader.is_some() && !is_cut_off && has_no_leader(status) => {
                     *waiting.entry(member.node).or_default() += 1;
                 }
                 // Without group 0 a node does not know of its other replicas, either.
@@ -254,13 +273,13 @@ fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     }
     let mut reasons: Vec<Reason> = empty
         .into_iter()
-        .map(|node| of_empty_node(survey, node))
+        .map(|node| of_empty_node(snapshot, node))
         .collect();
     reasons.extend(waiting.into_iter().map(|(node, count)| {
         let groups = counted(count, "group");
         let text = format!("it has not heard from the leaders of {groups} yet");
         Reason {
-            node: Some(survey.address(node)),
+            node: Some(snapshot.address(node)),
             ..Reason::new(Code::MemberBehind, text)
         }
     }));
@@ -268,9 +287,9 @@ fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
 }
 
 /// A node answers, and has no replica of group 0.
-fn of_empty_node(survey: &Survey, node: NodeId) -> Reason {
-    let is_new = survey
-        .rows()
+fn of_empty_node(snapshot: &ClusterSnapshot, node: NodeId) -> Reason {
+    let is_new = snapshot
+        .member_rows()
         .any(|it| it.node == node && it.state == NodeState::Joining);
     let (code, text) = match is_new {
         true => (
@@ -280,39 +299,42 @@ fn of_empty_node(survey: &Survey, node: NodeId) -> Reason {
         false => (Code::LostReplica, "its log is lost, with all its replicas"),
     };
     Reason {
-        node: Some(survey.address(node)),
+        node: Some(snapshot.address(node)),
         group: Some(GroupId::SYSTEM.number()),
         ..Reason::new(code, text.to_owned())
     }
 }
 
-fn has_no_leader(told: &GroupStatus) -> bool {
-    told.leader.is_none() && told.role != ReplicaRole::Leader && told.stopped.is_none()
+fn has_no_leader(status: &GroupStatus) -> bool {
+    status.leader.is_none() && status.role != ReplicaRole::Leader && status.stopped.is_none()
 }
 
 /// Finds members that answer here, but not to the leader of their group. Returns one problem for each pair of nodes.
-fn of_links(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
+fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut cut: BTreeMap<(NodeId, NodeId), (u64, usize)> = BTreeMap::new();
     for group in groups {
         let Some(leader) = group.leader else { continue };
-        let present = group.members.iter().filter(|member| member.told.is_some());
+        let present = group
+            .members
+            .iter()
+            .filter(|member| member.status.is_some());
         for member in present {
             let silent_ms = member.silent_ms.unwrap_or_default();
-            if silent_ms >= CUT_OFF_MS && !hangs(survey, member.node) {
+            if silent_ms >= CUT_OFF_MS && !has_hung_disk(snapshot, member.node) {
                 let (longest_ms, count) = cut.entry((leader, member.node)).or_default();
                 *longest_ms = silent_ms.max(*longest_ms);
                 *count += 1;
             }
         }
     }
-    let between_followers = of_dead_links(survey, groups, |pair| cut.contains_key(&pair));
+    let between_followers = of_dead_links(snapshot, groups, |pair| cut.contains_key(&pair));
     cut.into_iter()
         .map(|((leader, member), (longest_ms, count))| {
-            let member = node_name(&survey.map, member);
+            let member = node_name(&snapshot.map, member);
             let groups = counted(count, "group");
             let text = format!("leads {groups}; {member} is up, but has not answered it");
             Reason {
-                node: Some(survey.address(leader)),
+                node: Some(snapshot.address(leader)),
                 since_ms: Some(longest_ms),
                 ..Reason::new(Code::PeerUnreachable, text)
             }
@@ -323,24 +345,32 @@ fn of_links(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
 
 /// Finds nodes that answer here, and say that they do not hear each other. No leader needs their link yet.
 fn of_dead_links(
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
-    is_told: impl Fn((NodeId, NodeId)) -> bool,
+    is_reported: impl Fn((NodeId, NodeId)) -> bool,
 ) -> Vec<Reason> {
-    let silent = survey
+    let silent = snapshot
         .quorums
         .iter()
         .flat_map(|(node, it)| it.silent.iter().map(|(_, other)| (*node, *other)));
-    let is_well =
-        |node| survey.status(node).is_some_and(|it| it.up_ms >= CUT_OFF_MS) && !hangs(survey, node);
+    let is_well = |node| {
+        snapshot
+            .status(node)
+            .is_some_and(|it| it.up_ms >= CUT_OFF_MS)
+            && !has_hung_disk(snapshot, node)
+    };
     // A node that has lost its log knows no peers, and has a reason of its own.
-    let has_log = |node| survey.status(node).is_some_and(|it| !it.groups.is_empty());
+    let has_log = |node| {
+        snapshot
+            .status(node)
+            .is_some_and(|it| !it.groups.is_empty())
+    };
     let pairs = silent.filter(|(node, other)| {
         is_well(*other)
             && has_log(*node)
             && has_log(*other)
-            && !is_told((*node, *other))
-            && !is_told((*other, *node))
+            && !is_reported((*node, *other))
+            && !is_reported((*other, *node))
     });
     let pairs: BTreeSet<_> = pairs
         .map(|(node, other)| (node.min(other), node.max(other)))
@@ -348,8 +378,8 @@ fn of_dead_links(
     if pairs.is_empty() {
         return Vec::new();
     }
-    let stopping = survey.up().map(|(node, _)| {
-        let outages = outage(survey, groups, &[node.node], |_, _| true);
+    let stopping = snapshot.up().map(|(node, _)| {
+        let outages = outage(snapshot, groups, &[node.node], |_, _| true);
         (
             outages.iter().filter(|it| !it.needs_recovery).count(),
             node.node,
@@ -368,7 +398,7 @@ fn of_dead_links(
             then.as_deref().unwrap_or_default()
         );
         Reason {
-            node: Some(survey.address(node)),
+            node: Some(snapshot.address(node)),
             ..Reason::new(Code::PeerUnreachable, text)
         }
     };
@@ -401,9 +431,9 @@ fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
         Some(number) => node_at(NodeId::new(number), address),
         None => address.clone(),
     });
-    let mut place: Vec<String> = node.collect();
-    place.extend(reason.shard.map(|shard| format!("shard {shard}")));
-    place.extend(groups_named(groups));
+    let mut location: Vec<String> = node.collect();
+    location.extend(reason.shard.map(|shard| format!("shard {shard}")));
+    location.extend(groups_named(groups));
     let mut facts = reason.facts().to_owned();
     if let Some(since_ms) = reason.since_ms.filter(|since_ms| *since_ms > 0) {
         facts += &format!(", for {}", time(since_ms));
@@ -411,7 +441,7 @@ fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
     vec![
         format!("M{}", reason.code),
         reason.title().to_owned(),
-        place.join(" "),
+        location.join(" "),
         facts,
     ]
 }
@@ -435,8 +465,8 @@ fn groups_named(groups: &[u32]) -> Option<String> {
 }
 
 /// Does a node run, although this host cannot ask it? Its own reason says so, and what it has is unknown.
-fn is_only_heard(survey: &Survey, node: NodeId) -> bool {
-    survey.status(node).is_none() && survey.is_heard(node)
+fn is_only_heard(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
+    snapshot.status(node).is_none() && snapshot.is_heard(node)
 }
 
 #[cfg(test)]

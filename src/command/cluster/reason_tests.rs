@@ -1,17 +1,17 @@
 //! Tests the problems of small clusters, and their texts.
 
-use super::super::samples::{ONE, Seen, TWO, down, group, survey, up};
+use super::super::samples::{NodeAnswer, ONE, TWO, down, group, snapshot, up};
 use super::*;
 use margay_wire::admin::{GroupStatus, HealthReason, ReplicaRole};
 
-fn found(survey: &Survey) -> Vec<Reason> {
-    reasons(survey, &GroupOverview::all(survey))
+fn found(snapshot: &ClusterSnapshot) -> Vec<Reason> {
+    reasons(snapshot, &GroupOverview::all(snapshot))
 }
 
 #[test]
 fn a_group_without_a_quorum_names_who_is_there_and_who_is_missing() {
     let one = up(ONE, vec![group(1, ReplicaRole::Candidate, 5, 5)]);
-    let reasons = found(&survey(&[1], one, down()));
+    let reasons = found(&snapshot(&[1], one, down()));
     let [_, reason] = &reasons[..] else {
         panic!("{reasons:?}")
     };
@@ -28,7 +28,7 @@ fn a_group_without_a_quorum_names_who_is_there_and_who_is_missing() {
 #[test]
 fn a_group_whose_voters_answer_and_do_not_elect_is_told_apart() {
     let follower = |node| up(node, vec![group(1, ReplicaRole::Follower, 5, 5)]);
-    let reasons = found(&survey(&[1], follower(ONE), follower(TWO)));
+    let reasons = found(&snapshot(&[1], follower(ONE), follower(TWO)));
     let [reason] = &reasons[..] else {
         panic!("{reasons:?}")
     };
@@ -44,7 +44,7 @@ fn a_group_whose_voters_answer_and_do_not_elect_is_told_apart() {
 #[test]
 fn a_group_with_too_few_whole_voters_points_to_the_recovery() {
     let follower = |node| up(node, vec![group(1, ReplicaRole::Follower, 5, 5)]);
-    let Seen::Up(mut status) = follower(TWO) else {
+    let NodeAnswer::Up(mut status) = follower(TWO) else {
         unreachable!()
     };
     status.health.push(HealthReason {
@@ -54,7 +54,7 @@ fn a_group_with_too_few_whole_voters_points_to_the_recovery() {
         group: Some(GroupId::new(1)),
         text: "node 1 remembers entry 7".to_owned(),
     });
-    let reasons = found(&survey(&[1], follower(ONE), Seen::Up(status)));
+    let reasons = found(&snapshot(&[1], follower(ONE), NodeAnswer::Up(status)));
     let codes: Vec<u16> = reasons.iter().map(|it| it.code).collect();
     assert_eq!(codes, [204, 305]);
     assert_eq!(reasons[0].text, "node 1 (n1:7400) remembers entry 7");
@@ -75,7 +75,7 @@ fn a_member_that_its_leader_does_not_hear_is_named_once_for_all_groups() {
     };
     let followers = [1, 2, 3].map(|number| group(number, ReplicaRole::Follower, 5, 5));
     let leaders: Vec<GroupStatus> = vec![leader(1, 7_000), leader(2, 9_000), leader(3, 60)];
-    let reasons = found(&survey(
+    let reasons = found(&snapshot(
         &[1, 2, 3],
         up(ONE, leaders),
         up(TWO, followers.to_vec()),
@@ -101,7 +101,7 @@ fn a_node_that_has_lost_everything_or_has_just_returned_is_not_healthy() {
         up(ONE, groups.to_vec())
     };
     let codes_with = |two: Vec<GroupStatus>| -> Vec<(u16, Option<u32>)> {
-        let reasons = found(&survey(&[0, 1, 2], one(), up(TWO, two)));
+        let reasons = found(&snapshot(&[0, 1, 2], one(), up(TWO, two)));
         reasons.iter().map(|it| (it.code, it.group)).collect()
     };
     let follower = |number| group(number, ReplicaRole::Follower, 5, 5);
@@ -115,14 +115,14 @@ fn a_node_that_has_lost_everything_or_has_just_returned_is_not_healthy() {
 }
 
 /// Node 1 leads group 1, and has not heard from node 2 for this long.
-fn leader_that_waits(silent_ms: u64) -> Seen {
+fn leader_that_waits(silent_ms: u64) -> NodeAnswer {
     let mut replica = group(1, ReplicaRole::Leader, 5, 5);
     replica.members[1].silent_ms = Some(silent_ms);
     up(ONE, vec![replica])
 }
 
-fn reporting(mut node: Seen, code: Code, group: Option<GroupId>) -> Seen {
-    if let Seen::Up(status) = &mut node {
+fn reporting(mut node: NodeAnswer, code: Code, group: Option<GroupId>) -> NodeAnswer {
+    if let NodeAnswer::Up(status) = &mut node {
         status.health.push(HealthReason {
             code: code.number(),
             since_ms: 5,
@@ -134,8 +134,8 @@ fn reporting(mut node: Seen, code: Code, group: Option<GroupId>) -> Seen {
     node
 }
 
-fn codes(one: Seen, two: Seen) -> Vec<u16> {
-    let reasons = found(&survey(&[1], one, two));
+fn codes(one: NodeAnswer, two: NodeAnswer) -> Vec<u16> {
+    let reasons = found(&snapshot(&[1], one, two));
     reasons.iter().map(|reason| reason.code).collect()
 }
 
@@ -156,7 +156,7 @@ fn a_disk_that_hangs_is_not_taken_for_a_fault_of_the_network() {
     assert_eq!(codes(follower(ONE), hung()), [240, 305]);
     let complaining = || {
         let mut leader = reporting(leader_that_waits(0), Code::MemberBehind, None);
-        if let Seen::Up(status) = &mut leader {
+        if let NodeAnswer::Up(status) = &mut leader {
             status.health[0].text = "node 2 is 9 entries behind in 1 group".to_owned();
         }
         leader
@@ -169,7 +169,7 @@ fn a_disk_that_hangs_is_not_taken_for_a_fault_of_the_network() {
 fn a_member_whose_node_is_down_is_named_by_its_node_alone() {
     let mut replica = group(1, ReplicaRole::Leader, 5, 5);
     replica.members[1].silent_ms = Some(60_000);
-    let reasons = found(&survey(&[1], up(ONE, vec![replica]), down()));
+    let reasons = found(&snapshot(&[1], up(ONE, vec![replica]), down()));
     let codes: Vec<u16> = reasons.iter().map(|reason| reason.code).collect();
     assert_eq!(codes, [141]);
 }
@@ -235,7 +235,7 @@ fn a_time_is_read_in_the_units_that_matter() {
 #[test]
 fn a_node_without_its_log_is_named_also_while_group_0_has_no_leader() {
     let follower = up(ONE, vec![group(0, ReplicaRole::Follower, 5, 5)]);
-    let reasons = found(&survey(&[0], follower, up(TWO, Vec::new())));
+    let reasons = found(&snapshot(&[0], follower, up(TWO, Vec::new())));
     assert_eq!(
         reasons.iter().map(|it| it.code).collect::<Vec<_>>(),
         [213, 305]

@@ -5,7 +5,7 @@
 //! `--replicas 1`, and new replicas that are still catching up. Group 0 is checked too.
 
 use super::groups::GroupOverview;
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::counted;
 use margay_engine::codes::program;
 use margay_engine::limits::REPLICAS_DEFAULT;
@@ -28,17 +28,20 @@ struct Shortage {
 }
 
 /// Returns the text of one warning for each keyspace with too few voters, and a node that it cannot lose.
-pub(super) fn shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<(NodeId, String)> {
-    let node_count = survey.map.nodes.len();
+pub(super) fn shortages(
+    snapshot: &ClusterSnapshot,
+    groups: &[GroupOverview<'_>],
+) -> Vec<(NodeId, String)> {
+    let node_count = snapshot.map.nodes.len();
     let needed = node_count.min(REPLICAS_DEFAULT.into());
-    let wanted = survey.quorums.values().flat_map(|it| &it.wanted);
+    let wanted = snapshot.quorums.values().flat_map(|it| &it.wanted);
     let growing: BTreeMap<GroupId, &[NodeId]> = wanted
         .filter(|it| it.1.len() >= needed)
         .map(|it| (it.0, &it.1[..]))
         .collect();
     let mut keyspaces: BTreeMap<&str, Shortage> = BTreeMap::new();
     for group in groups {
-        let voters = smallest_voter_set(survey, group);
+        let voters = smallest_voter_set(snapshot, group);
         // A group that is being created or deleted may be reported without its keyspace.
         let is_known = group.group == GroupId::SYSTEM || !group.keyspace.is_empty();
         if is_known && (1..needed).contains(&voters.len()) {
@@ -49,7 +52,7 @@ pub(super) fn shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<(N
             });
             let future_voters = growing.get(&group.group).copied();
             shortage.is_catching_up &= future_voters.is_some();
-            let limit = passive_limit(survey, group, future_voters.unwrap_or_default(), needed);
+            let limit = passive_limit(snapshot, group, future_voters.unwrap_or_default(), needed);
             shortage.passive_limit = shortage.passive_limit.into_iter().chain(limit).min();
             if voters.len() < shortage.voters.len() {
                 shortage.voters = voters;
@@ -70,7 +73,7 @@ pub(super) fn shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<(N
 /// Returns how many passive replicas fit beside `needed` voters, if the group has more than that. Each replica needs a
 /// node of its own, so `keyspace alter --replicas` alone would then be refused.
 fn passive_limit(
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
     future_voters: &[NodeId],
     needed: usize,
@@ -81,13 +84,13 @@ fn passive_limit(
         .iter()
         .filter(|it| it.member_type == MemberType::Passive && !future_voters.contains(&it.node));
     let is_usable = |node: &NodeId| {
-        let is_inactive = survey
-            .rows()
+        let is_inactive = snapshot
+            .member_rows()
             .any(|it| it.node == *node && it.state != NodeState::Active);
         group.members.iter().any(|it| it.node == *node)
-            || (survey.status(*node).is_some() && !is_inactive)
+            || (snapshot.status(*node).is_some() && !is_inactive)
     };
-    let nodes = &survey.map.nodes;
+    let nodes = &snapshot.map.nodes;
     let usable_count = nodes.iter().map(|it| it.node).filter(is_usable).count();
     // If even the voters do not fit, the command can work only after the other nodes are back.
     let limit = usable_count
@@ -98,10 +101,10 @@ fn passive_limit(
 
 /// During a change of its voters, a group needs a majority of both the old and the new set. So a group that goes from
 /// one voter to three depends on the first one until all members have left the joint configuration.
-fn smallest_voter_set(survey: &Survey, group: &GroupOverview<'_>) -> BTreeSet<NodeId> {
+fn smallest_voter_set(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> BTreeSet<NodeId> {
     let reports = group
         .voters_present()
-        .filter_map(|it| survey.quorums.get(&it.node));
+        .filter_map(|it| snapshot.quorums.get(&it.node));
     let joint = reports
         .flat_map(|it| &it.joint)
         .filter(|it| it.group == group.group);
@@ -153,12 +156,12 @@ impl Shortage {
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{ONE, TWO, group, keyspace, survey, up};
+    use super::super::samples::{ONE, TWO, group, keyspace, snapshot, up};
     use super::*;
     use margay_wire::admin::{JointVoters, MemberType, QuorumsReport, ReplicaRole};
 
     /// Returns a cluster of two nodes with group 0 and one keyspace for each further group.
-    fn cluster(group_count: u32, second: MemberType) -> Survey {
+    fn cluster(group_count: u32, second: MemberType) -> ClusterSnapshot {
         let ids: Vec<u32> = (0..group_count).collect();
         let replicas = |role| {
             let mut all: Vec<_> = ids.iter().map(|id| group(*id, role, 5, 5)).collect();
@@ -170,16 +173,16 @@ mod tests {
             replicas(ReplicaRole::Leader),
             replicas(ReplicaRole::Follower),
         );
-        let mut survey = survey(&ids, up(ONE, leaders), up(TWO, followers));
-        survey.map.keyspaces = ids[1..]
+        let mut snapshot = snapshot(&ids, up(ONE, leaders), up(TWO, followers));
+        snapshot.map.keyspaces = ids[1..]
             .iter()
             .map(|id| keyspace(&format!("k{id}"), &[*id]))
             .collect();
-        survey
+        snapshot
     }
 
-    fn texts(survey: &Survey) -> Vec<String> {
-        let all = shortages(survey, &GroupOverview::all(survey));
+    fn texts(snapshot: &ClusterSnapshot) -> Vec<String> {
+        let all = shortages(snapshot, &GroupOverview::all(snapshot));
         all.into_iter().map(|(_, text)| text).collect()
     }
 
@@ -199,14 +202,14 @@ mod tests {
 
     #[test]
     fn a_group_is_short_until_no_voter_has_a_joint_configuration() {
-        let (mut survey, id) = (cluster(2, MemberType::Active), GroupId::new(1));
+        let (mut snapshot, id) = (cluster(2, MemberType::Active), GroupId::new(1));
         let mut report = QuorumsReport::default();
         report
             .joint
             .push(JointVoters::new(id, [vec![ONE], vec![ONE, TWO]]));
         report.wanted.push((id, vec![ONE, TWO]));
-        survey.quorums.insert(TWO, report);
-        let texts = texts(&survey);
+        snapshot.quorums.insert(TWO, report);
+        let texts = texts(&snapshot);
         assert!(
             texts.len() == 1 && texts[0].contains("catching up"),
             "{texts:?}"

@@ -1,7 +1,7 @@
 //! Finds the groups that a restore has not opened yet. They serve nobody and may have no leader, but nothing is lost.
 
 use super::groups::GroupOverview;
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::Globals;
 use margay_client::operator::Deadline;
 use margay_engine::codes::Code;
@@ -10,23 +10,23 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The verbs that ask have other work, so a silent node must not hold them up for long.
-const LOOK_TIME: Duration = Duration::from_secs(2);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The groups that are being restored. None if the nodes do not say it in time.
 pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
-    let deadline = Deadline::after(globals.timeout().min(LOOK_TIME));
-    let Ok(survey) = Survey::of(&globals.addresses(), deadline) else {
+    let deadline = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
+    let Ok(snapshot) = ClusterSnapshot::of(&globals.addresses(), deadline) else {
         return BTreeSet::new();
     };
-    let groups = GroupOverview::all(&survey);
-    let closed = groups.iter().filter(|it| awaits_restore(&survey, it));
+    let groups = GroupOverview::all(&snapshot);
+    let closed = groups.iter().filter(|it| awaits_restore(&snapshot, it));
     closed.map(|it| it.group).collect()
 }
 
 /// One member may only have missed the opening. So the leader must say it, or else all voters that answer.
-pub(crate) fn awaits_restore(survey: &Survey, group: &GroupOverview<'_>) -> bool {
+pub(crate) fn awaits_restore(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> bool {
     let says = |node: NodeId| {
-        let mut reasons = survey.status(node).into_iter().flat_map(|it| &it.health);
+        let mut reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);
         reasons.any(|it| it.code == Code::BeingRestored.number() && it.group == Some(group.group))
     };
     let asked: Vec<NodeId> = match group.leader {
@@ -39,11 +39,11 @@ pub(crate) fn awaits_restore(survey: &Survey, group: &GroupOverview<'_>) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::samples::{ONE, Seen, TWO, group, survey, up};
+    use crate::cluster::samples::{NodeAnswer, ONE, TWO, group, snapshot, up};
     use margay_wire::admin::{HealthReason, ReplicaRole};
 
-    fn node(node: NodeId, role: ReplicaRole, says: bool) -> Seen {
-        let Seen::Up(mut status) = up(node, vec![group(1, role, 0, 0)]) else {
+    fn node(node: NodeId, role: ReplicaRole, says: bool) -> NodeAnswer {
+        let NodeAnswer::Up(mut status) = up(node, vec![group(1, role, 0, 0)]) else {
             unreachable!("it is up")
         };
         status.health.extend(says.then(|| HealthReason {
@@ -53,7 +53,7 @@ mod tests {
             group: Some(GroupId::new(1)),
             text: String::new(),
         }));
-        Seen::Up(status)
+        NodeAnswer::Up(status)
     }
 
     #[test]
@@ -65,10 +65,10 @@ mod tests {
             (ReplicaRole::Leader, false, false),
         ] {
             let two = node(TWO, ReplicaRole::Follower, true);
-            let survey = survey(&[1], node(ONE, role, says), two);
-            let groups = GroupOverview::all(&survey);
+            let snapshot = snapshot(&[1], node(ONE, role, says), two);
+            let groups = GroupOverview::all(&snapshot);
             assert_eq!(
-                awaits_restore(&survey, &groups[0]),
+                awaits_restore(&snapshot, &groups[0]),
                 awaits,
                 "{role:?} {says}"
             );

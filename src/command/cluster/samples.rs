@@ -1,6 +1,6 @@
 //! Small clusters for the tests of what is derived from a survey.
 
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{
     ClusterId, GroupId, Incarnation, Index, NodeId, ProcessLife, ReplicaNumber, ShardId, Term,
@@ -11,7 +11,7 @@ use margay_wire::admin::{
 };
 use std::collections::BTreeMap;
 
-pub(crate) use super::survey::Seen;
+pub(crate) use super::snapshot::NodeAnswer;
 
 pub(crate) const ONE: NodeId = NodeId::new(1);
 pub(crate) const TWO: NodeId = NodeId::new(2);
@@ -87,11 +87,11 @@ pub(crate) fn group(group: u32, role: ReplicaRole, commit: u64, applied: u64) ->
 }
 
 /// A node that answers, with these replicas. Those with the number 1 get the number of the node.
-pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> Seen {
+pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> NodeAnswer {
     for group in groups.iter_mut().filter(|it| it.replica.number() == 1) {
         group.replica = ReplicaNumber::new(node.number());
     }
-    Seen::Up(Box::new(Status {
+    NodeAnswer::Up(Box::new(Status {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([1; 16]),
         life: ProcessLife::new(1),
@@ -110,20 +110,20 @@ pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> Seen {
 }
 
 /// Node 2, which does not answer.
-pub(crate) fn down() -> Seen {
+pub(crate) fn down() -> NodeAnswer {
     let failure = Failure::new(Code::Unreachable)
         .with("node", "n2:7400")
         .with("reason", "connection refused");
-    Seen::Down(failure)
+    NodeAnswer::Down(failure)
 }
 
 /// A survey of two nodes with these groups.
-pub(crate) fn survey(groups: &[u32], one: Seen, two: Seen) -> Survey {
-    Survey {
+pub(crate) fn snapshot(groups: &[u32], one: NodeAnswer, two: NodeAnswer) -> ClusterSnapshot {
+    ClusterSnapshot {
         map: map(groups),
-        seen: BTreeMap::from([(ONE, one), (TWO, two)]),
-        detours: BTreeMap::new(),
-        rivals: Vec::new(),
+        answers: BTreeMap::from([(ONE, one), (TWO, two)]),
+        alternate_addresses: BTreeMap::new(),
+        history_conflicts: Vec::new(),
         quorums: BTreeMap::new(),
         services: BTreeMap::new(),
         table: None,

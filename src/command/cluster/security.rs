@@ -1,8 +1,8 @@
 //! How the nodes protect their connections, as `status` and `access` show it.
 
 use super::operator_failure::endpoint_failure;
-use super::parallel::at_once;
-use super::survey::Survey;
+use super::parallel::in_parallel;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::{Globals, counted, date, refused, time};
 use margay_client::operator::{Deadline, OperatorError, ask};
 use margay_doors::Roles;
@@ -31,17 +31,21 @@ pub(crate) struct SecurityOverview {
 
 impl SecurityOverview {
     /// Asks the nodes that are up. One of an older version has no TLS.
-    pub(crate) fn all(survey: &Survey, deadline: Deadline) -> Vec<Self> {
-        let nodes: Vec<_> = survey.up().collect();
-        at_once(&nodes, |(node, status)| {
-            let asked = ask(survey.reach(node), &SecurityRequest::default(), deadline);
-            let report = asked.unwrap_or_else(|error| {
+    pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
+        let nodes: Vec<_> = snapshot.up().collect();
+        in_parallel(&nodes, |(node, status)| {
+            let answer = ask(
+                snapshot.contact_address(node),
+                &SecurityRequest::default(),
+                deadline,
+            );
+            let report = answer.unwrap_or_else(|error| {
                 let is_older = error.refusal() == Some(&Refusal::BadRequest);
                 let mut report = SecurityReport::default();
                 report.mode = if is_older { "off" } else { "unknown" }.to_owned();
                 report
             });
-            let state = survey.services.get(&node.node);
+            let state = snapshot.services.get(&node.node);
             let door_url = state.and_then(|it| it.services.door_url.as_deref());
             let listen = status.address.parse::<SocketAddr>();
             Self {
@@ -78,7 +82,7 @@ impl SecurityOverview {
                 .push(it.node.to_string());
         }
         let mode_line = |(mode, nodes): (&&str, &Vec<String>)| {
-            let place = (modes.len() > 1).then(|| format!(" at node {}", nodes.join(" ")));
+            let location = (modes.len() > 1).then(|| format!(" at node {}", nodes.join(" ")));
             let meaning = match *mode {
                 "off" | "mixed" => format!(
                     ": whoever reaches the port can do everything ({})",
@@ -86,20 +90,20 @@ impl SecurityOverview {
                 ),
                 _ => String::new(),
             };
-            format!("TLS {mode}{}{meaning}", place.unwrap_or_default())
+            format!("TLS {mode}{}{meaning}", location.unwrap_or_default())
         };
         let mut lines: Vec<String> = modes.iter().map(mode_line).collect();
         let expiries = all
             .iter()
             .filter_map(|it| Some((it.first_expiry()?, it.node)));
         lines.extend(expiries.min().map(|((seconds, is_of_child), node)| {
-            let place = if is_of_child {
+            let location = if is_of_child {
                 "the door or gateway of "
             } else {
                 ""
             };
             format!(
-                "the first certificate expires on {}, at {place}node {node}",
+                "the first certificate expires on {}, at {location}node {node}",
                 date(seconds)
             )
         }));

@@ -1,6 +1,6 @@
 //! Asks nodes for the state of their founding, their door and their gateway.
 
-use super::parallel::at_once;
+use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, Line, OperatorError};
 use margay_types::NodeId;
 use margay_wire::Refusal;
@@ -32,7 +32,7 @@ pub(crate) fn service_answers(
     map: &Map,
     deadline: Deadline,
 ) -> BTreeMap<NodeId, Result<ServiceState, OperatorError>> {
-    BTreeMap::from_iter(at_once(&map.nodes, |node: &MapNode| {
+    BTreeMap::from_iter(in_parallel(&map.nodes, |node: &MapNode| {
         let mut line = Line::to(node.address.clone());
         (node.node, ask_service_state(&mut line, deadline))
     }))

@@ -3,9 +3,9 @@
 //! Each node can be healthy by itself while the whole is unsafe: doors serve different stores, a host has the file of
 //! another cluster, or the operator counts on a node that never joined. Only a command that asks all of them sees that.
 
-use super::parallel::at_once;
+use super::parallel::in_parallel;
 use super::service_state::service_states;
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use super::warning::Warning;
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, ask};
@@ -56,15 +56,15 @@ pub(crate) fn name_mismatch(configured: &str, actual: &str) -> Option<String> {
 
 /// Returns a warning for each member whose `cluster.name` is not that of its cluster, and for each endpoint at which no
 /// member answers. The survey already reports a member that does not answer at its own address.
-pub(crate) fn mismatch_warnings(survey: &Survey, globals: &Globals) -> Vec<Warning> {
+pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = Vec::new();
-    for (node, status) in survey.up() {
+    for (node, status) in snapshot.up() {
         if let (Formation::Member { name, .. }, Some(state)) =
-            (&status.formation, survey.services.get(&node.node))
+            (&status.formation, snapshot.services.get(&node.node))
             && let Some(text) = name_mismatch(&state.services.cluster_name, name)
         {
             warnings.push(Warning::new(
-                survey,
+                snapshot,
                 Code::ClusterMismatch,
                 node.node,
                 Some(text),
@@ -72,10 +72,10 @@ pub(crate) fn mismatch_warnings(survey: &Survey, globals: &Globals) -> Vec<Warni
         }
     }
     let (_, mut endpoints) = globals.addresses_for_client();
-    endpoints.retain(|endpoint| survey.map.nodes.iter().all(|it| it.address != *endpoint));
+    endpoints.retain(|endpoint| snapshot.map.nodes.iter().all(|it| it.address != *endpoint));
     let deadline = globals.deadline().share(2).at_most(ENDPOINT_TIMEOUT);
-    let outsiders = at_once(&endpoints, |endpoint: &String| {
-        let text = describe_outsider(endpoint, &survey.map, deadline)?;
+    let outsiders = in_parallel(&endpoints, |endpoint: &String| {
+        let text = describe_outsider(endpoint, &snapshot.map, deadline)?;
         Some(Warning::of_endpoint(
             Code::ClusterMismatch,
             endpoint,
@@ -121,12 +121,12 @@ pub(crate) fn last_child_warning(verb: &str) -> String {
 
 /// Returns the verbs of the child processes that serve on one of `nodes`, and on no other node.
 pub(crate) fn last_serving_children(
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
     nodes: &[NodeId],
     also_stopped: &[NodeId],
 ) -> Vec<String> {
     let serving = |node: NodeId| -> Vec<String> {
-        let Some((state, status)) = survey.services.get(&node).zip(survey.status(node)) else {
+        let Some((state, status)) = snapshot.services.get(&node).zip(snapshot.status(node)) else {
             return Vec::new();
         };
         // A node of 0.1.2 names only the URL of its door, and reports an outage as a reason of `health`.
@@ -141,7 +141,7 @@ pub(crate) fn last_serving_children(
             false => state.serving_children.clone(),
         }
     };
-    let remaining = survey
+    let remaining = snapshot
         .services
         .keys()
         .filter(|it| !nodes.contains(it) && !also_stopped.contains(it));

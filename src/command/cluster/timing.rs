@@ -1,7 +1,7 @@
 //! The timeouts that the nodes go by, and whether they use leases, as `status` shows them.
 
-use super::parallel::at_once;
-use super::survey::Survey;
+use super::parallel::in_parallel;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::time;
 use margay_client::operator::{Deadline, ask};
 use margay_wire::admin::{Leases, MapNode, TimingRequest};
@@ -21,10 +21,15 @@ pub(crate) struct TimingOverview {
 
 impl TimingOverview {
     /// Asks the nodes that are up. Those of older versions are left out.
-    pub(crate) fn all(survey: &Survey, deadline: Deadline) -> Vec<Self> {
-        let nodes: Vec<&MapNode> = survey.up().map(|(node, _)| node).collect();
-        let answers = at_once(&nodes, |node| {
-            let timing = ask(survey.reach(node), &TimingRequest::default(), deadline).ok()?;
+    pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
+        let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
+        let answers = in_parallel(&nodes, |node| {
+            let timing = ask(
+                snapshot.contact_address(node),
+                &TimingRequest::default(),
+                deadline,
+            )
+            .ok()?;
             Some(Self {
                 node: node.node.number(),
                 election_timeout_ms: timing.election_timeout_ms,

@@ -1,6 +1,6 @@
 //! The memory and the disk of each node, and how full each keyspace is.
 
-use super::parallel::at_once;
+use super::parallel::in_parallel;
 
 use crate::terminal::rough_size;
 use margay_client::operator::{Deadline, ask};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time for the nodes to answer. No verb fails for one that does not.
-const ASKING_TIME: Duration = Duration::from_secs(1);
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most keyspaces that `status` names.
 const KEYSPACES_NAMED_MAX: usize = 5;
 
@@ -48,7 +48,7 @@ pub(crate) struct KeyspaceUsage {
 
 /// How much more state a node can take before it is full.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct FreeCapacity {
     pub(super) memory_bytes: u64,
     pub(super) disk_bytes: u64,
 }
@@ -65,10 +65,10 @@ impl Usage {
     }
 
     pub(super) fn ask(nodes: &[(NodeId, &str)]) -> Self {
-        let answers = at_once(nodes, |(node, address)| {
+        let answers = in_parallel(nodes, |(node, address)| {
             Some((
                 *node,
-                ask(address, &UsageRequest, Deadline::after(ASKING_TIME)).ok()?,
+                ask(address, &UsageRequest, Deadline::after(ASK_TIMEOUT)).ok()?,
             ))
         });
         Self::new(answers.into_iter().flatten().collect())
@@ -97,12 +97,12 @@ impl Usage {
     }
 
     /// What a node does not tell has no limit.
-    pub(super) fn room(&self, node: NodeId) -> Room {
+    pub(super) fn free_capacity(&self, node: NodeId) -> FreeCapacity {
         let report = self.nodes.get(&node);
         let memory = report
             .and_then(|it| it.memory_bytes)
             .map(|(used, limit)| MemoryUse::new(used, limit));
-        Room {
+        FreeCapacity {
             memory_bytes: memory.map_or(u64::MAX, |it| it.bytes_below(MEMORY_FULL_PERCENT)),
             disk_bytes: report.and_then(|it| it.disk_room_bytes).unwrap_or(u64::MAX),
         }
@@ -142,7 +142,7 @@ impl NodeUsage {
         self.node
     }
 
-    /// `node 1   memory 470 MiB of 512 MiB (91 %)   log 1.2 GiB, room for 30 GiB more`.
+    /// `node 1   memory 470 MiB of 512 MiB (91 %)   log 1.2 GiB, free_capacity for 30 GiB more`.
     pub(crate) fn line(&self) -> String {
         let memory = self
             .memory_used_bytes
@@ -155,7 +155,7 @@ impl NodeUsage {
                     used * 100 / limit.max(1)
                 )
             });
-        let room = self
+        let free_text = self
             .disk_room_bytes
             .map(|it| format!(", room for {} more", rough_size(it)));
         format!(
@@ -163,7 +163,7 @@ impl NodeUsage {
             self.node,
             memory.unwrap_or_default(),
             rough_size(self.log_bytes),
-            room.unwrap_or_default()
+            free_text.unwrap_or_default()
         )
     }
 }

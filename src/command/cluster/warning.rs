@@ -4,7 +4,7 @@
 use super::groups::GroupOverview;
 use super::outage::outage;
 use super::redundancy::shortages;
-use super::survey::Survey;
+use super::snapshot::ClusterSnapshot;
 use crate::terminal::{Console, Globals, counted};
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, program};
@@ -16,7 +16,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// A verb that has done its work spends at most this long on finding its warnings.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A risk on one node, or in the zone of that node.
 #[derive(Debug, Serialize)]
@@ -31,8 +31,8 @@ pub(crate) struct Warning {
 }
 
 impl Warning {
-    pub(super) fn all(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Self> {
-        let disks = survey.up().filter_map(|(node, status)| {
+    pub(super) fn all(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+        let disks = snapshot.up().filter_map(|(node, status)| {
             let shard = status.shards.first()?;
             let code = match shard.durability {
                 Durability::Memory => Code::DataInMemory,
@@ -41,44 +41,47 @@ impl Warning {
                 }
                 Durability::Unproven | Durability::Proven => return None,
             };
-            Some(Self::new(survey, code, node.node, None))
+            Some(Self::new(snapshot, code, node.node, None))
         });
-        let drained = survey
-            .rows()
-            .filter(|it| it.state == NodeState::Draining && survey.status(it.node).is_some());
+        let drained = snapshot
+            .member_rows()
+            .filter(|it| it.state == NodeState::Draining && snapshot.status(it.node).is_some());
         let drained = drained.map(|row| {
             let text = program::commands(&format!(
                 "when its host is ready: `margay node undrain {}`",
                 row.node
             ));
-            Self::new(survey, Code::DrainForgotten, row.node, Some(text))
+            Self::new(snapshot, Code::DrainForgotten, row.node, Some(text))
         });
         disks
             .chain(drained)
-            .chain(Self::of_shortages(survey, groups))
-            .chain(Self::of_zones(survey, groups))
+            .chain(Self::of_shortages(snapshot, groups))
+            .chain(Self::of_zones(snapshot, groups))
             .collect()
     }
 
     /// Prints a warning for each keyspace that has too few replicas. The verb that calls this has succeeded already, so
     /// a cluster that does not answer is no error.
     pub(crate) fn print_shortages(console: &Console, globals: &Globals) {
-        let deadline = Deadline::after(globals.timeout().min(SURVEY_TIMEOUT));
-        if let Ok(survey) = Survey::of(&globals.addresses(), deadline) {
-            for warning in Self::of_shortages(&survey, &GroupOverview::all(&survey)) {
+        let deadline = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
+        if let Ok(snapshot) = ClusterSnapshot::of(&globals.addresses(), deadline) {
+            for warning in Self::of_shortages(&snapshot, &GroupOverview::all(&snapshot)) {
                 console.warn(&warning.to_string());
             }
         }
     }
 
-    fn of_shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Self> {
-        let warning = |(node, text)| Self::new(survey, Code::NodeStopsGroups, node, Some(text));
-        shortages(survey, groups).into_iter().map(warning).collect()
+    fn of_shortages(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+        let warning = |(node, text)| Self::new(snapshot, Code::NodeStopsGroups, node, Some(text));
+        shortages(snapshot, groups)
+            .into_iter()
+            .map(warning)
+            .collect()
     }
 
-    fn of_zones(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+    fn of_zones(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
-        for NodeRow { zone, node, .. } in survey.rows().filter(|it| !it.zone.is_empty()) {
+        for NodeRow { zone, node, .. } in snapshot.member_rows().filter(|it| !it.zone.is_empty()) {
             zones.entry(zone).or_default().push(*node);
         }
         // Is there a placement in which no zone has more than a minority?
@@ -95,7 +98,7 @@ impl Warning {
         };
         let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
             // The others stop because a voter is unwell, which has a reason of its own.
-            let outages = outage(survey, groups, nodes, |_, _| true).into_iter();
+            let outages = outage(snapshot, groups, nodes, |_, _| true).into_iter();
             let misplaced = outages.filter(|it| {
                 it.left.len() + it.lacking.len() < it.needed && is_avoidable(it.group)
             });
@@ -106,7 +109,7 @@ impl Warning {
             );
             (count > 0).then(|| {
                 Self::new(
-                    survey,
+                    snapshot,
                     Code::ZoneStopsGroups,
                     nodes[0],
                     Some(program::commands(&text)),
@@ -127,12 +130,17 @@ impl Warning {
         }
     }
 
-    pub(super) fn new(survey: &Survey, code: Code, node: NodeId, text: Option<String>) -> Self {
+    pub(super) fn new(
+        snapshot: &ClusterSnapshot,
+        code: Code,
+        node: NodeId,
+        text: Option<String>,
+    ) -> Self {
         Self {
             code: code.number(),
             title: code.title(),
             node: node.number(),
-            address: survey.address(node),
+            address: snapshot.address(node),
             text,
         }
     }

@@ -1,6 +1,6 @@
 //! How many shards the disk and the limit of open files carry. A start and the checks use the same code.
 
-use super::placement::{Misplaced, placements};
+use super::placement::{PlacementError, placements};
 use crate::terminal::counted;
 use margay_engine::codes::Code;
 use margay_node::config::{Config, Cores};
@@ -11,31 +11,31 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path};
 
 /// The shards of a node, fitted to its host.
-pub(crate) struct Fitted {
+pub(crate) struct ShardPlan {
     pub(crate) shards: Vec<ShardPlacement>,
     /// Why `auto` takes fewer shards than the cores allow.
     pub(crate) fewer_because: Option<String>,
     /// Why the first start cannot make the logs.
-    pub(crate) shortage: Option<Misplaced>,
+    pub(crate) shortage: Option<PlacementError>,
 }
 
-impl Fitted {
+impl ShardPlan {
     /// A directory that has its logs keeps them all, even on a full disk.
     pub(crate) fn new(
         config: &Config,
         host: &HostCores,
-        made_for: Option<usize>,
-    ) -> Result<Self, Misplaced> {
+        fixed_count: Option<usize>,
+    ) -> Result<Self, PlacementError> {
         let mut this = Self {
-            shards: placements(&config.cores, host, made_for)?,
+            shards: placements(&config.cores, host, fixed_count)?,
             fewer_because: None,
             shortage: None,
         };
-        if made_for.is_some() {
+        if fixed_count.is_some() {
             return Ok(this);
         }
         let log_bytes = config.log.options().ready_bytes();
-        let room = |count| room_bytes(&config.data, count).unwrap_or(u64::MAX);
+        let available = |count| available_bytes(&config.data, count).unwrap_or(u64::MAX);
         if config.cores == Cores::Auto {
             let (limits, reserved) = (process_limits(), config.http_descriptors());
             this.limit("the limit of open files", |count| {
@@ -43,12 +43,12 @@ impl Fitted {
             });
             // The other half is for data.
             this.limit("the free disk space", |count| {
-                count as u64 * log_bytes <= room(count) / 2
+                count as u64 * log_bytes <= available(count) / 2
             });
         }
         let needed_bytes = this.shards.len() as u64 * log_bytes;
-        let free_bytes = room(this.shards.len());
-        this.shortage = (needed_bytes > free_bytes).then(|| Misplaced {
+        let free_bytes = available(this.shards.len());
+        this.shortage = (needed_bytes > free_bytes).then(|| PlacementError {
             code: Code::DiskTooSmall,
             reason: format!(
                 "for {}, {} MiB are needed, and only {} MiB are free",
@@ -74,7 +74,7 @@ impl Fitted {
 }
 
 /// The room for new logs. What an interrupted first start has left of them is removed before they are made.
-fn room_bytes(data: &Path, log_count: usize) -> Option<u64> {
+fn available_bytes(data: &Path, log_count: usize) -> Option<u64> {
     let data = path::absolute(data).ok()?;
     let disk = data
         .ancestors()

@@ -67,7 +67,7 @@ impl CertificateFolder {
     }
 
     /// The file of these that exists, if one does.
-    pub(crate) fn taken(&self, name: &str) -> Option<PathBuf> {
+    pub(crate) fn existing_file(&self, name: &str) -> Option<PathBuf> {
         let mut files = self.files(name).into_iter();
         files.find(|it| it.symlink_metadata().is_ok())
     }

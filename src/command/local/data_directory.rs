@@ -60,7 +60,7 @@ const NAMES_MAX: usize = 5;
 ///
 /// # Errors
 /// `DirectoryNotEmpty` with the names of its files, or the error of the file system.
-pub(crate) fn demand_empty(directory: &Path) -> Result<(), Failure> {
+pub(crate) fn require_empty(directory: &Path) -> Result<(), Failure> {
     fs::create_dir_all(directory).map_err(|error| failed(directory, &error))?;
     let names = names(directory)?;
     let ours = [LOCK_FILE, LOST_AND_FOUND, UNFINISHED_FILE];
@@ -94,7 +94,7 @@ pub(crate) fn has_manifest(directory: &Path) -> bool {
 ///
 /// # Errors
 /// `NotFormatted`, `ForeignFile` if it is the folder of a single log, or the error of the file system.
-pub(crate) fn demand_formatted(directory: &Path) -> Result<Option<String>, Failure> {
+pub(crate) fn require_formatted(directory: &Path) -> Result<Option<String>, Failure> {
     if matches!(directory.try_exists(), Ok(false)) {
         return Err(not_formatted(directory));
     }

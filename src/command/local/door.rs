@@ -57,7 +57,7 @@ impl Admission {
     ///
     /// # Errors
     /// Other machines could reach it, and the user has not agreed to that.
-    pub(crate) fn allow(&self, address: SocketAddr) -> Result<SocketAddr, Failure> {
+    pub(crate) fn check_listen_address(&self, address: SocketAddr) -> Result<SocketAddr, Failure> {
         if self.insecure
             || self.trusted_ca_file.is_some()
             || address.ip().to_canonical().is_loopback()
@@ -75,7 +75,7 @@ impl Admission {
     }
 
     /// Raises the limit of open files as far as it may, and returns the budget of memory.
-    pub(crate) fn take_resources(&self) -> Budget {
+    pub(crate) fn set_up_limits(&self) -> Budget {
         let (descriptors, limit_bytes) = (
             resource_limits::process_limits().descriptors,
             memory::limit_bytes().unwrap_or(u64::MAX),
@@ -166,14 +166,14 @@ impl Admission {
     }
 }
 
-/// Listens. `option` is the one with which the user can name another address, and `rival` may have the port.
+/// Listens. `option` is the one with which the user can name another address, and `likely_holder` may have the port.
 ///
 /// # Errors
 /// The kernel refuses it.
 pub(crate) fn bind(
     address: SocketAddr,
     option: &str,
-    rival: &str,
+    likely_holder: &str,
 ) -> Result<(TcpListener, SocketAddr), Failure> {
     let bound = listen(address).and_then(|it| Ok((it.local_addr()?, it)));
     let (address, listener) = bound.map_err(|error| {
@@ -181,7 +181,7 @@ pub(crate) fn bind(
             .with("address", address)
             .with("reason", error)
             .remedy(format!(
-                "ss -ltnp   shows who has the port, perhaps {rival}"
+                "ss -ltnp   shows who has the port, perhaps {likely_holder}"
             ))
             .remedy(format!("stop that, or name another address with {option}"))
     })?;
@@ -196,10 +196,11 @@ pub(crate) fn bind(
 pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
     let signals = Signals::block_for_node().map_err(runtime_failure)?;
     // A signal is taken only once, and the door may ask again.
-    let has_come = Cell::new(false);
+    let is_signalled = Cell::new(false);
     Ok(move || {
-        has_come.set(has_come.get() || signals.wait_timeout(Duration::ZERO).unwrap_or(true));
-        has_come.get()
+        is_signalled
+            .set(is_signalled.get() || signals.wait_timeout(Duration::ZERO).unwrap_or(true));
+        is_signalled.get()
     })
 }
 

@@ -20,11 +20,11 @@ use std::sync::Arc;
 /// A longer text is cut off.
 const TEXT_CHARACTERS_MAX: usize = 512;
 /// Holds a beat with five texts of that length, even if JSON escapes each of their characters.
-const BEAT_BYTES_MAX: usize = 16 << 10;
+const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
 /// The content of one datagram.
 #[derive(Default, Serialize, Deserialize)]
-struct Beat {
+struct HeartbeatMessage {
     /// Why a door has no store to serve.
     missing_store: Option<String>,
     /// The warnings about certificates that expire soon, or have expired.
@@ -36,7 +36,7 @@ struct Beat {
     expiry_seconds: Option<u64>,
 }
 
-impl Beat {
+impl HeartbeatMessage {
     fn new(missing_store: Option<String>, for_clients: Option<&Arc<Store>>) -> Self {
         let stores: Vec<Arc<Store>> = for_clients
             .cloned()
@@ -83,9 +83,9 @@ impl Beat {
 }
 
 /// The node's end of the socket.
-pub(crate) struct Heartbeat(UnixDatagram);
+pub(crate) struct HeartbeatReceiver(UnixDatagram);
 
-impl Heartbeat {
+impl HeartbeatReceiver {
     /// Gives the command the other end.
     ///
     /// # Errors
@@ -99,17 +99,17 @@ impl Heartbeat {
 
     /// Returns the last of the beats that have come since the previous call.
     pub(crate) fn last(&self) -> Option<ChildReport> {
-        let mut bytes = [0; BEAT_BYTES_MAX];
+        let mut bytes = [0; MESSAGE_BYTES_MAX];
         let length = std::iter::from_fn(|| self.0.recv(&mut bytes).ok()).last()?;
         serde_json::from_slice(&bytes[..length])
             .ok()
-            .map(Beat::into_report)
+            .map(HeartbeatMessage::into_report)
     }
 }
 
 /// Wraps `should_stop`, which a serving loop calls at each turn, so that it also sends a beat if a parent runs this
 /// process. `for_clients` holds the certificate that the process shows to its clients.
-pub(crate) fn beating(
+pub(crate) fn with_heartbeat(
     parent: Option<i32>,
     missing_store: impl Fn() -> Option<String>,
     for_clients: Option<Arc<Store>>,
@@ -117,12 +117,15 @@ pub(crate) fn beating(
 ) -> impl Fn() -> bool {
     move || {
         if parent.is_some()
-            && let Ok(beat) = serde_json::to_vec(&Beat::new(missing_store(), for_clients.as_ref()))
+            && let Ok(message) = serde_json::to_vec(&HeartbeatMessage::new(
+                missing_store(),
+                for_clients.as_ref(),
+            ))
         {
             // A door goes on serving while its node does not read.
             let _ = send(
                 io::stdin(),
-                &beat,
+                &message,
                 SendFlags::DONTWAIT | SendFlags::NOSIGNAL,
             );
         }

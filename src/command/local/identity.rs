@@ -35,7 +35,7 @@ pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     NodeManifest::parse(&chosen.copy.body).map_err(|error| refused(directory, error))
 }
 
-fn kept_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
+fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
     let [first, second] =
         NODES_FILE_NAMES.map(|name| read_copy(&directory.join(name), ManifestKind::Nodes));
     let chosen = choose(first?, second?).ok();
@@ -45,7 +45,7 @@ fn kept_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
 /// Returns the rows of the table of nodes in this directory, with their newest addresses. The table is empty until the
 /// nodes of the cluster have changed.
 fn node_rows(directory: &Path) -> Option<Vec<NodeRow>> {
-    let mut kept = kept_nodes(directory).ok()?.unwrap_or_default();
+    let mut kept = stored_nodes(directory).ok()?.unwrap_or_default();
     for address in &kept.addresses {
         address.apply_to(&mut kept.table.rows);
     }
@@ -120,8 +120,8 @@ pub(crate) fn membership(directory: &Path) -> Result<Option<Membership>, Failure
 ///
 /// # Errors
 /// `NodeGone` with the cause, or the error of the file system.
-pub(crate) fn demand_member(directory: &Path, node: &NodeManifest) -> Result<(), Failure> {
-    let Some(end) = kept_nodes(directory)?.and_then(|kept| kept.end_of(node.incarnation)) else {
+pub(crate) fn require_not_gone(directory: &Path, node: &NodeManifest) -> Result<(), Failure> {
+    let Some(end) = stored_nodes(directory)?.and_then(|kept| kept.end_of(node.incarnation)) else {
         return Ok(());
     };
     let verb = match end {
@@ -139,7 +139,7 @@ pub(crate) fn demand_member(directory: &Path, node: &NodeManifest) -> Result<(),
 }
 
 /// The number of shards for which the directory was created; `None` if the node was never started.
-pub(crate) fn made_for(node: &NodeManifest) -> Option<usize> {
+pub(crate) fn fixed_shard_count(node: &NodeManifest) -> Option<usize> {
     (!node.logs.is_empty()).then_some(usize::from(node.shard_count))
 }
 
@@ -155,16 +155,16 @@ fn read_copy(
 }
 
 fn refused(directory: &Path, error: ManifestError) -> Failure {
-    let place = directory.display();
+    let path = directory.display();
     match error {
         ManifestError::Newer { found, known } => Failure::new(Code::NewerFormat)
-            .with("directory", place)
+            .with("directory", path)
             .with("format", found)
             .with("known", format!("up to {known} by this binary"))
             .remedy("start the version that wrote it, or a later one"),
         ManifestError::Absent | ManifestError::Checksum { .. } | ManifestError::Body => {
             Failure::new(Code::IdentityDamaged)
-                .with("directory", place)
+                .with("directory", path)
                 .with(
                     "reason",
                     format!("neither copy of the manifest can be used: {error}"),

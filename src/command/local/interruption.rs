@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 /// A shell adds this to the number of the signal.
-const BY_SIGNAL: i32 = 128;
+const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// True until a verb catches the signals itself.
 static ENDS_AT_ONCE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
 
 /// Lets SIGINT and SIGTERM end process 1 as they end any other.
-pub(crate) fn obey_as_init() {
+pub(crate) fn exit_on_signals_as_init() {
     for signal in [SIGINT, SIGTERM] {
         if getpid().is_init() && !is_ignored(signal) {
             end_if(signal, &ENDS_AT_ONCE).expect("it can be caught");
@@ -26,7 +26,7 @@ pub(crate) fn obey_as_init() {
 }
 
 /// Leaves these signals to the handlers that the caller has just registered.
-pub(crate) fn take_over() {
+pub(crate) fn disable_default_exit() {
     ENDS_AT_ONCE.store(false, Ordering::SeqCst);
 }
 
@@ -34,12 +34,12 @@ pub(crate) fn take_over() {
 ///
 /// # Errors
 /// The kernel refuses a handler.
-pub(crate) fn catch_first(has_come: &Arc<AtomicBool>) -> io::Result<()> {
+pub(crate) fn catch_first(is_signalled: &Arc<AtomicBool>) -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
-        end_if(signal, has_come)?;
-        flag::register(signal, Arc::clone(has_come))?;
+        end_if(signal, is_signalled)?;
+        flag::register(signal, Arc::clone(is_signalled))?;
     }
-    take_over();
+    disable_default_exit();
     Ok(())
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn is_ignored(signal: i32) -> bool {
 fn end_if(signal: i32, condition: &Arc<AtomicBool>) -> io::Result<()> {
     let condition = Arc::clone(condition);
     match getpid().is_init() {
-        true => flag::register_conditional_shutdown(signal, BY_SIGNAL + signal, condition)?,
+        true => flag::register_conditional_shutdown(signal, SIGNAL_EXIT_BASE + signal, condition)?,
         false => flag::register_conditional_default(signal, condition)?,
     };
     Ok(())

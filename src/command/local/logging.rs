@@ -17,7 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 /// Starts to write the log to standard error. Dropping the guard writes the remaining lines.
 pub(crate) fn start(globals: &Globals) -> WorkerGuard {
-    let (writer, guard) = tracing_appender::non_blocking(Remembering);
+    let (writer, guard) = tracing_appender::non_blocking(RecordingStderr);
     let lines = tracing_subscriber::fmt()
         .with_writer(writer)
         .with_max_level(level(globals))
@@ -42,9 +42,9 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
 }
 
 /// Standard error, and a copy for `margay debug bundle`.
-struct Remembering;
+struct RecordingStderr;
 
-impl Write for Remembering {
+impl Write for RecordingStderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         diagnosis::note_log(bytes);
         io::stderr().write_all(bytes).map(|()| bytes.len())

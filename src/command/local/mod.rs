@@ -4,12 +4,11 @@ pub(crate) mod capacity;
 pub(crate) mod certificates;
 pub(crate) mod data_directory;
 pub(crate) mod door;
-mod doubts;
 pub(crate) mod first_opening;
 pub(crate) mod heartbeat;
 pub(crate) mod identity;
 pub(crate) mod interruption;
-pub(crate) mod late;
+mod likely_mistakes;
 pub(crate) mod logging;
 pub(crate) mod marker;
 pub(crate) mod ownership;
@@ -18,6 +17,7 @@ pub(crate) mod parent_node;
 pub(crate) mod placement;
 mod runtime_failure;
 pub(crate) mod settings;
+pub(crate) mod startup_wait;
 #[cfg_attr(
     not(feature = "etcd"),
     expect(dead_code, reason = "only a door waits for a store")

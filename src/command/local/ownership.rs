@@ -25,7 +25,7 @@ pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
 ///
 /// # Errors
 /// The first path that is refused.
-pub(crate) fn demand_access(data: &Path) -> Result<(), Failure> {
+pub(crate) fn require_access(data: &Path) -> Result<(), Failure> {
     let is_wanted = |name: &str| is_ours(name) && name != LOST_AND_FOUND;
     for path in usable_entries(data, is_wanted)? {
         if path.is_dir() {
@@ -42,17 +42,17 @@ fn usable_entries(
     folder: &Path,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Vec<PathBuf>, Failure> {
-    demand(folder, Access::EXEC_OK)?;
+    check_path(folder, Access::EXEC_OK)?;
     let entries = fs::read_dir(folder).map_err(|error| failed(folder, &error))?;
     let wanted = entries
         .flatten()
         .filter(|it| is_wanted(&it.file_name().to_string_lossy()));
     wanted
-        .map(|it| demand(&it.path(), Access::empty()).map(|()| it.path()))
+        .map(|it| check_path(&it.path(), Access::empty()).map(|()| it.path()))
         .collect()
 }
 
-fn demand(path: &Path, more: Access) -> Result<(), Failure> {
+fn check_path(path: &Path, more: Access) -> Result<(), Failure> {
     match accessat(
         CWD,
         path,

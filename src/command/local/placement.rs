@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 
 /// Why the configured cores do not fit this host or this directory.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Misplaced {
+pub(crate) struct PlacementError {
     pub(crate) code: Code,
     pub(crate) reason: String,
     pub(crate) remedy: String,
 }
 
-impl Misplaced {
+impl PlacementError {
     fn new(code: Code, reason: String, remedy: impl Into<String>) -> Self {
         let remedy = remedy.into();
         Self {
@@ -43,14 +43,14 @@ impl Misplaced {
 pub(crate) fn placements(
     cores: &Cores,
     host: &HostCores,
-    made_for: Option<usize>,
-) -> Result<Vec<ShardPlacement>, Misplaced> {
+    fixed_count: Option<usize>,
+) -> Result<Vec<ShardPlacement>, PlacementError> {
     let list = match cores {
         Cores::Anywhere(count) => {
-            demand_count(*count, made_for)?;
+            check_shard_count(*count, fixed_count)?;
             return Ok(vec![ShardPlacement::Anywhere; *count]);
         }
-        Cores::Auto => return automatic(host, made_for, physical_core),
+        Cores::Auto => return automatic(host, fixed_count, physical_core),
         Cores::List(list) => list,
     };
     if let Some(core) = list.iter().find(|core| !(host.can_pin)(**core)) {
@@ -65,9 +65,9 @@ pub(crate) fn placements(
             _ => "lscpu -e shows the cores that are online; cpusets and AllowedCPUs= restrict them"
                 .to_owned(),
         };
-        return Err(Misplaced::new(Code::ValueRefused, reason, remedy));
+        return Err(PlacementError::new(Code::ValueRefused, reason, remedy));
     }
-    demand_count(list.len(), made_for)?;
+    check_shard_count(list.len(), fixed_count)?;
     Ok(list.iter().copied().map(ShardPlacement::Core).collect())
 }
 
@@ -75,17 +75,17 @@ pub(crate) fn placements(
 /// become of the host, and takes the second threads of cores only if it must.
 fn automatic(
     host: &HostCores,
-    made_for: Option<usize>,
+    fixed_count: Option<usize>,
     core_of: fn(usize) -> usize,
-) -> Result<Vec<ShardPlacement>, Misplaced> {
+) -> Result<Vec<ShardPlacement>, PlacementError> {
     let mut cores = BTreeSet::new();
     let (first, second): (Vec<usize>, Vec<usize>) = host
         .allowed
         .iter()
         .partition(|it| cores.insert(core_of(**it)));
     let usable = first.len().min(host.quota);
-    let count = made_for.unwrap_or((usable - usable / CORES_PER_HELPER_CORE).min(SHARDS_MAX));
-    demand_count(count, made_for)?;
+    let count = fixed_count.unwrap_or((usable - usable / CORES_PER_HELPER_CORE).min(SHARDS_MAX));
+    check_shard_count(count, fixed_count)?;
     // With a quota the cores are shared, and each container would pin its shards to the same ones.
     if count > host.allowed.len() || host.quota < host.allowed.len() {
         return Ok(vec![ShardPlacement::Anywhere; count]);
@@ -99,7 +99,11 @@ fn automatic(
 }
 
 /// Why a node that can start will be slower than its operator expects.
-pub(crate) fn crowding(cores: &Cores, host: &HostCores, shard_count: usize) -> Option<String> {
+pub(crate) fn contention_warning(
+    cores: &Cores,
+    host: &HostCores,
+    shard_count: usize,
+) -> Option<String> {
     let usable = host.allowed.len().min(host.quota);
     let is_short = match cores {
         Cores::Auto => shard_count > usable,
@@ -137,28 +141,28 @@ const CORES_PER_HELPER_CORE: usize = 8;
 /// Most shards of a node.
 const SHARDS_MAX: usize = margay_engine::limits::SHARDS_MAX as usize;
 
-fn demand_count(count: usize, made_for: Option<usize>) -> Result<(), Misplaced> {
+fn check_shard_count(count: usize, fixed_count: Option<usize>) -> Result<(), PlacementError> {
     if count == 0 || count > SHARDS_MAX {
         let reason = format!("a node has 1 to {SHARDS_MAX} shards");
-        return Err(Misplaced::new(
+        return Err(PlacementError::new(
             Code::ValueRefused,
             reason,
             "name fewer cores",
         ));
     }
-    match made_for {
-        Some(made_for) if made_for != count => {
+    match fixed_count {
+        Some(fixed_count) if fixed_count != count => {
             let verb = if count == 1 {
                 "shard was"
             } else {
                 "shards were"
             };
-            let reason = format!("{count} {verb} requested, but the directory has {made_for}");
+            let reason = format!("{count} {verb} requested, but the directory has {fixed_count}");
             let remedy = format!(
-                "name {}, or anywhere:{made_for}: a directory keeps its number of shards",
-                counted(made_for, "core")
+                "name {}, or anywhere:{fixed_count}: a directory keeps its number of shards",
+                counted(fixed_count, "core")
             );
-            Err(Misplaced::new(Code::OtherShardCount, reason, remedy))
+            Err(PlacementError::new(Code::OtherShardCount, reason, remedy))
         }
         Some(_) | None => Ok(()),
     }
@@ -172,11 +176,11 @@ mod tests {
     fn placements(
         cores: &Cores,
         host: &HostCores,
-        made_for: Option<usize>,
-    ) -> Result<Vec<ShardPlacement>, Misplaced> {
+        fixed_count: Option<usize>,
+    ) -> Result<Vec<ShardPlacement>, PlacementError> {
         match cores {
-            Cores::Auto => automatic(host, made_for, |thread| thread),
-            Cores::List(_) | Cores::Anywhere(_) => super::placements(cores, host, made_for),
+            Cores::Auto => automatic(host, fixed_count, |thread| thread),
+            Cores::List(_) | Cores::Anywhere(_) => super::placements(cores, host, fixed_count),
         }
     }
 
@@ -192,7 +196,7 @@ mod tests {
 
     #[test]
     fn auto_leaves_one_core_in_eight_unless_the_directory_has_a_shard_for_it() {
-        for (cores, made_for, shards) in [
+        for (cores, fixed_count, shards) in [
             (7, None, 7),
             (8, None, 7),
             (32, None, 28),
@@ -200,8 +204,8 @@ mod tests {
         ] {
             let host = host(&Vec::from_iter(0..cores));
             let pinned = (0..shards).map(ShardPlacement::Core).collect();
-            assert_eq!(placements(&Cores::Auto, &host, made_for), Ok(pinned));
-            assert_eq!(crowding(&Cores::Auto, &host, shards), None);
+            assert_eq!(placements(&Cores::Auto, &host, fixed_count), Ok(pinned));
+            assert_eq!(contention_warning(&Cores::Auto, &host, shards), None);
         }
     }
 
@@ -222,7 +226,7 @@ mod tests {
     fn auto_tells_of_isolated_cores_that_it_leaves_unused() {
         let mut host = host(&[0, 1]);
         host.isolated = vec![5, 6, 7];
-        let told = crowding(&Cores::Auto, &host, 2).unwrap();
+        let told = contention_warning(&Cores::Auto, &host, 2).unwrap();
         assert!(told.contains("2 isolated cores"), "{told}");
     }
 
@@ -230,10 +234,13 @@ mod tests {
     fn a_quota_limits_new_directories_and_pins_nothing() {
         let mut host = host(&Vec::from_iter(0..64));
         host.quota = 2;
-        for (made_for, shards) in [(None, 2), (Some(64), 64)] {
-            let placed = placements(&Cores::Auto, &host, made_for);
+        for (fixed_count, shards) in [(None, 2), (Some(64), 64)] {
+            let placed = placements(&Cores::Auto, &host, fixed_count);
             assert_eq!(placed, Ok(vec![ShardPlacement::Anywhere; shards]));
-            assert_eq!(crowding(&Cores::Auto, &host, shards).is_some(), shards > 2);
+            assert_eq!(
+                contention_warning(&Cores::Auto, &host, shards).is_some(),
+                shards > 2
+            );
         }
     }
 
@@ -247,7 +254,7 @@ mod tests {
                 placements(&cores, &host, None),
                 Ok([1, 2].map(ShardPlacement::Core).to_vec())
             );
-            assert_eq!(crowding(&cores, &host, 2).is_some(), is_crowded);
+            assert_eq!(contention_warning(&cores, &host, 2).is_some(), is_crowded);
         }
     }
 
@@ -272,12 +279,12 @@ mod tests {
             Cores::Anywhere(3),
             Cores::List(vec![1, 2]),
         ] {
-            let made_for = if cores == Cores::List(vec![1, 2]) {
+            let fixed_count = if cores == Cores::List(vec![1, 2]) {
                 1
             } else {
                 2
             };
-            let refused = placements(&cores, &allowed, Some(made_for));
+            let refused = placements(&cores, &allowed, Some(fixed_count));
             let misplaced = refused.expect_err("another number");
             assert_eq!(misplaced.code, Code::OtherShardCount);
         }

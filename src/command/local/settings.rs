@@ -28,7 +28,7 @@ pub(crate) struct SettingOptions {
 impl SettingOptions {
     /// All sources of the settings, with the errors in them.
     pub(crate) fn layers(&self, globals: &Globals) -> Layers {
-        let mut layers = ambient(globals, self.profile.as_deref());
+        let mut layers = base_layers(globals, self.profile.as_deref());
         for assignment in &self.set {
             layers.add_set(assignment);
         }
@@ -45,7 +45,7 @@ impl SettingOptions {
 }
 
 /// All sources except for the verb's own options: defaults, profile, file, environment.
-pub(crate) fn ambient(globals: &Globals, profile: Option<&str>) -> Layers {
+pub(crate) fn base_layers(globals: &Globals, profile: Option<&str>) -> Layers {
     let mut layers = Layers::new();
     if let Some(profile) = profile {
         layers.add_profile(profile);
@@ -73,25 +73,25 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
 /// A warning for each line of the file that a variable overrides. Whoever edits the file does not see the variables of
 /// the service. And one for a certificate that is not used, and for each doubtful value.
 pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {
-    let is = |key, word: &str| {
+    let is = |key, expected: &str| {
         layers
             .get(key)
-            .is_none_or(|(value, _)| value.trim().eq_ignore_ascii_case(word))
+            .is_none_or(|(value, _)| value.trim().eq_ignore_ascii_case(expected))
     };
     let unused = (is("security.mode", "off") && !is("security.cert", "none")).then(|| {
         let text = "`security.cert` has no effect: `security.mode` is off";
         (Code::Unprotected, text.to_owned())
     });
     let overridden = SETTINGS.iter().filter_map(|setting| {
-        let (variable, place) = layers.overriding_variable(setting.key)?;
+        let (variable, file) = layers.overriding_variable(setting.key)?;
         let text = format!(
-            "`{}` of {place} has no effect: {variable} overrides it",
+            "`{}` of {file} has no effect: {variable} overrides it",
             setting.key
         );
         Some((Code::FileOverridden, text))
     });
-    let doubts = super::doubts::doubts(layers).into_iter();
+    let mistakes = super::likely_mistakes::likely_mistakes(layers).into_iter();
     overridden
         .chain(unused)
-        .chain(doubts.map(|it| (Code::DoubtfulValue, it)))
+        .chain(mistakes.map(|it| (Code::DoubtfulValue, it)))
 }

@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The door of a killed node keeps its ports until the kernel has freed its memory.
-const RELEASE_TIME: Duration = Duration::from_secs(3);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 /// Lower than the group of any store. A later store has a higher group.
 const NO_STORE: GroupId = GroupId::new(0);
@@ -54,7 +54,7 @@ impl Takeover {
         let first_opening = FirstOpening::load(&config.data);
         let is_awaiting = !config.services.creates_store || !awaits_import.is_absent();
         service_state::update(|it| it.services.awaits_import = is_awaiting);
-        let release = Deadline::after(RELEASE_TIME);
+        let release = Deadline::after(RELEASE_TIMEOUT);
         let mut ports: Vec<Port> = Vec::new();
         for &address in config.services.etcd.iter().flat_map(|it| &it.listen) {
             let file = Marker::new(

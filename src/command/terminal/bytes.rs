@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// How bytes are written.
 #[derive(Args, Clone, Copy, Debug, Default)]
-pub(crate) struct Writing {
+pub(crate) struct ByteFormat {
     /// Read and print bytes as hexadecimal digits
     #[arg(long)]
     hex: bool,
@@ -26,12 +26,12 @@ pub(crate) struct Writing {
 }
 
 /// Bytes for programs: as text if they are valid text, otherwise as digits. The other field is null.
-pub(crate) struct Told {
+pub(crate) struct JsonBytes {
     pub(crate) text: Option<String>,
     pub(crate) hex: Option<String>,
 }
 
-impl Writing {
+impl ByteFormat {
     /// The bytes of an argument.
     ///
     /// # Errors
@@ -101,9 +101,9 @@ impl Writing {
     }
 
     /// The bytes for programs.
-    pub(crate) fn told(self, bytes: &[u8]) -> Told {
+    pub(crate) fn json(self, bytes: &[u8]) -> JsonBytes {
         let text = std::str::from_utf8(bytes).ok().filter(|_| !self.hex);
-        Told {
+        JsonBytes {
             text: text.map(str::to_owned),
             hex: text.is_none().then(|| hex(bytes)),
         }
@@ -116,11 +116,13 @@ impl Writing {
         }
         let mut line = String::new();
         for piece in bytes.utf8_chunks() {
-            for letter in piece.valid().chars() {
-                match letter {
-                    '\n' | '\r' | '\t' | '\\' => line.extend(letter.escape_default()),
-                    _ if is_hidden(letter) => line.extend(letter.to_string().bytes().map(escaped)),
-                    _ => line.push(letter),
+            for character in piece.valid().chars() {
+                match character {
+                    '\n' | '\r' | '\t' | '\\' => line.extend(character.escape_default()),
+                    _ if is_hidden(character) => {
+                        line.extend(character.to_string().bytes().map(escaped))
+                    }
+                    _ => line.push(character),
                 }
             }
             line.extend(piece.invalid().iter().copied().map(escaped));
@@ -149,7 +151,7 @@ impl Writing {
     }
 
     /// The bytes for a file or a pipe: unchanged, unless an option names another form.
-    pub(crate) fn whole(self, bytes: &[u8]) -> Vec<u8> {
+    pub(crate) fn output_bytes(self, bytes: &[u8]) -> Vec<u8> {
         match self.hex || self.escaped {
             true => self.line(bytes).into_bytes(),
             false => bytes.to_vec(),
@@ -158,12 +160,12 @@ impl Writing {
 }
 
 /// Whether a terminal obeys the character, shows nothing for it, or shows it like a space.
-fn is_hidden(letter: char) -> bool {
+fn is_hidden(character: char) -> bool {
     let is_format = matches!(
-        letter,
+        character,
         '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
     );
-    is_format || letter.is_control() || letter.is_whitespace() && letter != ' '
+    is_format || character.is_control() || character.is_whitespace() && character != ' '
 }
 
 fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
@@ -202,12 +204,12 @@ fn hex(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    const TEXT: Writing = Writing {
+    const TEXT: ByteFormat = ByteFormat {
         hex: false,
         escaped: false,
     };
-    const HEX: Writing = Writing { hex: true, ..TEXT };
-    const ESCAPED: Writing = Writing {
+    const HEX: ByteFormat = ByteFormat { hex: true, ..TEXT };
+    const ESCAPED: ByteFormat = ByteFormat {
         escaped: true,
         ..TEXT
     };
@@ -233,9 +235,9 @@ mod tests {
                     Ok(bytes.to_vec())
                 );
             }
-            for writing in [HEX, ESCAPED] {
-                let file = [writing.whole(bytes), b"\n".to_vec()].concat();
-                assert_eq!(writing.read_file("file", file), Ok(bytes.to_vec()));
+            for byte_format in [HEX, ESCAPED] {
+                let file = [byte_format.output_bytes(bytes), b"\n".to_vec()].concat();
+                assert_eq!(byte_format.read_file("file", file), Ok(bytes.to_vec()));
             }
         }
         for wrong in [r"\", r"\q", r"\x4", r"cut\.."] {
@@ -265,11 +267,11 @@ mod tests {
 
     #[test]
     fn programs_get_text_or_digits() {
-        let told = TEXT.told(b"text");
-        assert_eq!((told.text.as_deref(), told.hex), (Some("text"), None));
-        let told = TEXT.told(b"\xff");
-        assert_eq!((told.text, told.hex.as_deref()), (None, Some("ff")));
-        let told = HEX.told(b"text");
-        assert_eq!((told.text, told.hex.as_deref()), (None, Some("74657874")));
+        let json = TEXT.json(b"text");
+        assert_eq!((json.text.as_deref(), json.hex), (Some("text"), None));
+        let json = TEXT.json(b"\xff");
+        assert_eq!((json.text, json.hex.as_deref()), (None, Some("ff")));
+        let json = HEX.json(b"text");
+        assert_eq!((json.text, json.hex.as_deref()), (None, Some("74657874")));
     }
 }

@@ -16,7 +16,7 @@ const RED: &str = "\x1b[1;31m";
 const PLAIN: &str = "\x1b[0m";
 
 /// How long to wait until a message is written. If the reader continues later, the message is still written.
-const PATIENCE: Duration = Duration::from_millis(500);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The terminal or pipes of a command, and what the user wants to see there.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Console {
     is_quiet: bool,
     is_verbose: bool,
     /// Why a result could not be printed; `None` if all were.
-    lost: RefCell<Option<Failure>>,
+    output_failure: RefCell<Option<Failure>>,
     /// Whether standard output has a result, so that an error must not follow there.
     is_output_taken: Cell<bool>,
 }
@@ -72,7 +72,7 @@ impl Console {
             is_coloured,
             is_quiet: globals.quiet,
             is_verbose: globals.verbose,
-            lost: RefCell::new(None),
+            output_failure: RefCell::new(None),
             is_output_taken: Cell::new(false),
         }
     }
@@ -98,15 +98,15 @@ impl Console {
             Output::Json => serde_json::to_string(object).expect("reports have keys of text"),
             Output::Table => text(object),
         };
-        self.note_lost(writeln!(stdout(), "{line}").and_then(|()| stdout().flush()));
+        self.record_print_result(writeln!(stdout(), "{line}").and_then(|()| stdout().flush()));
     }
 
     /// Prints bytes unchanged. On a terminal a line end follows, so that the prompt begins on its own line.
-    pub(crate) fn whole(&self, bytes: &[u8]) {
+    pub(crate) fn print_bytes(&self, bytes: &[u8]) {
         let end: &[u8] = if stdout().is_terminal() { b"\n" } else { b"" };
         let mut out = stdout().lock();
         let printed = out.write_all(bytes).and_then(|()| out.write_all(end));
-        self.note_lost(printed.and_then(|()| out.flush()));
+        self.record_print_result(printed.and_then(|()| out.flush()));
     }
 
     /// Prints bytes that must not be lost. Even a closed pipe is an error.
@@ -123,14 +123,16 @@ impl Console {
     }
 
     /// Remembers why a result could not be printed.
-    fn note_lost(&self, printed: io::Result<()>) {
+    fn record_print_result(&self, printed: io::Result<()>) {
         self.is_output_taken.set(true);
         // A reader that closed the pipe does not want more.
         if let Err(error) = printed
             && error.kind() != ErrorKind::BrokenPipe
         {
-            let lost = Failure::new(Code::ResultLost).with("reason", error);
-            self.lost.borrow_mut().get_or_insert(lost);
+            let output_failure = Failure::new(Code::ResultLost).with("reason", error);
+            self.output_failure
+                .borrow_mut()
+                .get_or_insert(output_failure);
         }
     }
 
@@ -138,22 +140,22 @@ impl Console {
     ///
     /// # Errors
     /// The reason for the first one that was not.
-    pub(crate) fn demand_printed(&self) -> Result<(), Failure> {
-        self.lost.borrow_mut().take().map_or(Ok(()), Err)
+    pub(crate) fn require_printed(&self) -> Result<(), Failure> {
+        self.output_failure.borrow_mut().take().map_or(Ok(()), Err)
     }
 
     /// Prints a message without waiting for its reader: a terminal that is blocked must not stop a server.
-    pub(crate) fn note_in_passing(&self, text: String) {
+    pub(crate) fn note_with_timeout(&self, text: String) {
         if self.is_quiet {
             return;
         }
-        let (told, is_told) = channel();
-        let telling = thread::Builder::new().spawn(move || {
+        let (done_sender, done_receiver) = channel();
+        let writer = thread::Builder::new().spawn(move || {
             let _ = writeln!(stderr(), "{text}");
-            let _ = told.send(());
+            let _ = done_sender.send(());
         });
-        if telling.is_ok() {
-            let _ = is_told.recv_timeout(PATIENCE);
+        if writer.is_ok() {
+            let _ = done_receiver.recv_timeout(WRITE_TIMEOUT);
         }
     }
 
@@ -182,7 +184,7 @@ impl Console {
     }
 
     /// Prints an error about options or values that cannot be combined, in the form of the command line's parser.
-    pub(crate) fn misused(&self, text: &str) -> Exit {
+    pub(crate) fn usage_error(&self, text: &str) -> Exit {
         let failure = Failure::new(Code::Misused).with("reason", text);
         let text = format!("error: {text}\n\nFor more information, try '--help'.");
         self.print_last_error(&failure, &text);
@@ -190,12 +192,12 @@ impl Console {
     }
 
     /// Prints the error with which a verb ends.
-    pub(crate) fn give_up(&self, failure: &Failure) {
+    pub(crate) fn print_fatal(&self, failure: &Failure) {
         self.print_last_error(failure, &self.text_of(failure));
     }
 
     /// Prints an error beside the results of a verb.
-    pub(crate) fn fail(&self, failure: &Failure) {
+    pub(crate) fn print_failure(&self, failure: &Failure) {
         self.print_error(failure, &self.text_of(failure));
     }
 

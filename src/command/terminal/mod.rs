@@ -7,25 +7,25 @@ mod globals;
 mod progress;
 mod quantity;
 pub(crate) mod refused;
-mod rounds;
 pub(crate) mod shell_word;
 mod table;
 mod text;
 mod tls;
 mod version;
+mod watch_output;
 
 use margay_engine::codes::{Exit, Failure};
 
-pub(crate) use bytes::Writing;
+pub(crate) use bytes::ByteFormat;
 pub(crate) use console::{Console, Envelope, print_error_object};
 pub(crate) use globals::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, Output};
 pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, date, exact_size, rough_size, time};
-pub(crate) use rounds::{Rounds, has_reader};
 pub(crate) use table::{columns, paragraphs, table};
-pub(crate) use text::{harmless_json, text_of};
+pub(crate) use text::{terminal_safe_json, text_of};
 pub(crate) use tls::file_failure;
 pub(crate) use version::version;
+pub(crate) use watch_output::{WatchOutput, has_reader};
 
 /// The result of a verb.
 pub(crate) type Outcome = Result<Exit, Failure>;

@@ -4,28 +4,28 @@ use margay_engine::codes::{Code, Failure};
 use std::fmt::Display;
 
 /// A refusal that has its subject, and still needs its reason.
-pub(crate) struct Refused(Failure);
+pub(crate) struct RefusalBuilder(Failure);
 
 /// A refusal without a subject.
 pub(crate) fn because(reason: impl Display) -> Failure {
-    Refused(Failure::new(Code::Refused)).because(reason)
+    RefusalBuilder(Failure::new(Code::Refused)).because(reason)
 }
 
-pub(crate) fn node(node: impl Display) -> Refused {
+pub(crate) fn node(node: impl Display) -> RefusalBuilder {
     about("node", node)
 }
 
-pub(crate) fn group(group: impl Display) -> Refused {
+pub(crate) fn group(group: impl Display) -> RefusalBuilder {
     about("group", group)
 }
 
-pub(crate) fn keyspace(keyspace: impl Display) -> Refused {
+pub(crate) fn keyspace(keyspace: impl Display) -> RefusalBuilder {
     about("keyspace", keyspace)
 }
 
 /// A refusal with a subject of any kind.
-pub(crate) fn about(kind: &'static str, subject: impl Display) -> Refused {
-    Refused(Failure::new(Code::Refused).with(kind, subject))
+pub(crate) fn about(kind: &'static str, subject: impl Display) -> RefusalBuilder {
+    RefusalBuilder(Failure::new(Code::Refused).with(kind, subject))
 }
 
 /// The failure of a verb that lacks `--yes`: what it would do to which subject, and what would follow.
@@ -34,7 +34,7 @@ pub(crate) fn without_yes(would: &'static str, subject: impl Display, then: &str
     failure.with("then", then).remedy("repeat with --yes")
 }
 
-impl Refused {
+impl RefusalBuilder {
     /// Adds a fact before the reason.
     pub(crate) fn with(self, key: &'static str, value: impl Display) -> Self {
         Self(self.0.with(key, value))

@@ -40,13 +40,13 @@ fn fitted(header: &[&str], mut rows: Vec<Vec<String>>, width: Option<usize>) -> 
         if width.is_none_or(|width| widest.unwrap_or_default() <= width) {
             return text;
         }
-        let Some(place) = dispensable.find_map(|name| header.iter().position(|it| it == name))
+        let Some(column) = dispensable.find_map(|name| header.iter().position(|it| it == name))
         else {
             return text;
         };
-        header.remove(place);
+        header.remove(column);
         for row in &mut rows {
-            row.remove(place);
+            row.remove(column);
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
 }
 
 /// JSON with the same meaning that no terminal obeys: the library escapes only the controls of ASCII.
-pub(crate) fn harmless_json(json: &str) -> String {
+pub(crate) fn terminal_safe_json(json: &str) -> String {
     let escape = |it: char| match it {
         '\u{7f}'..='\u{9f}' => format!("\\u{:04x}", u32::from(it)),
         _ => it.to_string(),

@@ -26,7 +26,7 @@ pub(crate) struct TlsOptions {
 
 impl TlsOptions {
     /// What was typed, without the environment.
-    pub(crate) fn typed(&self) -> Choice {
+    pub(crate) fn explicit(&self) -> Choice {
         let mut choice = Choice::default();
         (choice.mode, choice.authorities) = (self.tls, self.tls_ca.clone());
         (choice.certificate, choice.key) = (self.tls_cert.clone(), self.tls_key.clone());
@@ -38,7 +38,7 @@ impl TlsOptions {
     /// # Errors
     /// A file is not named, or not fit.
     pub(crate) fn apply(&self) -> Result<Choice, Failure> {
-        let choice = self.typed().or_environment().map_err(choice_failure)?;
+        let choice = self.explicit().or_environment().map_err(choice_failure)?;
         tls::set_default(choice.resolve().map_err(choice_failure)?);
         Ok(choice)
     }

@@ -4,7 +4,7 @@
 //! not.
 
 use crate::cluster::{
-    Cluster, SecurityOverview, Survey, access_failure, at_once, node_names, retry,
+    Cluster, ClusterSnapshot, SecurityOverview, access_failure, in_parallel, node_names, retry,
 };
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused, table};
 use clap::{Args, Subcommand};
@@ -78,15 +78,15 @@ struct Report {
 
 impl Access {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let survey = Survey::ask(globals)?;
-        let (mut table, mut behind) = newest(&survey, globals, AccessRevision::default())?;
-        let security = SecurityOverview::all(&survey, globals.deadline());
+        let snapshot = ClusterSnapshot::ask(globals)?;
+        let (mut table, mut behind) = newest_grants(&snapshot, globals, AccessRevision::default())?;
+        let security = SecurityOverview::all(&snapshot, globals.deadline());
         let (principal, changes) = self.action.changes(&table)?;
         for change in &changes {
-            table.revision = make(globals, change)?;
+            table.revision = apply_change(globals, change)?;
         }
         if !changes.is_empty() {
-            match newest(&survey, globals, table.revision) {
+            match newest_grants(&snapshot, globals, table.revision) {
                 Ok(read) => (table, behind) = read,
                 Err(failure) if failure.code() == Code::AccessDenied => {
                     console.note("done; you administer the cluster no more");
@@ -97,7 +97,7 @@ impl Access {
         }
         let report = Report::new(principal, table, behind, &security);
         console.result(&report, |it| it.text(principal));
-        report.warn(console, &survey);
+        report.warn(console, &snapshot);
         Ok(Exit::Done)
     }
 }
@@ -139,7 +139,10 @@ impl Action {
     }
 }
 
-pub(super) fn make(globals: &Globals, change: &AccessChange) -> Result<AccessRevision, Failure> {
+pub(super) fn apply_change(
+    globals: &Globals,
+    change: &AccessChange,
+) -> Result<AccessRevision, Failure> {
     let rules = if change.role == Some(Role::Backup) {
         Rules::TRUST
     } else {
@@ -156,14 +159,20 @@ pub(super) fn make(globals: &Globals, change: &AccessChange) -> Result<AccessRev
 }
 
 /// The newest grants of any node, and the nodes that lack them. Waits until the nodes that are up have `wanted`.
-fn newest(
-    survey: &Survey,
+fn newest_grants(
+    snapshot: &ClusterSnapshot,
     globals: &Globals,
     wanted: AccessRevision,
 ) -> Result<(AccessTable, Vec<NodeId>), Failure> {
-    let (nodes, deadline): (Vec<_>, _) = (survey.up().collect(), globals.deadline());
-    let answers = at_once(&nodes, |(node, _)| {
-        let attempt = || ask(survey.reach(node), &AccessListRequest::default(), deadline);
+    let (nodes, deadline): (Vec<_>, _) = (snapshot.up().collect(), globals.deadline());
+    let answers = in_parallel(&nodes, |(node, _)| {
+        let attempt = || {
+            ask(
+                snapshot.contact_address(node),
+                &AccessListRequest::default(),
+                deadline,
+            )
+        };
         let answer = retry(deadline, PAUSE, attempt, |answer| match answer {
             Ok(table) => table.revision < wanted,
             Err(error) => error.refusal().is_some_and(Refusal::is_transient),
@@ -184,7 +193,7 @@ fn newest(
         answers
             .any(|(of, it)| of == node && it.as_ref().is_ok_and(|it| it.revision == table.revision))
     };
-    let all = survey.map.nodes.iter().map(|it| it.node);
+    let all = snapshot.map.nodes.iter().map(|it| it.node);
     let behind = all.filter(|it| !has_it(it)).collect();
     Ok((table, behind))
 }
@@ -247,7 +256,7 @@ impl Report {
         )
     }
 
-    fn warn(&self, console: &Console, survey: &Survey) {
+    fn warn(&self, console: &Console, snapshot: &ClusterSnapshot) {
         for (nodes, text) in [
             (
                 &self.unconfirmed_nodes,
@@ -261,7 +270,7 @@ impl Report {
             if !nodes.is_empty() {
                 console.warn(&format!(
                     "{text}: {}",
-                    node_names(&survey.map, nodes.iter().copied())
+                    node_names(&snapshot.map, nodes.iter().copied())
                 ));
             }
         }

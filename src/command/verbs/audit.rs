@@ -46,15 +46,15 @@ struct Row {
 
 impl Audit {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let (mut asked, mut actions) = (AuditRequest::default(), Vec::new());
+        let (mut request, mut actions) = (AuditRequest::default(), Vec::new());
         let count = self.count as usize;
         while actions.len() <= count {
-            let page = Cluster::of(globals).try_ask(&asked);
+            let page = Cluster::of(globals).try_ask(&request);
             let page = page.map_err(|error| access_failure(error, margay_types::Rules::ACCESS))?;
             let Some((oldest, _)) = page.last() else {
                 break;
             };
-            asked.below = Some(*oldest);
+            request.below = Some(*oldest);
             let is_meant = |it: &Row| self.principal.is_none() || it.principal == self.principal;
             actions.extend(page.into_iter().map(Row::new).filter(is_meant));
         }

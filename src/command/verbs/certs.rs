@@ -45,9 +45,9 @@ enum Action {
     },
     /// Make the certificate of a node; it may do everything in its cluster
     #[command(mut_arg("hosts", |it| it.required(true)))]
-    Node(Wanted),
+    Node(CertificateOptions),
     /// Make the certificate of a program, a person or a door; NAME is its principal
-    Client(Wanted),
+    Client(CertificateOptions),
     /// Tell whether a door or gateway would let in clients with these certificates
     #[command(after_help = "Exit code: 0 if it takes all, 10 if it refuses one.")]
     Check {
@@ -62,7 +62,7 @@ enum Action {
 }
 
 #[derive(Args, Debug)]
-struct Wanted {
+struct CertificateOptions {
     /// Folder of the authority
     #[arg(value_name = "DIR")]
     folder: PathBuf,
@@ -107,15 +107,16 @@ impl Certs {
                 folder,
                 if_missing: true,
                 ..
-            } if keeps(console, (folder, AUTHORITY), cluster, &[])? => Ok(Exit::Done),
+            } if keep_existing(console, (folder, AUTHORITY), cluster, &[])? => Ok(Exit::Done),
             Action::Node(it) | Action::Client(it)
-                if it.if_missing && keeps(console, (&it.folder, &it.name), cluster, &it.hosts)? =>
+                if it.if_missing
+                    && keep_existing(console, (&it.folder, &it.name), cluster, &it.hosts)? =>
             {
                 Ok(Exit::Done)
             }
             Action::Init { folder, days, .. } => init(console, folder, *days, cluster),
-            Action::Node(wanted) => wanted.make(console, Holder::Node(cluster)),
-            Action::Client(wanted) => wanted.make(console, Holder::Client),
+            Action::Node(options) => options.make(console, Holder::Node(cluster)),
+            Action::Client(options) => options.make(console, Holder::Client),
             Action::Check {
                 files,
                 trusted_ca_file,
@@ -125,7 +126,7 @@ impl Certs {
 }
 
 /// Says so if a certificate of this name exists. It must be for this cluster and these hosts.
-fn keeps(
+fn keep_existing(
     console: &Console,
     (folder, name): (&Path, &str),
     cluster: Option<&str>,
@@ -133,11 +134,11 @@ fn keeps(
 ) -> Result<bool, Failure> {
     let folder = CertificateFolder(folder.into());
     let ([cert, key], [ca, ca_key]) = (folder.files(name), folder.files(AUTHORITY));
-    if folder.taken(name).is_none() {
+    if folder.existing_file(name).is_none() {
         return Ok(false);
     }
     let authority = Authority::read(&ca, &ca_key).map_err(|it| file_failure(&it))?;
-    let mut unlike = cluster
+    let mut mismatch = cluster
         .zip(authority.cluster())
         .filter(|it| it.0 != it.1)
         .map(|it| it.0);
@@ -147,9 +148,9 @@ fn keeps(
         let mut lacking = hosts
             .iter()
             .filter(|it| !own.certificate().hosts().contains(it));
-        unlike = unlike.or(lacking.next().map(String::as_str));
+        mismatch = mismatch.or(lacking.next().map(String::as_str));
     }
-    if let Some(wanted) = unlike {
+    if let Some(wanted) = mismatch {
         return Err(Failure::new(Code::CertificateNotMade)
             .with("file", cert.display())
             .with("reason", format!("it exists, and is not for {wanted}"))
@@ -162,7 +163,7 @@ fn keeps(
 
 /// What was checked, for programs.
 #[derive(Serialize)]
-struct Checked {
+struct CheckReport {
     good: bool,
     certificates: Vec<Verdict>,
 }
@@ -187,7 +188,7 @@ fn check(console: &Console, authorities: &Path, files: &[PathBuf]) -> Outcome {
         Some(fault) => format!("{file}: refused: it {fault}"),
         None => format!("{file}: taken"),
     };
-    console.result(&Checked { good, certificates }, |it| {
+    console.result(&CheckReport { good, certificates }, |it| {
         Vec::from_iter(it.certificates.iter().map(line)).join("\n")
     });
     Ok(if good {
@@ -201,7 +202,7 @@ fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Ou
     let unnamed = || Failure::new(Code::Misused).with("reason", "it needs --cluster NAME");
     let (cluster, folder) = (cluster.ok_or_else(unnamed)?, CertificateFolder(path.into()));
     let remedy = "name another folder: without its key, an authority can sign nothing more";
-    demand_free(&folder, AUTHORITY, remedy)?;
+    require_name_free(&folder, AUTHORITY, remedy)?;
     let report = Report::new(&folder, AUTHORITY, &folder.init(cluster, days(count))?);
     console.result(&report, |it| {
         let path = quoted(&path.to_string_lossy());
@@ -218,9 +219,9 @@ fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Ou
     Ok(Exit::Done)
 }
 
-impl Wanted {
+impl CertificateOptions {
     /// A slip in a renewal must not turn a node into a client, or take its hosts from a door.
-    fn demand_same_kind(
+    fn require_same_kind(
         &self,
         folder: &CertificateFolder,
         holder: Holder<'_>,
@@ -249,9 +250,9 @@ impl Wanted {
     fn make(&self, console: &Console, holder: Holder<'_>) -> Outcome {
         let (folder, name) = (CertificateFolder(self.folder.clone()), &self.name);
         if !self.renew {
-            demand_free(&folder, name, "add --renew to replace it")?;
+            require_name_free(&folder, name, "add --renew to replace it")?;
         }
-        self.demand_same_kind(&folder, holder)?;
+        self.require_same_kind(&folder, holder)?;
         let issued = folder.issue(holder, name, &self.hosts, days(self.days))?;
         console.result(&Report::new(&folder, name, &issued), |it| {
             let [ca, cert, key] = [&it.ca, &it.cert, &it.key].map(|it| quoted(it));
@@ -277,10 +278,10 @@ impl Wanted {
 
 impl Report {
     fn new(folder: &CertificateFolder, name: &str, issued: &IssuedCertificate) -> Self {
-        let whole = |path: PathBuf| absolute(&path).unwrap_or(path).display().to_string();
+        let absolute_text = |path: PathBuf| absolute(&path).unwrap_or(path).display().to_string();
         let ([cert, key], [ca, _]) = (
-            folder.files(name).map(whole),
-            folder.files(AUTHORITY).map(whole),
+            folder.files(name).map(absolute_text),
+            folder.files(AUTHORITY).map(absolute_text),
         );
         Self {
             name: issued.certificate.name().map(str::to_owned),
@@ -293,8 +294,8 @@ impl Report {
     }
 }
 
-fn demand_free(folder: &CertificateFolder, name: &str, remedy: &str) -> Result<(), Failure> {
-    folder.taken(name).map_or(Ok(()), |path| {
+fn require_name_free(folder: &CertificateFolder, name: &str, remedy: &str) -> Result<(), Failure> {
+    folder.existing_file(name).map_or(Ok(()), |path| {
         Err(Failure::new(Code::CertificateNotMade)
             .with("file", path.display())
             .with("reason", "it exists")

@@ -1,6 +1,6 @@
 //! `margay change`: lists the changes of members that the cluster is carrying out, or cancels one.
 
-use crate::cluster::changes::{self, Pace, ReportMove};
+use crate::cluster::changes::{self, ChangeOptions, ReportMove};
 use crate::cluster::with_members;
 use crate::terminal::{Console, Globals, Outcome, counted, rough_size, table};
 use clap::{Args, Subcommand};
@@ -30,12 +30,12 @@ struct Cancel {
     cause: Cause,
 
     #[command(flatten)]
-    pace: Pace,
+    change_options: ChangeOptions,
 }
 
 /// The changes, for programs.
 #[derive(Serialize)]
-struct Listed {
+struct ListReport {
     changes: Vec<Row>,
 }
 
@@ -54,7 +54,7 @@ struct Row {
 
 /// A cancellation, for programs.
 #[derive(Serialize)]
-struct Cancelled {
+struct CancelReport {
     change: String,
     /// `planned`, `cancelled`, or `absent` if no such change was under way.
     state: &'static str,
@@ -67,7 +67,7 @@ impl Change {
             return cancel.execute(console, globals);
         }
         let changes = changes::list(globals)?.iter().map(row).collect();
-        console.result(&Listed { changes }, text);
+        console.result(&ListReport { changes }, text);
         Ok(Exit::Done)
     }
 }
@@ -84,14 +84,14 @@ impl Cancel {
         let groups = counted(moves.len(), "group");
         let (state, text) = if !is_listed {
             ("absent", format!("no change {cause} is under way"))
-        } else if self.pace.dry_run {
+        } else if self.change_options.dry_run {
             (
                 "planned",
                 format!("{groups} would return; nothing was changed"),
             )
         } else {
             send(Intent::Begin)?;
-            if !self.pace.no_wait {
+            if !self.change_options.no_wait {
                 changes::wait(console, globals, &[Cause::Refill])?;
             }
             (
@@ -99,7 +99,7 @@ impl Cancel {
                 format!("{cause} is cancelled; {groups} had not finished it"),
             )
         };
-        let report = Cancelled {
+        let report = CancelReport {
             change: cause.to_string(),
             state,
             moves: moves.iter().map(ReportMove::from).collect(),
@@ -123,8 +123,8 @@ fn row(change: &admin::Change) -> Row {
     }
 }
 
-fn text(listed: &Listed) -> String {
-    if listed.changes.is_empty() {
+fn text(report: &ListReport) -> String {
+    if report.changes.is_empty() {
         return "no change is under way".to_owned();
     }
     let cells = |row: &Row| {
@@ -141,5 +141,5 @@ fn text(listed: &Listed) -> String {
         ]
     };
     let header = ["CHANGE", "GROUPS LEFT", "COPYING", "STUCK"];
-    table(&header, listed.changes.iter().map(cells))
+    table(&header, report.changes.iter().map(cells))
 }

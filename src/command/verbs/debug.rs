@@ -4,7 +4,7 @@
 //! is named in the bundle, and delays nothing else: a bundle is wanted most when the cluster is unwell.
 
 use super::status;
-use crate::cluster::{at_once, endpoint_failure};
+use crate::cluster::{endpoint_failure, in_parallel};
 use crate::terminal::{Console, Globals, Outcome, counted, date, rough_size, version};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, OperatorError, Question, ask, ask_cluster};
@@ -64,7 +64,7 @@ struct Report {
 
 /// The files so far.
 #[derive(Default)]
-struct Gathered {
+struct BundleContents {
     files: Vec<(String, String)>,
     missing: Vec<String>,
     /// Set if a node has refused the operator.
@@ -82,9 +82,9 @@ impl Diagnose {
             .clone()
             .unwrap_or_else(|| format!("{name}.tar.zst").into());
         if path.as_os_str() == "-" {
-            return Ok(console.misused("--to needs the name of a file"));
+            return Ok(console.usage_error("--to needs the name of a file"));
         }
-        let Gathered {
+        let BundleContents {
             mut files,
             missing,
             denial,
@@ -122,24 +122,29 @@ impl Diagnose {
     }
 }
 
-fn gather(globals: &Globals) -> Gathered {
-    let mut all = Gathered::default();
+fn gather(globals: &Globals) -> BundleContents {
+    let mut all = BundleContents::default();
     all.files
         .push(("version.txt".to_owned(), format!("{}\n", version())));
     // Without a map, each endpoint may still tell about itself.
     let nodes: Vec<(String, String)> = match status::for_bundle(globals) {
-        Ok((text, json, survey)) => {
+        Ok((text, json, snapshot)) => {
             all.files.push(("status.txt".to_owned(), text + "\n"));
             all.add_json("status", &json);
-            all.add_json("map", &survey.map);
-            for (node, status) in survey.up() {
+            all.add_json("map", &snapshot.map);
+            for (node, status) in snapshot.up() {
                 all.add_json(&format!("node-{}/replicas", node.node), status);
             }
-            survey
+            snapshot
                 .map
                 .nodes
                 .iter()
-                .map(|it| (format!("node-{}", it.node), survey.reach(it).to_owned()))
+                .map(|it| {
+                    (
+                        format!("node-{}", it.node),
+                        snapshot.contact_address(it).to_owned(),
+                    )
+                })
                 .collect()
         }
         Err(failure) => {
@@ -158,7 +163,7 @@ fn gather(globals: &Globals) -> Gathered {
         .map(Some)
         .chain(has_map.then_some(None))
         .collect();
-    for part in at_once(&jobs, |job| {
+    for part in in_parallel(&jobs, |job| {
         job.map_or_else(
             || of_cluster(globals),
             |(name, at)| of_node(name, at, has_map, globals),
@@ -171,8 +176,8 @@ fn gather(globals: &Globals) -> Gathered {
     all
 }
 
-fn of_cluster(globals: &Globals) -> Gathered {
-    fn one<Q: Question>(all: &mut Gathered, globals: &Globals, name: &str, question: &Q) {
+fn of_cluster(globals: &Globals) -> BundleContents {
+    fn one<Q: Question>(all: &mut BundleContents, globals: &Globals, name: &str, question: &Q) {
         all.add(
             name,
             ask_cluster(
@@ -182,15 +187,15 @@ fn of_cluster(globals: &Globals) -> Gathered {
             ),
         );
     }
-    let mut all = Gathered::default();
+    let mut all = BundleContents::default();
     one(&mut all, globals, "settings", &SettingsRequest::default());
     one(&mut all, globals, "changes", &ChangeListRequest::default());
     one(&mut all, globals, "audit", &AuditRequest::default());
     all
 }
 
-fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> Gathered {
-    let (mut all, deadline) = (Gathered::default(), globals.deadline());
+fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> BundleContents {
+    let (mut all, deadline) = (BundleContents::default(), globals.deadline());
     let file = |file: &str| format!("{name}/{file}");
     // The first shard answers these alone. So they come before those that wait for all shards.
     let info = ask(address, &NodeInfoRequest, deadline.share(2));
@@ -215,7 +220,7 @@ fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> Ga
                     .map(|(own, text)| (file(&plain(&own)) + ".txt", text)),
             );
         }
-        Err(error) => all.miss(&file("log"), error),
+        Err(error) => all.add_missing(&file("log"), error),
     }
     all.add(
         &file("nodes"),
@@ -225,29 +230,35 @@ fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> Ga
         &file("grants"),
         ask(address, &AccessListRequest::default(), deadline.share(2)),
     );
-    let patience = || Deadline::after(globals.timeout() / 2);
-    all.add(&file("segments"), ask(address, &LogsRequest, patience()));
-    all.add(&file("links"), ask(address, &QuorumsRequest, patience()));
-    all.add(&file("usage"), ask(address, &UsageRequest, patience()));
+    let half_timeout = || Deadline::after(globals.timeout() / 2);
+    all.add(
+        &file("segments"),
+        ask(address, &LogsRequest, half_timeout()),
+    );
+    all.add(
+        &file("links"),
+        ask(address, &QuorumsRequest, half_timeout()),
+    );
+    all.add(&file("usage"), ask(address, &UsageRequest, half_timeout()));
     all.add(
         &file("versions"),
-        ask(address, &UpgradeRequest::default(), patience()),
+        ask(address, &UpgradeRequest::default(), half_timeout()),
     );
     if !has_status {
         let first = StatusRequest {
             from_group: GroupId::SYSTEM,
             groups_max: REPLICAS_MAX,
         };
-        all.add(&file("replicas"), ask(address, &first, patience()));
+        all.add(&file("replicas"), ask(address, &first, half_timeout()));
     }
     all
 }
 
-impl Gathered {
+impl BundleContents {
     fn add<T: Serialize>(&mut self, name: &str, answer: Result<T, OperatorError>) {
         match answer {
             Ok(answer) => self.add_json(name, &answer),
-            Err(error) => self.miss(name, error),
+            Err(error) => self.add_missing(name, error),
         }
     }
 
@@ -258,7 +269,7 @@ impl Gathered {
         }
     }
 
-    fn miss(&mut self, name: &str, error: OperatorError) {
+    fn add_missing(&mut self, name: &str, error: OperatorError) {
         if error.refusal() == Some(&Refusal::DENIED) {
             self.denial = Some(endpoint_failure(error));
         } else if error.refusal() == Some(&Refusal::BadRequest) {

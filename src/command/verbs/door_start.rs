@@ -3,7 +3,7 @@
 //! A service manager or a compose file may start the process together with its nodes, which then do not listen yet, are
 //! still being founded, or have no leader. The process waits for them for a limited time, instead of exiting at once.
 
-use crate::cluster::{choose, read_map};
+use crate::cluster::{read_map, select_cluster};
 use crate::local::parent_node::ParentNode;
 use crate::terminal::{Console, Globals};
 use margay_client::operator::Deadline;
@@ -12,7 +12,7 @@ use margay_node::runtime::host::systemd;
 use std::time::Duration;
 
 /// How long a start without `--timeout` waits for its cluster. systemd allows a service 90 seconds to become ready.
-const CLUSTER_WAIT: Duration = Duration::from_mins(1);
+const CLUSTER_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The failures that pass once the nodes have started.
@@ -39,12 +39,12 @@ pub(super) fn connect_when_ready<T>(
     parent.inspect(|it| it.route_locally());
     let attempt = || {
         let mut globals = globals.clone();
-        choose(console, &mut globals)?;
+        select_cluster(console, &mut globals)?;
         let map = read_map(&globals)?;
         parent.map_or(Ok(()), |it| it.require_cluster(map.cluster))?;
         Ok((connect(&globals)?, globals))
     };
-    let deadline = Deadline::after(globals.timeout.unwrap_or(CLUSTER_WAIT));
+    let deadline = Deadline::after(globals.timeout.unwrap_or(CLUSTER_TIMEOUT));
     let mut logged: Option<Code> = None;
     loop {
         let connected: Result<(T, Globals), Failure> = attempt();

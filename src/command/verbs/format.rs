@@ -4,7 +4,7 @@
 //! formatted again and becomes another node. So it can never vote against a promise of the old one.
 
 use crate::local::data_directory::{
-    MANIFEST_FILES, UNFINISHED_FILE, demand_empty, failed, has_manifest,
+    MANIFEST_FILES, UNFINISHED_FILE, failed, has_manifest, require_empty,
 };
 use crate::local::{identity, ownership, runtime_failure, settings};
 use crate::terminal::{Console, Globals, Outcome};
@@ -41,7 +41,7 @@ struct Report {
 
 impl Format {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let mut layers = settings::ambient(globals, None);
+        let mut layers = settings::base_layers(globals, None);
         if let Some(data) = &self.data {
             layers.add_flag("data", data.clone(), "--data");
         }
@@ -50,7 +50,7 @@ impl Format {
         if changed {
             format(
                 &directory,
-                draw().map_err(|error| failed(&directory, &error))?,
+                random_incarnation().map_err(|error| failed(&directory, &error))?,
             )?;
         }
         let incarnation = identity::read(&directory)?.incarnation;
@@ -78,7 +78,7 @@ impl Format {
 /// # Errors
 /// What prevents it: files, permissions, or an unsuitable file system.
 pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), Failure> {
-    demand_empty(directory)?;
+    require_empty(directory)?;
     let _lock = DirectoryLock::acquire(directory).map_err(runtime_failure)?;
     copy_on_write::turn_off(directory);
     let bytes = identity::blank(incarnation);
@@ -100,7 +100,7 @@ pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), F
 ///
 /// # Errors
 /// When the kernel returns no random bytes.
-pub(super) fn draw() -> io::Result<Incarnation> {
+pub(super) fn random_incarnation() -> io::Result<Incarnation> {
     let mut bytes = [0; 16];
     let count = getrandom(&mut bytes[..], GetRandomFlags::empty())?;
     assert_eq!(

@@ -101,7 +101,7 @@ impl GatewayOptions {
             .transpose()?;
         settings.has_open_probes = admission.open_probes;
         settings.refuses_other_hosts = self.refuse_other_hosts;
-        settings.budget = admission.take_resources();
+        settings.budget = admission.set_up_limits();
         settings.refuses_holding_posts = self.refuse_holding_posts;
         settings.refuses_wrong_groups = self.refuse_wrong_groups;
         settings.idempotency_time = self.idempotency_time.unwrap_or(settings.idempotency_time);
@@ -142,7 +142,7 @@ impl Gateway {
         catalog: &Catalog,
     ) -> Outcome {
         let should_stop = door::stop_signal()?;
-        let address = self.admission.allow(self.listen)?;
+        let address = self.admission.check_listen_address(self.listen)?;
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
         let _lines = logging::start(globals);
         let tls = self
@@ -163,7 +163,7 @@ impl Gateway {
         gateway
             .serve(
                 listener,
-                heartbeat::beating(globals.parent, || None, tls, should_stop),
+                heartbeat::with_heartbeat(globals.parent, || None, tls, should_stop),
             )
             .map_err(serve_failure)?;
         tracing::info!("stopped");

@@ -13,7 +13,7 @@
 //! are still blank does not count, up to a limit.
 
 use crate::cluster::services::mismatch_warnings;
-use crate::cluster::{Overview, Reason, Survey, Warning, rows};
+use crate::cluster::{ClusterSnapshot, Overview, Reason, Warning, rows};
 use crate::terminal::{Console, Globals, Outcome, columns, counted};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE};
@@ -66,16 +66,16 @@ impl Health {
 
     fn overview(&self, console: &Console, globals: &Globals) -> Result<Overview, Failure> {
         let addresses = globals.addresses_with_given_up();
-        let (mut deadline, founding) = (globals.deadline(), Deadline::after(FOUNDING_WAIT));
-        let look = if self.wait {
+        let (mut deadline, founding) = (globals.deadline(), Deadline::after(FOUNDING_TIMEOUT));
+        let poll_timeout = if self.wait {
             check_timeout(globals.timeout())
         } else {
             globals.timeout()
         };
-        let mut told = usize::MAX;
+        let mut printed_count = usize::MAX;
         loop {
-            let seen = Survey::of(&addresses, Deadline::after(look));
-            let seen = seen.map(|survey| (Overview::new(&survey), survey));
+            let seen = ClusterSnapshot::of(&addresses, Deadline::after(poll_timeout));
+            let seen = seen.map(|snapshot| (Overview::new(&snapshot), snapshot));
             let is_well = seen.as_ref().is_ok_and(|(it, _)| it.is_healthy());
             // If the endpoints belong to two clusters, waiting does not help.
             let is_refused = matches!(&seen, Err(failure) if failure.code() == Code::Refused);
@@ -84,18 +84,18 @@ impl Health {
                 deadline = globals.deadline();
             }
             if is_well || is_refused || !self.wait || !deadline.pause(PAUSE) {
-                let (mut overview, survey) = seen?;
+                let (mut overview, snapshot) = seen?;
                 overview
                     .warnings
-                    .extend(mismatch_warnings(&survey, globals));
+                    .extend(mismatch_warnings(&snapshot, globals));
                 return Ok(overview);
             }
-            let wrong = seen.map_or(0, |(overview, _)| overview.health.len());
-            if wrong != told {
-                told = wrong;
-                console.detail(&match wrong {
+            let reason_count = seen.map_or(0, |(overview, _)| overview.health.len());
+            if reason_count != printed_count {
+                printed_count = reason_count;
+                console.detail(&match reason_count {
                     0 => "no node has answered yet".to_owned(),
-                    _ => format!("{} so far", counted(wrong, "reason")),
+                    _ => format!("{} so far", counted(reason_count, "reason")),
                 });
             }
         }
@@ -103,18 +103,18 @@ impl Health {
 }
 
 /// How long `--wait` waits for blank nodes to found their cluster, which they do after listening for five seconds.
-const FOUNDING_WAIT: Duration = Duration::from_secs(10);
+const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The least number of checks with `--wait`, however slow the answers are.
-const LOOKS_MIN: u32 = 4;
+const CHECKS_MIN: u32 = 4;
 
 /// A busy node may need this long to report its state.
-const LOOK_MIN: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// The timeout of each check with `--wait`. It is only a part of the whole time, because the state of a starting
 /// cluster changes quickly.
 fn check_timeout(timeout: Duration) -> Duration {
-    (timeout / LOOKS_MIN).max(LOOK_MIN)
+    (timeout / CHECKS_MIN).max(CHECK_TIMEOUT_MIN)
 }
 
 impl Report {
@@ -156,7 +156,7 @@ fn text(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::samples::{ONE, TWO, down, group, survey, up};
+    use crate::cluster::samples::{ONE, TWO, down, group, snapshot, up};
     use margay_wire::admin::ReplicaRole;
 
     fn report(follower_is_up: bool) -> Report {
@@ -166,7 +166,7 @@ mod tests {
             down()
         };
         let leader = up(ONE, vec![group(0, ReplicaRole::Leader, 5, 5)]);
-        Report::new(Overview::new(&survey(&[0], leader, other)))
+        Report::new(Overview::new(&snapshot(&[0], leader, other)))
     }
 
     #[test]

@@ -44,17 +44,17 @@ mod upgrade;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Subcommand;
 
-pub(crate) use inspect::Judge;
-pub(crate) use run::Serve;
-pub use run::Start;
+pub(crate) use inspect::GroupValidator;
+pub use run::PreparedNode;
+pub(crate) use run::ServeFn;
 
 /// The functions that need the machines of this binary.
 #[derive(Clone, Copy)]
 pub struct Program<'a> {
     /// Runs the shards.
-    pub serve: &'a Serve<'a>,
+    pub serve: &'a ServeFn<'a>,
     /// Checks whether this binary can run a group.
-    pub judge: &'a Judge<'a>,
+    pub validate_group: &'a GroupValidator<'a>,
     /// The machines themselves, for the backup of a stopped node.
     pub machines: &'a margay_machine::Registry,
     /// Their descriptions.
@@ -146,7 +146,7 @@ impl Verb {
             Self::Generate(generate) => generate.execute(console, globals, definitions),
             Self::Debug(debug) => debug.execute(console, globals),
             Self::Explain(explain) => explain.execute(console),
-            Self::Inspect(inspect) => inspect.execute(console, globals, program.judge),
+            Self::Inspect(inspect) => inspect.execute(console, globals, program.validate_group),
         }
     }
 

@@ -6,9 +6,11 @@
 //! To add a new fact, change `shard/turn/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
 use crate::cluster::services::mismatch_warnings;
+use crate::cluster::{
+    ClusterSnapshot, NodeOverview, Overview, SecurityOverview, TimingOverview, rows,
+};
 use crate::cluster::{IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_backups};
-use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};
-use crate::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
+use crate::terminal::{Console, Globals, Outcome, WatchOutput, argument_value, columns, table};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_wire::admin::backup_times::LastBackup;
@@ -54,11 +56,14 @@ impl Status {
     /// The endpoints may fail, so each round may ask the members of the round before, too. A stranger may get the
     /// address of one, and is not taken for the cluster.
     fn watch(&self, console: &Console, globals: &Globals) -> Outcome {
-        let (rounds, mut asked, mut cluster) =
-            (Rounds::new(console, self.interval), globals.clone(), None);
+        let (rounds, mut asked, mut cluster) = (
+            WatchOutput::new(console, self.interval),
+            globals.clone(),
+            None,
+        );
         loop {
-            let looked = ask_nodes(&asked).and_then(|(report, survey)| {
-                let map = &survey.map;
+            let result = ask_nodes(&asked).and_then(|(report, snapshot)| {
+                let map = &snapshot.map;
                 let watched = *cluster.get_or_insert(map.cluster);
                 if watched != map.cluster {
                     return Err(Failure::new(Code::WrongCluster)
@@ -69,7 +74,7 @@ impl Status {
                 asked = globals.with_endpoints(map.nodes.iter().map(|node| node.address.clone()));
                 Ok(report)
             });
-            rounds.show(&looked, text)?;
+            rounds.show(&result, text)?;
             if !rounds.pause() {
                 return Ok(Exit::Done);
             }
@@ -80,28 +85,28 @@ impl Status {
 /// What `status` prints, for people and for programs, with the survey that it is made of.
 pub(super) fn for_bundle(
     globals: &Globals,
-) -> Result<(String, serde_json::Value, Survey), Failure> {
-    let (report, survey) = ask_nodes(globals)?;
-    Ok((text(&report), serde_json::json!(report), survey))
+) -> Result<(String, serde_json::Value, ClusterSnapshot), Failure> {
+    let (report, snapshot) = ask_nodes(globals)?;
+    Ok((text(&report), serde_json::json!(report), snapshot))
 }
 
-fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
+fn ask_nodes(globals: &Globals) -> Result<(Report, ClusterSnapshot), Failure> {
     let deadline = globals.deadline();
-    let survey = Survey::of(&globals.addresses_with_given_up(), deadline)?;
-    let usage = survey.usage();
+    let snapshot = ClusterSnapshot::of(&globals.addresses_with_given_up(), deadline)?;
+    let usage = snapshot.usage();
     let mut report = Report {
         usage: usage.nodes(),
-        keyspaces: usage.keyspaces(&survey.map),
-        overview: Overview::new(&survey),
-        timing: TimingOverview::all(&survey, deadline.share(2)),
-        security: SecurityOverview::all(&survey, deadline.share(2)),
-        backups: last_backups(&survey, deadline.share(2)),
-        io: IoOverview::all(&survey, deadline.share(2)),
+        keyspaces: usage.keyspaces(&snapshot.map),
+        overview: Overview::new(&snapshot),
+        timing: TimingOverview::all(&snapshot, deadline.share(2)),
+        security: SecurityOverview::all(&snapshot, deadline.share(2)),
+        backups: last_backups(&snapshot, deadline.share(2)),
+        io: IoOverview::all(&snapshot, deadline.share(2)),
     };
-    let warnings = report.io.iter().flat_map(|it| it.warnings(&survey));
-    let warnings = warnings.chain(mismatch_warnings(&survey, globals));
+    let warnings = report.io.iter().flat_map(|it| it.warnings(&snapshot));
+    let warnings = warnings.chain(mismatch_warnings(&snapshot, globals));
     report.overview.warnings.extend(warnings);
-    Ok((report, survey))
+    Ok((report, snapshot))
 }
 
 /// The table, and lines about the groups, what is in use, the timeouts, TLS, and each problem.
@@ -142,20 +147,20 @@ fn node_row(node: &NodeOverview) -> Vec<String> {
         node.node.to_string(),
         node.address.clone(),
         node.state.clone(),
-        node.told(&node.role),
-        node.told(node.shards),
-        node.told(node.replicas),
-        node.told(node.leads),
-        node.told(node.lag_entries),
-        node.told(node.sessions),
-        node.told(hopped_share(node)),
-        node.told(&node.space),
-        node.told(&node.version),
+        node.cell(&node.role),
+        node.cell(node.shards),
+        node.cell(node.replicas),
+        node.cell(node.leads),
+        node.cell(node.lag_entries),
+        node.cell(node.sessions),
+        node.cell(forwarded_share(node)),
+        node.cell(&node.space),
+        node.cell(&node.version),
     ]
 }
 
 /// The share of requests that hopped, in percent. Only clients without the map should cause them.
-fn hopped_share(node: &NodeOverview) -> String {
+fn forwarded_share(node: &NodeOverview) -> String {
     let percent = (node.hopped_requests * 100).checked_div(node.requests);
     format!("{} %", percent.unwrap_or(0))
 }

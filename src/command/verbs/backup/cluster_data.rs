@@ -124,7 +124,7 @@ pub(super) fn restore(
         let known = access::role(role)
             .map_err(|_| refused::because(format!("this version has no role {role}")))?;
         if is_real {
-            access::make(
+            access::apply_change(
                 globals,
                 &AccessChange::new(principal.clone(), keyspaces.clone(), Some(known)),
             )?;
@@ -140,8 +140,8 @@ pub(super) fn restore(
         if let Some((_, other)) = present.settings.iter().find(|(other, _)| other == name) {
             lines.push(format!(
                 "{name} stays {}; the backup has {}",
-                in_words(name, *other),
-                in_words(name, *value)
+                value_text(name, *other),
+                value_text(name, *value)
             ));
             continue;
         }
@@ -150,7 +150,7 @@ pub(super) fn restore(
         if is_real {
             changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))?;
         }
-        lines.push(format!("{set} {name} to {}", in_words(name, *value)));
+        lines.push(format!("{set} {name} to {}", value_text(name, *value)));
     }
     if lines.is_empty() {
         lines.push("the cluster lacks no grant or setting that was asked for".to_owned());
@@ -158,9 +158,9 @@ pub(super) fn restore(
     Ok(lines)
 }
 
-fn in_words(setting: &str, value: u64) -> String {
+fn value_text(setting: &str, value: u64) -> String {
     match ClusterSetting::named(setting).and_then(|it| it.word(value)) {
-        Some(word) => word.to_owned(),
+        Some(label) => label.to_owned(),
         None if value == ClusterSetting::NEVER => "never".to_owned(),
         None => time(value),
     }

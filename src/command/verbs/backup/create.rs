@@ -1,8 +1,8 @@
 //! `margay backup create`: saves keyspaces to a new directory.
 
-use super::files::unwritten;
-use super::pace::{self, Pace};
-use super::running::Demand;
+use super::files::write_failure;
+use super::pacer::{self, Pacer};
+use super::running::Consistency;
 use super::target::Target;
 use super::{cluster_data, report, retention, running, stopped, stream};
 use crate::terminal::{Console, Globals, Outcome, argument_value};
@@ -38,7 +38,7 @@ pub(super) struct Create {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Most bytes per second to take from the cluster, such as 20MiB
-    #[arg(long, value_name = "SIZE", value_parser = pace::rate, conflicts_with = "data")]
+    #[arg(long, value_name = "SIZE", value_parser = pacer::rate, conflicts_with = "data")]
     rate: Option<u64>,
     /// Fail if the groups cannot be saved at one moment
     #[arg(long, conflicts_with = "data")]
@@ -58,7 +58,7 @@ impl Create {
     ) -> Outcome {
         let is_stream = stream::is_dash(&self.to);
         if is_stream && self.keep.is_some() {
-            return Ok(console.misused("--keep needs a folder, and `--to -` is a stream"));
+            return Ok(console.usage_error("--keep needs a folder, and `--to -` is a stream"));
         } else if is_stream {
             console.yield_output();
         } else if self.keep.is_some() && !self.to.is_dir() {
@@ -77,28 +77,28 @@ impl Create {
             .as_deref()
             .map(|data| open(data, Some(&*path).filter(|_| !is_stream), console))
             .transpose()?;
-        let mut pace = Pace::new(console, self.rate);
-        pace.catch_signals();
+        let mut pacer = Pacer::new(console, self.rate);
+        pacer.catch_signals();
         let target = if is_stream {
-            Target::streaming(&pace)?
+            Target::streaming(&pacer)?
         } else {
             Target::begin(&path)?
         };
         let mut manifest = match &node {
-            Some(node) => stopped::save(node, &self.keyspace, machines, &target, &mut pace),
+            Some(node) => stopped::save(node, &self.keyspace, machines, &target, &mut pacer),
             None => {
-                let demand = match self.one_moment {
-                    true => Demand::OneMoment,
-                    false => Demand::AnyMoments,
+                let consistency = match self.one_moment {
+                    true => Consistency::OneMoment,
+                    false => Consistency::AnyMoments,
                 };
-                running::save(globals, &self.keyspace, demand, &target, &mut pace)
+                running::save(globals, &self.keyspace, consistency, &target, &mut pacer)
             }
         }?;
         manifest.chosen.clone_from(&self.keyspace);
         manifest.chosen.sort();
         manifest.chosen.dedup();
-        target.finish(&manifest, &mut pace)?;
-        drop(pace);
+        target.finish(&manifest, &mut pacer)?;
+        drop(pacer);
         if node.is_none() {
             cluster_data::announce(console, globals, &manifest);
         }
@@ -135,7 +135,7 @@ fn open(data: &Path, to: Option<&Path>, console: &Console) -> Result<StoppedNode
         .zip(data.canonicalize().ok())
         .is_some_and(|(parent, data)| parent.starts_with(data));
     match to.filter(|_| is_inside) {
-        Some(to) => Err(unwritten(
+        Some(to) => Err(write_failure(
             to,
             "it is inside the data directory, which stays as it is",
         )),

@@ -1,7 +1,7 @@
 //! Writes and reads the compressed files of a backup, a piece at a time.
 
 use super::manifest::{SavedFile, damaged, hash_text};
-use super::pace::Pace;
+use super::pacer::Pacer;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, RECORD_BYTES_MAX};
 use margay_engine::storage::record::{self, RECORD_HEADER_BYTES, RecordView};
@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::Xxh3;
 use zstd::{Decoder, Encoder};
 
 /// The error when the directory of a new backup does not take something.
-pub(super) fn unwritten(path: &Path, reason: impl Display) -> Failure {
+pub(super) fn write_failure(path: &Path, reason: impl Display) -> Failure {
     Failure::new(Code::BackupNotWritten)
         .with("path", path.display())
         .with("reason", reason)
@@ -25,13 +25,13 @@ pub(super) fn unwritten(path: &Path, reason: impl Display) -> Failure {
 }
 
 /// A file, with the size and the hash of what it was given.
-struct Hashed {
+struct HashingWriter {
     file: File,
     hash: Box<Xxh3>,
     bytes: u64,
 }
 
-impl Write for Hashed {
+impl Write for HashingWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.file.write(bytes)?;
         self.hash.update(&bytes[..count]);
@@ -47,7 +47,7 @@ impl Write for Hashed {
 /// A file that is being written.
 pub(super) struct Writer {
     path: PathBuf,
-    encoder: BufWriter<Encoder<'static, Hashed>>,
+    encoder: BufWriter<Encoder<'static, HashingWriter>>,
     plain_bytes: u64,
     /// The first error. A machine that encodes its state cannot be stopped by one.
     failed: Option<io::Error>,
@@ -57,7 +57,7 @@ impl Writer {
     /// Begins the file, also if an earlier attempt has left one.
     pub(super) fn create(path: PathBuf) -> Result<Self, Failure> {
         let encoder = File::create(&path).and_then(|file| {
-            let hashed = Hashed {
+            let hashed = HashingWriter {
                 file,
                 hash: Box::default(),
                 bytes: 0,
@@ -66,7 +66,7 @@ impl Writer {
             encoder.include_checksum(true)?;
             Ok(BufWriter::new(encoder))
         });
-        let encoder = encoder.map_err(|error| unwritten(&path, error))?;
+        let encoder = encoder.map_err(|error| write_failure(&path, error))?;
         Ok(Self {
             path,
             encoder,
@@ -79,7 +79,7 @@ impl Writer {
         self.put(bytes);
         self.failed
             .as_ref()
-            .map_or(Ok(()), |error| Err(unwritten(&self.path, error)))
+            .map_or(Ok(()), |error| Err(write_failure(&self.path, error)))
     }
 
     /// Makes the file durable.
@@ -92,7 +92,7 @@ impl Writer {
         let hashed = encoder
             .and_then(Encoder::finish)
             .and_then(|it| it.file.sync_all().map(|()| it));
-        let hashed = hashed.map_err(|error| unwritten(&self.path, error))?;
+        let hashed = hashed.map_err(|error| write_failure(&self.path, error))?;
         // The check that follows should read the disk. If the kernel does not agree, it reads the cache.
         let _ = fadvise(&hashed.file, 0, None, Advice::DontNeed);
         Ok(SavedFile {
@@ -119,15 +119,15 @@ impl Sink for Writer {
 }
 
 /// Compares a file with the size and the hash that it was written with.
-pub(super) fn demand_unchanged(
+pub(super) fn require_unchanged(
     directory: &Path,
     saved: &SavedFile,
-    pace: &mut Pace<'_>,
+    pacer: &mut Pacer<'_>,
 ) -> Result<(), Failure> {
     let path = directory.join(&saved.name);
-    let unread = |error| damaged(&path, error);
-    let file = File::open(&path).map_err(unread)?;
-    let (found, written) = (file.metadata().map_err(unread)?.len(), saved.bytes);
+    let read_failure = |error| damaged(&path, error);
+    let file = File::open(&path).map_err(read_failure)?;
+    let (found, written) = (file.metadata().map_err(read_failure)?.len(), saved.bytes);
     if found != written {
         let how = if found < written {
             "cut short"
@@ -143,11 +143,11 @@ pub(super) fn demand_unchanged(
         BufReader::with_capacity(CHECKPOINT_CHUNK_BYTES, file),
         Xxh3::new(),
     );
-    while let piece @ [_, ..] = file.fill_buf().map_err(unread)? {
+    while let piece @ [_, ..] = file.fill_buf().map_err(read_failure)? {
         hash.update(piece);
         let count = piece.len();
         file.consume(count);
-        pace.count(0)?;
+        pacer.count(0)?;
     }
     match hash_text(hash.digest128()) == saved.hash {
         true => Ok(()),
@@ -162,22 +162,22 @@ fn open(path: &Path) -> Result<Decoder<'static, BufReader<File>>, Failure> {
 }
 
 /// The size and the hash of a content, once it has been read to an intact end.
-type Whole = Rc<Cell<Option<(u64, u128)>>>;
+type ContentDigest = Rc<Cell<Option<(u64, u128)>>>;
 
 /// The content of a file, with its size and its hash. It ends early at an error.
-pub(super) fn stream(path: &Path) -> Result<(Stream, Whole), Failure> {
-    let (mut decoder, whole) = (open(path)?, Rc::new(Cell::new(None)));
-    let (told, mut bytes, mut hash) = (Rc::clone(&whole), 0, Xxh3::new());
+pub(super) fn stream(path: &Path) -> Result<(Stream, ContentDigest), Failure> {
+    let (mut decoder, digest) = (open(path)?, Rc::new(Cell::new(None)));
+    let (shared_digest, mut bytes, mut hash) = (Rc::clone(&digest), 0, Xxh3::new());
     let pieces = std::iter::from_fn(move || {
         let mut piece = Vec::with_capacity(CHECKPOINT_CHUNK_BYTES);
         let mut limited = decoder.by_ref().take(CHECKPOINT_CHUNK_BYTES as u64);
         let count = limited.read_to_end(&mut piece).ok()?;
         bytes += count as u64;
         hash.update(&piece);
-        told.set((count == 0).then(|| (bytes, hash.digest128())));
+        shared_digest.set((count == 0).then(|| (bytes, hash.digest128())));
         (count > 0).then_some(piece)
     });
-    Ok((Stream::new(pieces.fuse()), whole))
+    Ok((Stream::new(pieces.fuse()), digest))
 }
 
 /// Reads a file of records.
@@ -199,19 +199,19 @@ impl Records {
 
     /// The next record, which is checked. `None` at the end.
     pub(super) fn read(&mut self) -> Result<Option<RecordView<'_>>, Failure> {
-        let unread = |error| damaged(&self.path, error);
-        if self.decoder.fill_buf().map_err(unread)?.is_empty() {
+        let read_failure = |error| damaged(&self.path, error);
+        if self.decoder.fill_buf().map_err(read_failure)?.is_empty() {
             return Ok(None);
         }
         let mut header = [0; RECORD_HEADER_BYTES];
-        self.decoder.read_exact(&mut header).map_err(unread)?;
+        self.decoder.read_exact(&mut header).map_err(read_failure)?;
         self.record.clear();
         self.record.extend_from_slice(&header);
         self.record
             .resize(record::claimed_bytes(&header).min(RECORD_BYTES_MAX), 0);
         self.decoder
             .read_exact(&mut self.record[RECORD_HEADER_BYTES..])
-            .map_err(unread)?;
+            .map_err(read_failure)?;
         RecordView::parse(&self.record)
             .map(Some)
             .map_err(|error| damaged(&self.path, error))

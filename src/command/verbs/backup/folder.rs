@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// How far the clock of the host that made a backup may be ahead of this one.
-const CLOCKS_APART_SECONDS: u64 = 300;
+const CLOCK_SKEW_SECONDS: u64 = 300;
 
 /// The path for a backup that begins now, such as `FOLDER/20250131T030000Z`.
 pub(super) fn new_path(folder: &Path) -> PathBuf {
@@ -26,8 +26,8 @@ fn name_at(unix_seconds: u64) -> String {
 }
 
 /// Is this a backup whose name says that it is from the future? Then it may be older than all others.
-pub(super) fn is_of_wrong_clock(path: &Path) -> bool {
-    let latest = name_at(margay_tls::unix_seconds() + CLOCKS_APART_SECONDS);
+pub(super) fn is_dated_in_future(path: &Path) -> bool {
+    let latest = name_at(margay_tls::unix_seconds() + CLOCK_SKEW_SECONDS);
     let name = path.file_name().and_then(|it| it.to_str());
     name.is_some_and(|it| is_time(it) && *it > *latest)
 }
@@ -38,12 +38,12 @@ pub(super) fn is_time(name: &str) -> bool {
 }
 
 /// Refuses a folder of backups in the place of one backup, and names its newest.
-pub(super) fn demand_no_folder(path: &Path) -> Result<(), Failure> {
+pub(super) fn reject_backup_folder(path: &Path) -> Result<(), Failure> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let newest = entries
         .filter(|it| it.file_name().to_str().is_some_and(is_time))
         .map(|it| it.path())
-        .max_by_key(|it| (!is_of_wrong_clock(it), it.clone()));
+        .max_by_key(|it| (!is_dated_in_future(it), it.clone()));
     newest
         .filter(|_| !path.join(MANIFEST).exists())
         .map_or(Ok(()), |newest| {

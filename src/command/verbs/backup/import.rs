@@ -137,7 +137,7 @@ pub(super) fn read(
             .remedy("name the last revision of the source, and a file that has it, or clients would miss changes;")
             .remedy("or leave out --keep-revision, so that they read again"));
     }
-    let mut measure = Measure::default();
+    let mut measure = MeasuringSink::default();
     imported.state.encode_to(&mut measure);
     let mut outline =
         Outline::read(&mut Stream::of(measure.head)).expect("this binary has written it");
@@ -250,13 +250,13 @@ fn failure(path: &Path, error: &SnapshotError) -> Failure {
 
 /// The size, the hash and the beginning of a state.
 #[derive(Default)]
-struct Measure {
+struct MeasuringSink {
     bytes: u64,
     hash: Box<Xxh3>,
     head: Vec<u8>,
 }
 
-impl Sink for Measure {
+impl Sink for MeasuringSink {
     fn put(&mut self, bytes: &[u8]) {
         self.bytes += bytes.len() as u64;
         self.hash.update(bytes);

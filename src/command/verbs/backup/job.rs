@@ -1,10 +1,10 @@
 //! Restores one keyspace: asks the cluster for obstacles, creates it, and fills and opens its groups.
 
-use super::filling::{Filling, Reached};
+use super::group_restore::{FillStage, GroupRestore};
 use super::manifest::SavedGroup;
-use super::nodes::{Nodes, is_deleted};
-use super::pace::Pace;
-use super::plan::Found;
+use super::nodes::{NodeConnections, is_deleted};
+use super::pacer::Pacer;
+use super::plan::KeyspaceBackup;
 use super::source::Source;
 use crate::cluster::{Cluster, MachineOffers, endpoint_failure, node_names};
 use crate::terminal::{Console, Globals, refused};
@@ -20,8 +20,8 @@ use margay_wire::genesis::NODES_MAX;
 use serde::Serialize;
 
 /// One keyspace to restore.
-pub(super) struct Job {
-    pub(super) found: Found,
+pub(super) struct RestoreJob {
+    pub(super) backup: KeyspaceBackup,
     pub(super) sources: Vec<Option<Source>>,
     pub(super) request: KeyspaceRestore,
     /// The value of `--replicas`.
@@ -32,7 +32,7 @@ pub(super) struct Job {
 
 /// A keyspace that serves.
 #[derive(Serialize)]
-pub(super) struct Restored {
+pub(super) struct RestoredKeyspace {
     pub(super) name: String,
     pub(super) machine: String,
     /// Whether an earlier command had restored it, so that this one has left it alone.
@@ -46,12 +46,12 @@ pub(super) struct Restored {
     pub(super) sessions: usize,
 }
 
-impl Job {
+impl RestoreJob {
     /// Any node may get a replica, now or later.
-    pub(super) fn demand_machine(
+    pub(super) fn require_machine(
         &self,
         offers: &MachineOffers<'_>,
-        nodes: &Nodes,
+        nodes: &NodeConnections,
     ) -> Result<(), Failure> {
         let KeyspaceCreate {
             machine,
@@ -75,8 +75,8 @@ impl Job {
             false => format!("versions {oldest} to {machine_version}"),
         };
         Err(self
-            .found
-            .unfit(&format!("it needs {versions} of the machine `{machine}`"))
+            .backup
+            .unfit_failure(&format!("it needs {versions} of the machine `{machine}`"))
             .with("lacking on", node_names(&nodes.map, lacking))
             .remedy("run all nodes with a binary that has it; margay upgrade status   shows what they have"))
     }
@@ -109,7 +109,7 @@ impl Job {
             Ok(KeyspaceRestored::OtherReplicas(count)) => {
                 Err(self.differs(&format!("with --replicas {count}")))
             }
-            Ok(KeyspaceRestored::NoEraLeft) => Err(self.found.unfit(
+            Ok(KeyspaceRestored::NoEraLeft) => Err(self.backup.unfit_failure(
                 "no versions and fences are left above those of the backup and of this cluster",
             )),
             Ok(KeyspaceRestored::Possible | _) => Ok(None),
@@ -124,9 +124,9 @@ impl Job {
     pub(super) fn run(
         &self,
         known: Option<Keyspace>,
-        nodes: &mut Nodes,
-        pace: &mut Pace<'_>,
-    ) -> Result<Restored, Failure> {
+        nodes: &mut NodeConnections,
+        pacer: &mut Pacer<'_>,
+    ) -> Result<RestoredKeyspace, Failure> {
         let is_new = known.is_none();
         let keyspace = match known {
             Some(known) => Some(known),
@@ -139,36 +139,36 @@ impl Job {
             .filter_map(|(id, it)| Some((*id, it.as_ref()?)))
             .collect();
         let is_open = |&(group, source): &(GroupId, &Source)| {
-            Filling {
+            GroupRestore {
                 nodes,
-                pace,
+                pacer,
                 group,
                 source,
             }
-            .reached()
-                == Reached::Open
+            .fill_stage()
+                == FillStage::Open
         };
         let existed = !is_new && groups.iter().all(is_open);
         if !existed {
-            self.note_caveats(pace);
+            self.note_caveats(pacer);
         }
-        for goal in [Reached::Filled, Reached::Ready, Reached::Open] {
+        for goal in [FillStage::Filled, FillStage::Ready, FillStage::Open] {
             for (done, &(group, source)) in groups.iter().enumerate() {
-                pace.enter(done, groups.len());
-                Filling {
+                pacer.begin_part(done, groups.len());
+                GroupRestore {
                     nodes,
-                    pace,
+                    pacer,
                     group,
                     source,
                 }
-                .reach(goal)
+                .advance_to(goal)
                 .map_err(|it| self.unfinished(&it, &nodes.globals, &keyspace))?;
             }
         }
         let sources = keyspace.groups.iter().zip(&self.sources);
         let empty = sources.filter(|(_, source)| source.is_none());
         let empty_groups = empty.map(|(group, _)| group.number()).collect();
-        Ok(Restored {
+        Ok(RestoredKeyspace {
             empty_groups,
             replicas: keyspace
                 .groups
@@ -193,9 +193,9 @@ impl Job {
         &self,
         console: &Console,
         globals: &Globals,
-        restored: &Restored,
+        restored: &RestoredKeyspace,
     ) {
-        let had = self.found.keyspace.replicas.min(NODES_MAX);
+        let had = self.backup.keyspace.replicas.min(NODES_MAX);
         if self.replicas.is_some() || had <= restored.replicas.max(REPLICAS_DEFAULT.into()) {
             return;
         }
@@ -213,8 +213,8 @@ impl Job {
         }
     }
 
-    fn note_caveats(&self, pace: &Pace<'_>) {
-        let name = &self.found.keyspace.name;
+    fn note_caveats(&self, pacer: &Pacer<'_>) {
+        let name = &self.backup.keyspace.name;
         for caveat in self
             .sources
             .iter()
@@ -222,7 +222,7 @@ impl Job {
             .filter_map(Source::saved)
             .flat_map(SavedGroup::caveats)
         {
-            pace.note(&format!("note: in the backup of {name}, {caveat}"));
+            pacer.note(&format!("note: in the backup of {name}, {caveat}"));
         }
     }
 
@@ -249,7 +249,7 @@ impl Job {
             .with("changed", "nothing")
             .remedy(format!(
                 "restore it beside that one: --keyspace {} --as NAME",
-                self.found.keyspace.name
+                self.backup.keyspace.name
             ))
             .remedy("or delete that one first, or name the other keyspaces with --keyspace")
     }
@@ -267,8 +267,8 @@ impl Job {
     }
 
     fn rules_needed(&self, rules: Rules) -> Failure {
-        self.found
-            .unfit(&format!(
+        self.backup
+            .unfit_failure(&format!(
                 "to restore it needs rules {rules}, but older ones are in force"
             ))
             .remedy(
@@ -291,12 +291,12 @@ impl Job {
                 .because("this is no name for a keyspace")
                 .remedy("give it one with --as"),
             KeyspaceRefusal::UnknownMachine => self
-                .found
-                .unfit(&format!(
+                .backup
+                .unfit_failure(&format!(
                     "version {machine_version} of the machine `{machine}` is not in force"
                 ))
                 .remedy("run all nodes with a binary that has it, then: margay upgrade finalize"),
-            KeyspaceRefusal::BadOptions => self.found.unfit(&format!(
+            KeyspaceRefusal::BadOptions => self.backup.unfit_failure(&format!(
                 "the machine `{machine}` of the nodes does not accept its options"
             )),
             KeyspaceRefusal::BadGroupCount { max } => failure.because(format!(

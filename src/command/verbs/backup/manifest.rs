@@ -88,7 +88,7 @@ pub(super) struct SavedKeyspace {
     /// The number of members of its first group; 0 if that is unknown.
     pub(super) replicas: usize,
     /// Null if the stopped node did not know. `all_groups` then has only those that were found.
-    pub(super) keys: Option<Keys>,
+    pub(super) keys: Option<KeyLayout>,
     /// The numbers of its groups, in their order.
     pub(super) all_groups: Vec<u32>,
     /// Those that were saved.
@@ -98,7 +98,7 @@ pub(super) struct SavedKeyspace {
 /// Which groups of a keyspace have the slots of its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Keys {
+pub(super) enum KeyLayout {
     FirstGroup,
     Spread,
 }
@@ -222,7 +222,7 @@ impl Manifest {
     }
 }
 
-impl Keys {
+impl KeyLayout {
     /// What the slots of these groups come to. `None` if a later version has divided them in another way.
     pub(super) fn of(slots: Option<Slots>, groups: &[GroupId]) -> Option<Self> {
         match slots.is_none() || slots == groups.first().copied().map(Slots::all_in) {

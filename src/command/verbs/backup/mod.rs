@@ -11,12 +11,15 @@
 //! The command holds one piece of a state at a time. Only the backup of a stopped node runs machines, one after the
 //! other, and `import` builds a whole state from a snapshot of etcd.
 
-mod above;
+mod capacity;
 mod cluster_data;
+mod consistent_cut;
 mod create;
+mod era_floor;
 mod files;
-mod filling;
 mod folder;
+mod group_restore;
+mod group_saver;
 #[cfg(feature = "etcd")]
 mod import;
 #[cfg(not(feature = "etcd"))]
@@ -24,18 +27,15 @@ mod import;
 mod import;
 mod job;
 mod manifest;
-mod moment;
 mod nodes;
-mod pace;
+mod pacer;
 mod packing;
 mod plan;
 mod report;
 mod restore;
 mod retention;
-mod room;
 mod running;
 mod saved;
-mod saving;
 mod shards;
 mod source;
 mod stopped;

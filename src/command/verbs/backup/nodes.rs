@@ -1,7 +1,7 @@
 //! The nodes of a cluster, each with a connection that is kept for many requests.
 
 use crate::cluster::node_tables::fetch_table;
-use crate::cluster::{at_once, read_map, with_members};
+use crate::cluster::{in_parallel, read_map, with_members};
 use crate::terminal::Globals;
 use margay_client::operator::{
     Deadline, Line, OperatorError, Question, ask, keyspace_list, locate,
@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a node has to say who it is, before others are asked.
-const GREETING_TIME: Duration = Duration::from_secs(1);
+const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// A node that did not answer in time is passed over for this long. Otherwise each group would wait for it.
-pub(super) const SILENT_TIME: Duration = Duration::from_secs(2);
+pub(super) const SILENT_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Is this keyspace known to be gone? Another one may have its name. A list without it proves nothing if it is from
 /// before its creation.
@@ -27,7 +27,7 @@ pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
 }
 
 /// See the module.
-pub(super) struct Nodes {
+pub(super) struct NodeConnections {
     /// With all members as endpoints.
     pub(super) globals: Globals,
     pub(super) map: Map,
@@ -36,7 +36,7 @@ pub(super) struct Nodes {
     silent: BTreeMap<NodeId, Deadline>,
 }
 
-impl Nodes {
+impl NodeConnections {
     pub(super) fn find(globals: &Globals) -> Result<Self, Failure> {
         let (globals, map) = in_latest_history(&with_members(globals)?)?;
         let map = map.map_or_else(|| read_map(&globals), Ok)?;
@@ -53,12 +53,12 @@ impl Nodes {
     /// Reads the map again. If nobody has a newer one, the old one stays.
     pub(super) fn refresh(&mut self) {
         if let Ok(map) = read_map(&self.globals) {
-            self.follow(map);
+            self.update_map(map);
         }
     }
 
     /// Takes this map, unless it is older.
-    pub(super) fn follow(&mut self, map: Map) {
+    pub(super) fn update_map(&mut self, map: Map) {
         if map.cluster == self.map.cluster && map.version >= self.map.version {
             if map.nodes != self.map.nodes {
                 let deadline = self.globals.deadline();
@@ -69,11 +69,11 @@ impl Nodes {
     }
 
     /// Where a node answers, and who must answer there.
-    pub(super) fn place(&self, node: NodeId) -> Option<Place> {
-        Some(Place {
+    pub(super) fn endpoint(&self, node: NodeId) -> Option<NodeEndpoint> {
+        Some(NodeEndpoint {
             address: self.addresses.get(&node)?.clone(),
             incarnation: self.map.node(node)?.incarnation,
-            patience: greeting_time(&self.globals),
+            timeout: identity_timeout(&self.globals),
         })
     }
 
@@ -93,20 +93,20 @@ impl Nodes {
         node: NodeId,
         question: &Q,
     ) -> Result<Q::Answer, OperatorError> {
-        let place = self.place(node).ok_or(OperatorError::NoAddress)?;
+        let endpoint = self.endpoint(node).ok_or(OperatorError::NoAddress)?;
         if self
             .silent
             .get(&node)
             .is_some_and(|until| until.left().is_some())
         {
             return Err(OperatorError::TimedOut {
-                address: place.address,
+                address: endpoint.address,
             });
         }
         let line = self
             .lines
             .remove(&node)
-            .map_or_else(|| place.connect().map(|(line, _)| line), Ok);
+            .map_or_else(|| endpoint.connect().map(|(line, _)| line), Ok);
         let deadline = self.globals.deadline();
         let answer = line.and_then(|mut line| {
             let answer = line.ask(question, deadline);
@@ -122,7 +122,7 @@ impl Nodes {
         if answer.as_ref().is_err_and(|it| {
             matches!(it, OperatorError::TimedOut { .. }) || deadline.left().is_none()
         }) {
-            self.silent.insert(node, Deadline::after(SILENT_TIME));
+            self.silent.insert(node, Deadline::after(SILENT_BACKOFF));
         }
         answer
     }
@@ -130,44 +130,48 @@ impl Nodes {
 
 /// How to reach a node.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct NodeEndpoint {
     pub(super) address: String,
     incarnation: Incarnation,
     /// For a request that takes the node no time.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
-impl Place {
+impl NodeEndpoint {
     /// A node of another cluster may have the address by now, and groups with the same numbers.
     pub(super) fn connect(&self) -> Result<(Line, NodeInfo), OperatorError> {
         let (mut line, address) = (Line::to(self.address.clone()), self.address.clone());
-        let info = line.ask(&NodeInfoRequest, Deadline::after(self.patience))?;
+        let info = line.ask(&NodeInfoRequest, Deadline::after(self.timeout))?;
         (info.incarnation == self.incarnation)
             .then_some((line, info))
             .ok_or(OperatorError::OtherCluster { address })
     }
 }
 
-fn greeting_time(globals: &Globals) -> Duration {
-    GREETING_TIME.max(globals.timeout() / 5)
+fn identity_timeout(globals: &Globals) -> Duration {
+    IDENTITY_TIMEOUT_MIN.max(globals.timeout() / 5)
 }
 
 /// Passes over the endpoints that have missed a forced recovery. They may still run, and have a map with a greater
 /// version. Also returns the newest map of those that have told the latest history.
 fn in_latest_history(globals: &Globals) -> Result<(Globals, Option<Map>), Failure> {
-    let (addresses, patience) = (globals.addresses(), greeting_time(globals));
+    let (addresses, timeout) = (globals.addresses(), identity_timeout(globals));
     let history_at = |address: &String| {
-        let known = fetch_table(address, Deadline::after(patience)).ok()??;
+        let known = fetch_table(address, Deadline::after(timeout)).ok()??;
         Some((address.clone(), known.table.revision.history))
     };
-    let told: Vec<(String, History)> = at_once(&addresses, history_at)
+    let histories: Vec<(String, History)> = in_parallel(&addresses, history_at)
         .into_iter()
         .flatten()
         .collect();
-    let Some((newest, latest)) = told.iter().max_by_key(|(_, it)| it.recoveries().len()) else {
+    let Some((newest, latest)) = histories.iter().max_by_key(|(_, it)| it.recoveries().len())
+    else {
         return Ok((globals.clone(), None));
     };
-    if let Some((other, _)) = told.iter().find(|(_, it)| it.partial_cmp(latest).is_none()) {
+    if let Some((other, _)) = histories
+        .iter()
+        .find(|(_, it)| it.partial_cmp(latest).is_none())
+    {
         return Err(Failure::new(Code::GroupForked)
             .with(
                 "reason",
@@ -178,9 +182,9 @@ fn in_latest_history(globals: &Globals) -> Result<(Globals, Option<Map>), Failur
             .with("changed", "nothing")
             .remedy("name only the nodes of one of them with --endpoints, and stop the others"));
     }
-    let (current, behind): (Vec<_>, Vec<_>) = told.iter().partition(|(_, it)| it == latest);
-    let maps = at_once(&current, |(address, _)| {
-        ask(address, &MapRequest, Deadline::after(patience))
+    let (current, behind): (Vec<_>, Vec<_>) = histories.iter().partition(|(_, it)| it == latest);
+    let maps = in_parallel(&current, |(address, _)| {
+        ask(address, &MapRequest, Deadline::after(timeout))
     });
     let map = maps.into_iter().flatten().max_by_key(|it| it.version);
     Ok((

@@ -1,14 +1,14 @@
 //! What a restore takes from its backups: the keyspaces, and for each group the newest state. All of it is checked.
 
-use super::manifest::{Hours, Keys, Manifest, SavedGroup, SavedKeyspace, damaged};
-use super::pace::Pace;
+use super::manifest::{Hours, KeyLayout, Manifest, SavedGroup, SavedKeyspace, damaged};
+use super::pacer::Pacer;
 use super::source::{Content, Source};
 use margay_engine::codes::{Code, Failure};
 
 use std::path::{Path, PathBuf};
 
 /// A keyspace in one or more backups.
-pub(super) struct Found {
+pub(super) struct KeyspaceBackup {
     pub(super) cluster: String,
     /// Of the first of them.
     pub(super) hours: Hours,
@@ -21,13 +21,13 @@ pub(super) struct Found {
 pub(super) fn find(
     directories: &[PathBuf],
     names: &[String],
-    pace: &Pace<'_>,
-) -> Result<Vec<Found>, Failure> {
-    let (mut all, mut others) = (Vec::<Found>::new(), Vec::new());
+    pacer: &Pacer<'_>,
+) -> Result<Vec<KeyspaceBackup>, Failure> {
+    let (mut all, mut others) = (Vec::<KeyspaceBackup>::new(), Vec::new());
     for directory in directories {
         let manifest = Manifest::read(directory)?;
         for lacking in manifest.left_out.iter().filter(|_| names.is_empty()) {
-            pace.note(&format!("note: {} lacks {lacking}", directory.display()));
+            pacer.note(&format!("note: {} lacks {lacking}", directory.display()));
         }
         let hours = manifest.hours();
         for mut keyspace in manifest.keyspaces {
@@ -40,7 +40,7 @@ pub(super) fn find(
                 .drain(..)
                 .map(|it| (directory.clone(), it))
                 .collect();
-            let found = Found {
+            let found = KeyspaceBackup {
                 cluster: manifest.cluster.clone(),
                 hours,
                 keyspace,
@@ -69,7 +69,7 @@ pub(super) fn find(
     }
 }
 
-impl Found {
+impl KeyspaceBackup {
     /// A keyspace of one group, whose state is in no backup.
     pub(super) fn imported(name: &str, cluster: String, replicas: usize) -> Self {
         let keyspace = SavedKeyspace {
@@ -77,7 +77,7 @@ impl Found {
             machine: String::new(),
             created: 0,
             replicas,
-            keys: Some(Keys::FirstGroup),
+            keys: Some(KeyLayout::FirstGroup),
             all_groups: Vec::new(),
             groups: Vec::new(),
         };
@@ -96,7 +96,9 @@ impl Found {
         let (own, theirs) = (&mut self.keyspace, other.keyspace);
         if (&self.cluster, own.created) != (&other.cluster, theirs.created) {
             let reason = format!("{} has another keyspace of this name", directory.display());
-            return Err(self.unfit(&reason).remedy("name only one of these backups"));
+            return Err(self
+                .unfit_failure(&reason)
+                .remedy("name only one of these backups"));
         }
         match (own.keys, theirs.keys) {
             (Some(_), _) => {}
@@ -115,7 +117,7 @@ impl Found {
             let reason =
                 format!("group {group} was recovered twice, and {directory} has the other history");
             return Err(self
-                .unfit(&reason)
+                .unfit_failure(&reason)
                 .remedy("name only the backups of one of them"));
         }
         self.states.extend(other.states);
@@ -123,7 +125,7 @@ impl Found {
     }
 
     /// Where its keys are: as the backup says, or else as the operator does.
-    pub(super) fn keys(&self, named: Option<Keys>) -> Result<Keys, Failure> {
+    pub(super) fn keys(&self, named: Option<KeyLayout>) -> Result<KeyLayout, Failure> {
         let differs = self
             .keyspace
             .keys
@@ -131,38 +133,38 @@ impl Found {
             .is_some_and(|(saved, named)| saved != named);
         if differs && self.keyspace.all_groups.len() > 1 {
             return Err(self
-                .unfit("the backup says that its keys are elsewhere")
+                .unfit_failure("the backup says that its keys are elsewhere")
                 .remedy("leave out --keys"));
         }
         self.keyspace.keys.or(named).ok_or_else(|| {
-            self.unfit("the stopped node did not know how many groups it has, and where its keys are")
+            self.unfit_failure("the stopped node did not know how many groups it has, and where its keys are")
                 .with("groups found", numbers(&self.keyspace.all_groups))
                 .remedy("if these are all its groups, add --keys spread or --keys first-group, as it was created")
         })
     }
 
     /// Fails if a group is in no backup.
-    pub(super) fn demand_all_groups(&self) -> Result<(), Failure> {
+    pub(super) fn require_all_groups(&self) -> Result<(), Failure> {
         let mut missing = self.keyspace.all_groups.clone();
         missing.retain(|group| self.newest(*group).is_none());
         if missing.is_empty() {
             return Ok(());
         }
         Err(self
-            .unfit("the backup lacks some of its groups")
+            .unfit_failure("the backup lacks some of its groups")
             .with("missing", numbers(&missing))
             .remedy("add the backups of nodes that had them, each with --from;")
             .remedy("or let these groups begin empty, with --empty-if-missing"))
     }
 
     /// Reads the state of each group, in the order of the groups.
-    pub(super) fn check(&self, pace: &mut Pace<'_>) -> Result<Vec<Option<Source>>, Failure> {
+    pub(super) fn check(&self, pacer: &mut Pacer<'_>) -> Result<Vec<Option<Source>>, Failure> {
         let (groups, mut sources) = (&self.keyspace.all_groups, Vec::new());
         for group in groups {
-            pace.enter(sources.len(), groups.len());
-            pace.begin(format!("checking {}, group {group}", self.keyspace.name), 0);
+            pacer.begin_part(sources.len(), groups.len());
+            pacer.begin(format!("checking {}, group {group}", self.keyspace.name), 0);
             let source = self.newest(*group).cloned().map(|(directory, saved)| {
-                let outline = saved.check(&directory, pace)?;
+                let outline = saved.check(&directory, pacer)?;
                 let hash = u128::from_str_radix(&saved.state.hash, 16);
                 let hash = hash.map_err(|error| damaged(&directory, error))?;
                 Ok(Source {
@@ -197,7 +199,7 @@ impl Found {
     }
 
     /// The error when it cannot be restored as it is.
-    pub(super) fn unfit(&self, reason: &str) -> Failure {
+    pub(super) fn unfit_failure(&self, reason: &str) -> Failure {
         Failure::new(Code::BackupUnfit)
             .with("keyspace", &self.keyspace.name)
             .with("reason", reason)
@@ -225,7 +227,7 @@ mod tests {
     use super::super::manifest::SavedFile;
     use super::*;
 
-    fn found(term: u32, history: &[&str]) -> Found {
+    fn found(term: u32, history: &[&str]) -> KeyspaceBackup {
         let file = SavedFile {
             name: String::new(),
             bytes: 0,
@@ -248,11 +250,11 @@ mod tests {
             machine: "map".to_owned(),
             created: 1,
             replicas: 3,
-            keys: Some(Keys::FirstGroup),
+            keys: Some(KeyLayout::FirstGroup),
             all_groups: vec![1],
             groups: Vec::new(),
         };
-        Found {
+        KeyspaceBackup {
             cluster: String::new(),
             hours: Hours { taken: 0, now: 0 },
             keyspace,

@@ -29,7 +29,7 @@ pub(super) fn print(
         deleted: deleted.map(|all| all.iter().map(|it| it.display().to_string()).collect()),
     };
     console.result(&report, text);
-    if super::folder::is_of_wrong_clock(directory) {
+    if super::folder::is_dated_in_future(directory) {
         console.warn(&format!(
             "warning: {} is dated in the future: a clock is or was wrong, and other backups may be newer",
             directory.display()

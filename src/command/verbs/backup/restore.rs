@@ -5,18 +5,18 @@
 //!   each keyspace   create ──> fill each group ──> all have a quorum ──> open each group
 //! ```
 
-use super::above::{self, Above};
 use super::cluster_data::{self, Part};
+use super::era_floor::{self, EraFloor};
 use super::import::{self, Summary};
-use super::job::{Job, Restored};
-use super::manifest::{Keys, Manifest};
-use super::nodes::Nodes;
-use super::pace::{self, Pace};
-use super::plan::{self, Found};
+use super::job::{RestoreJob, RestoredKeyspace};
+use super::manifest::{KeyLayout, Manifest};
+use super::nodes::NodeConnections;
+use super::pacer::{self, Pacer};
+use super::plan::{self, KeyspaceBackup};
 use super::source::Source;
 use super::stream;
 use crate::cluster::services::taken_port_warning;
-use crate::cluster::{MachineOffers, Needs, Usage};
+use crate::cluster::{CapacityNeeds, MachineOffers, Usage};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, rough_size};
 use crate::verbs::keyspace::{alter_restored, check_options};
 use clap::Args;
@@ -82,11 +82,11 @@ pub(crate) struct Restore {
     options: Vec<OsString>,
 
     /// Most bytes per second to send to the cluster, such as 20MiB
-    #[arg(long, value_name = "SIZE", value_parser = pace::rate)]
+    #[arg(long, value_name = "SIZE", value_parser = pacer::rate)]
     rate: Option<u64>,
     /// New versions and fences are above N, too; `now` uses the clock
-    #[arg(long, value_name = "N", value_parser = Above::parse)]
-    above: Option<Above>,
+    #[arg(long, value_name = "N", value_parser = EraFloor::parse)]
+    above: Option<EraFloor>,
     /// Keep the history of an etcd that was stopped at revision N
     #[arg(long, value_name = "N", conflicts_with = "above")]
     keep_revision: Option<u64>,
@@ -95,13 +95,13 @@ pub(crate) struct Restore {
     empty_if_missing: bool,
     /// `spread` or `first-group`, if a stopped node did not know
     #[arg(long, value_enum, value_name = "WHERE", hide_possible_values = true)]
-    keys: Option<Keys>,
+    keys: Option<KeyLayout>,
 }
 
 /// What was restored, for programs.
 #[derive(Default, Serialize)]
 struct Report {
-    keyspaces: Vec<Restored>,
+    keyspaces: Vec<RestoredKeyspace>,
     /// What the file of etcd had.
     #[serde(skip_serializing_if = "Option::is_none")]
     etcd: Option<Summary>,
@@ -124,17 +124,17 @@ impl Restore {
             } else {
                 "--options"
             };
-            return Ok(console.misused(&format!("{flag} takes exactly one --keyspace")));
+            return Ok(console.usage_error(&format!("{flag} takes exactly one --keyspace")));
         }
         // The parser waives `requires` if the other option conflicts with one that is given.
         if self.dry_run && self.only.is_empty() {
-            return Ok(console.misused("--dry-run is for --only"));
+            return Ok(console.usage_error("--dry-run is for --only"));
         }
-        let mut pace = Pace::new(console, self.rate);
+        let mut pacer = Pacer::new(console, self.rate);
         let found: Result<Vec<_>, _> = self
             .from
             .iter()
-            .map(|it| stream::find(it, &mut pace))
+            .map(|it| stream::find(it, &mut pacer))
             .collect();
         let (found, parts) = (found?, [&self.with[..], &self.only].concat());
         let from: Vec<PathBuf> = found.iter().map(|it| it.path.clone()).collect();
@@ -142,7 +142,9 @@ impl Restore {
             .then(|| Manifest::read(&from[0]).and_then(cluster_data::of))
             .transpose()?;
         let mut report = match self.only.is_empty() {
-            true => self.restore_keyspaces(&from, pace, (console, globals), (catalog, machines))?,
+            true => {
+                self.restore_keyspaces(&from, pacer, (console, globals), (catalog, machines))?
+            }
             false => Report::default(),
         };
         if let Some(saved) = &saved {
@@ -169,43 +171,43 @@ impl Restore {
     fn restore_keyspaces(
         &self,
         from: &[PathBuf],
-        mut pace: Pace<'_>,
+        mut pacer: Pacer<'_>,
         (console, globals): (&Console, &Globals),
         (catalog, machines): (&Catalog, &Registry),
     ) -> Result<Report, Failure> {
-        let (mut nodes, mut jobs, etcd) = self.plan(from, console, globals, &mut pace)?;
+        let (mut nodes, mut jobs, etcd) = self.plan(from, console, globals, &mut pacer)?;
         let mut previous = None;
-        for Job { request, .. } in &mut jobs {
+        for RestoreJob { request, .. } in &mut jobs {
             request.beside = previous.replace(request.asked.name.clone());
         }
         let offers = MachineOffers::ask(&nodes.map, &nodes.globals.addresses(), globals.timeout());
         let mut known = Vec::new();
         for job in &jobs {
-            job.demand_machine(&offers, &nodes)?;
+            job.require_machine(&offers, &nodes)?;
             check_options(catalog, machines, &job.request.asked, &self.options)?;
             known.push(job.ask(&nodes.globals, Intent::Plan)?);
         }
-        let is_foreign = |job: &&Job| job.found.cluster != nodes.map.cluster.to_string();
+        let is_foreign = |job: &&RestoreJob| job.backup.cluster != nodes.map.cluster.to_string();
         let mut new = jobs
             .iter()
             .zip(&known)
             .filter(|(_, it)| it.is_none())
             .map(|(job, _)| job);
-        demand_room(new.clone(), &nodes.map)?;
+        require_capacity(new.clone(), &nodes.map)?;
         if let Some(job) = new.find(is_foreign).filter(|_| self.above.is_none()) {
-            console.warn(&above::warning(&job.found.cluster));
+            console.warn(&era_floor::warning(&job.backup.cluster));
         }
         let names: Vec<&str> = jobs.iter().map(|it| &*it.request.asked.name).collect();
         if let Some(warning) = taken_port_warning(&nodes.map, &names, globals.deadline()) {
             console.warn(&warning);
         }
-        pace.catch_signals();
+        pacer.catch_signals();
         let mut keyspaces = Vec::new();
         for (job, known) in jobs.iter().zip(known) {
-            let restored = job.run(known, &mut nodes, &mut pace)?;
+            let restored = job.run(known, &mut nodes, &mut pacer)?;
             job.remember_replicas(console, &nodes.globals, &restored);
             if jobs.len() > 1 && !restored.existed {
-                pace.note(&format!("keyspace {} serves", restored.name));
+                pacer.note(&format!("keyspace {} serves", restored.name));
             }
             if !restored.existed && !self.options.is_empty() {
                 alter_restored(
@@ -218,7 +220,7 @@ impl Restore {
             }
             keyspaces.push(restored);
         }
-        drop(pace);
+        drop(pacer);
         for restored in keyspaces.iter().filter(|it| !it.empty_groups.is_empty()) {
             console.warn(&empty_warning(restored));
         }
@@ -243,8 +245,8 @@ impl Restore {
         from: &[PathBuf],
         console: &Console,
         globals: &Globals,
-        pace: &mut Pace<'_>,
-    ) -> Result<(Nodes, Vec<Job>, Option<Summary>), Failure> {
+        pacer: &mut Pacer<'_>,
+    ) -> Result<(NodeConnections, Vec<RestoreJob>, Option<Summary>), Failure> {
         let unfit = |reason: &str| Failure::new(Code::BackupUnfit).with("reason", reason);
         if let Some(file) = from.iter().find_map(|it| import::file_of(it)) {
             if from.len() > 1 || self.keyspace.len() > 1 {
@@ -252,48 +254,50 @@ impl Restore {
                     "a file of etcd is restored alone, and becomes one keyspace",
                 ));
             }
-            let nodes = Nodes::find(globals)?;
+            let nodes = NodeConnections::find(globals)?;
             let (source, summary) = import::read(console, &file, self.keep_revision)?;
             let name = self.keyspace.first().map_or("etcd", String::as_str);
-            let found = Found::imported(name, nodes.map.cluster.to_string(), summary.voters());
-            let job = self.prepare(found, vec![Some(source)], &nodes)?;
+            let backup =
+                KeyspaceBackup::imported(name, nodes.map.cluster.to_string(), summary.voters());
+            let job = self.prepare(backup, vec![Some(source)], &nodes)?;
             return Ok((nodes, vec![job], Some(summary)));
         }
-        let all = plan::find(from, &self.keyspace, pace)?;
+        let all = plan::find(from, &self.keyspace, pacer)?;
         if self.keep_revision.is_some() {
             return Err(unfit(
                 "--keep-revision is for a file of etcd: clients may have seen later revisions than a backup has",
             ));
         }
-        let (nodes, mut jobs) = (Nodes::find(globals)?, Vec::new());
-        for found in all {
-            found.keys(self.keys)?;
+        let (nodes, mut jobs) = (NodeConnections::find(globals)?, Vec::new());
+        for backup in all {
+            backup.keys(self.keys)?;
             if !self.empty_if_missing {
-                found.demand_all_groups()?;
+                backup.require_all_groups()?;
             }
-            let sources = found.check(pace)?;
-            jobs.push(self.prepare(found, sources, &nodes)?);
+            let sources = backup.check(pacer)?;
+            jobs.push(self.prepare(backup, sources, &nodes)?);
         }
         Ok((nodes, jobs, None))
     }
 
     fn prepare(
         &self,
-        found: Found,
+        backup: KeyspaceBackup,
         sources: Vec<Option<Source>>,
-        nodes: &Nodes,
-    ) -> Result<Job, Failure> {
-        let keys = found.keys(self.keys)?;
+        nodes: &NodeConnections,
+    ) -> Result<RestoreJob, Failure> {
+        let keys = backup.keys(self.keys)?;
         let outlines = || sources.iter().flatten().map(|it| &it.outline);
         let newest = outlines().max_by_key(|it| it.version);
-        let newest = newest.ok_or_else(|| found.unfit("the backup has none of its groups"))?;
-        let had = u16::try_from(found.keyspace.replicas).unwrap_or(0);
+        let newest =
+            newest.ok_or_else(|| backup.unfit_failure("the backup has none of its groups"))?;
+        let had = u16::try_from(backup.keyspace.replicas).unwrap_or(0);
         let keeps_count = had > REPLICAS_DEFAULT && usize::from(had) <= nodes.map.nodes.len();
-        let asked = KeyspaceCreate {
+        let create = KeyspaceCreate {
             name: self
                 .new_name
                 .clone()
-                .unwrap_or_else(|| found.keyspace.name.clone()),
+                .unwrap_or_else(|| backup.keyspace.name.clone()),
             machine: newest.machine.clone(),
             machine_version: newest.version,
             options: newest.options.clone(),
@@ -301,12 +305,12 @@ impl Restore {
             replicas: self.replicas.unwrap_or(if keeps_count { had } else { 0 }),
         };
         let saved_era = outlines().map(|it| it.era).max().unwrap_or(0);
-        let (era, era_of_repeat) = above::eras(self.above, saved_era, found.hours);
+        let (era, era_of_repeat) = era_floor::eras(self.above, saved_era, backup.hours);
         let states = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
-        let mut request = KeyspaceRestore::new(asked, era, states.collect());
-        request.spread = (keys == Keys::Spread).then_some(Spread::Even);
-        Ok(Job {
-            found,
+        let mut request = KeyspaceRestore::new(create, era, states.collect());
+        request.spread = (keys == KeyLayout::Spread).then_some(Spread::Even);
+        Ok(RestoreJob {
+            backup,
             sources,
             request,
             replicas: self.replicas,
@@ -316,8 +320,11 @@ impl Restore {
 }
 
 /// Refuses keyspaces that cannot fit, wherever their groups go.
-fn demand_room<'a>(jobs: impl Iterator<Item = &'a Job>, map: &Map) -> Result<(), Failure> {
-    let (usage, mut needs) = (Usage::of_map(map), Needs::default());
+fn require_capacity<'a>(
+    jobs: impl Iterator<Item = &'a RestoreJob>,
+    map: &Map,
+) -> Result<(), Failure> {
+    let (usage, mut needs) = (Usage::of_map(map), CapacityNeeds::default());
     for job in jobs {
         let replicas = Some(job.request.asked.replicas)
             .filter(|it| *it > 0)
@@ -326,10 +333,10 @@ fn demand_room<'a>(jobs: impl Iterator<Item = &'a Job>, map: &Map) -> Result<(),
             needs.add_group(&usage, map, source.plain_bytes(), replicas.into());
         }
     }
-    needs.demand_room(&usage, map)
+    needs.require_capacity(&usage, map)
 }
 
-fn empty_warning(restored: &Restored) -> String {
+fn empty_warning(restored: &RestoredKeyspace) -> String {
     let groups: Vec<String> = restored.empty_groups.iter().map(u32::to_string).collect();
     format!(
         "warning: keyspace {} lacks the data of {}, which began empty: {}",
@@ -340,7 +347,7 @@ fn empty_warning(restored: &Restored) -> String {
 }
 
 fn text(report: &Report) -> String {
-    let line = |it: &Restored| match it.existed {
+    let line = |it: &RestoredKeyspace| match it.existed {
         true => format!(
             "keyspace {} was restored from this backup before, and is left as it is",
             it.name

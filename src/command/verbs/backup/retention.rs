@@ -4,10 +4,10 @@
 //! a name, with no other file in them. A run deletes only backups that began before its own. So of runs that overlap,
 //! the latest backup always stays.
 
-use super::files::demand_unchanged;
+use super::files::require_unchanged;
 use super::folder::is_time;
 use super::manifest::{MANIFEST_HASH, Manifest, SavedFile};
-use super::pace::Pace;
+use super::pacer::Pacer;
 use super::target::{clear, own_files};
 use crate::terminal::Console;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 const DAMAGED: &str = "it is damaged; `backup verify` says where";
 
 /// The new backup, which is verified.
-type Newest<'a> = (&'a Path, &'a Manifest);
+type NewBackup<'a> = (&'a Path, &'a Manifest);
 
 /// Removes what killed commands have left of their backups, because the next backup may need that room.
 pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
@@ -32,18 +32,18 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
 /// Deletes the backups before `newest`, so that `count` complete ones are left with it. Returns the deleted backups.
 pub(super) fn prune(
     console: &Console,
-    newest: Newest<'_>,
+    newest: NewBackup<'_>,
     count: usize,
 ) -> io::Result<Vec<PathBuf>> {
-    if let Some(lack) = lack_of(newest.1) {
+    if let Some(defect) = defect_of(newest.1) {
         console.warn(&format!(
-            "warning: no older backup is deleted, because this one {lack}"
+            "warning: no older backup is deleted, because this one {defect}"
         ));
         return Ok(Vec::new());
     }
     let (mut deleted, mut failure, mut kept_count) = (Vec::new(), None, 1);
     let mut saved: BTreeSet<_> = groups_of(newest.1).collect();
-    for (path, other) in older_ones(console, newest)?.into_iter().rev() {
+    for (path, other) in older_backups(console, newest)?.into_iter().rev() {
         let unsaved: BTreeSet<_> = groups_of(&other).filter(|it| !saved.contains(it)).collect();
         // A group that a node has no more may only have moved to another node.
         let is_needed = other.stopped_node.is_some() && !unsaved.is_empty();
@@ -52,7 +52,7 @@ pub(super) fn prune(
                 continue;
             } else if kept_count >= count {
                 warn_of_uncounted(console, &path, "it has a group that the newer ones lack");
-            } else if lack_of(&other).is_none() && !is_partial(&path) {
+            } else if defect_of(&other).is_none() && !is_partial(&path) {
                 kept_count += 1;
             }
             saved.extend(unsaved);
@@ -79,13 +79,14 @@ pub(super) fn prune(
 
 /// Reads the files of a backup that is to stay, and warns if they have changed. A signal is an error.
 fn is_unchanged(console: &Console, path: &Path, manifest: &Manifest) -> io::Result<bool> {
-    let mut pace = Pace::new(console, None);
-    pace.catch_signals();
-    pace.begin(format!("checking {}", path.display()), 0);
-    let is_unchanged = files_of(manifest).all(|it| demand_unchanged(path, it, &mut pace).is_ok());
-    pace.count(0)
+    let mut pacer = Pacer::new(console, None);
+    pacer.catch_signals();
+    pacer.begin(format!("checking {}", path.display()), 0);
+    let is_unchanged = files_of(manifest).all(|it| require_unchanged(path, it, &mut pacer).is_ok());
+    pacer
+        .count(0)
         .map_err(|_| io::Error::other("it was interrupted"))?;
-    drop(pace);
+    drop(pacer);
     // A later run may have deleted it meanwhile.
     if !is_unchanged && path.exists() {
         warn_of_uncounted(console, path, DAMAGED);
@@ -101,7 +102,7 @@ fn warn_of_uncounted(console: &Console, path: &Path, reason: &str) {
 }
 
 /// Why a backup cannot take the place of an older one.
-fn lack_of(manifest: &Manifest) -> Option<&'static str> {
+fn defect_of(manifest: &Manifest) -> Option<&'static str> {
     let mut groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
     if !manifest.left_out.is_empty() {
         Some("leaves a keyspace out")
@@ -139,14 +140,14 @@ fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// The backups that may be deleted, the oldest first.
-fn older_ones(console: &Console, newest: Newest<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
+fn older_backups(console: &Console, newest: NewBackup<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
     let mut older = Vec::new();
     for path in backups_in(newest.0.parent().unwrap_or(newest.0))? {
         let is_unfinished = is_partial(&path) && Manifest::read(&path).is_err();
         if is_unfinished || path.file_name() == newest.0.file_name() {
             continue;
         }
-        match judge(&path, newest) {
+        match validate_older(&path, newest) {
             Ok(other) => older.push((path, other)),
             Err(reason) => warn_of_uncounted(console, &path, reason),
         }
@@ -155,7 +156,10 @@ fn older_ones(console: &Console, newest: Newest<'_>) -> io::Result<Vec<(PathBuf,
 }
 
 /// The manifest of an older backup of the same series that has all its files. Or why this is none.
-fn judge(path: &Path, (newest, manifest): Newest<'_>) -> Result<Manifest, &'static str> {
+fn validate_older(
+    path: &Path,
+    (newest, manifest): NewBackup<'_>,
+) -> Result<Manifest, &'static str> {
     let other = Manifest::read(path).map_err(|_| "its manifest cannot be read")?;
     if !is_of_series(&other, manifest) {
         Err("it is of another cluster, or of other keyspaces")

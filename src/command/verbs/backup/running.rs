@@ -1,12 +1,12 @@
 //! Saves the groups of a running cluster: at one moment if it can, and otherwise each at a moment of its own.
 
 use super::cluster_data;
-use super::manifest::{Keys, Manifest, SavedKeyspace};
-use super::moment::{Moment, Obstacle};
-use super::nodes::Nodes;
-use super::pace::{Pace, Setback};
-use super::saving::{ATTEMPTS_MAX, DELETED, Saving, demand_undeleted};
-use super::shards::Shards;
+use super::consistent_cut::{ConsistentCut, Obstacle};
+use super::group_saver::{ATTEMPTS_MAX, DELETED, GroupSaver, require_not_deleted};
+use super::manifest::{KeyLayout, Manifest, SavedKeyspace};
+use super::nodes::NodeConnections;
+use super::pacer::{AttemptError, Pacer};
+use super::shards::ShardConnections;
 use super::target::Target;
 use crate::cluster::{attempts, endpoint_failure, groups_being_restored, keyspaces};
 use crate::terminal::Globals;
@@ -24,15 +24,15 @@ const ATTEMPT_PAUSE_MS: u64 = 200;
 
 /// Whether a backup may fall back to saving its groups one by one.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Demand {
+pub(super) enum Consistency {
     OneMoment,
     AnyMoments,
 }
 
 /// A backup that is being taken.
 struct Backup<'a, 'b> {
-    nodes: Nodes,
-    pace: &'a mut Pace<'b>,
+    nodes: NodeConnections,
+    pacer: &'a mut Pacer<'b>,
     target: &'a Target,
     /// Whether the operator has named no keyspaces.
     is_of_all: bool,
@@ -47,13 +47,13 @@ struct Backup<'a, 'b> {
 pub(super) fn save(
     globals: &Globals,
     names: &[String],
-    demand: Demand,
+    consistency: Consistency,
     target: &Target,
-    pace: &mut Pace<'_>,
+    pacer: &mut Pacer<'_>,
 ) -> Result<Manifest, Failure> {
-    let mut nodes = Nodes::find(globals)?;
+    let mut nodes = NodeConnections::find(globals)?;
     let mut manifest = Manifest::new(nodes.map.cluster);
-    let (list, slots) = confirmed_list(&mut nodes, pace)?;
+    let (list, slots) = confirmed_list(&mut nodes, pacer)?;
     if names.is_empty() {
         match cluster_data::read(&nodes.globals) {
             Ok(data) => manifest.cluster_data = Some(data),
@@ -70,7 +70,7 @@ pub(super) fn save(
     chosen.retain(|it| names.is_empty() || names.contains(&it.name));
     let mut backup = Backup {
         nodes,
-        pace,
+        pacer,
         target,
         is_of_all: names.is_empty(),
         chosen,
@@ -80,63 +80,63 @@ pub(super) fn save(
     };
     // A single group has nobody to wait for.
     let needs_holds = backup.group_count() > usize::from(!backup.is_of_all);
-    let hindrance = match needs_holds {
+    let obstacle = match needs_holds {
         true => backup.save_at_once()?,
         false => None,
     };
-    if let Some(reason) = &hindrance {
-        if demand == Demand::OneMoment {
+    if let Some(reason) = &obstacle {
+        if consistency == Consistency::OneMoment {
             return Err(Failure::new(Code::NotOneMoment)
                 .with("reason", reason)
                 .remedy("remove the cause, and repeat the command;")
                 .remedy("or leave out --one-moment, and the groups are saved one by one"));
         }
         backup
-            .pace
+            .pacer
             .note(&format!("the groups are saved one by one: {reason}"));
     }
-    if hindrance.is_some() || !needs_holds {
+    if obstacle.is_some() || !needs_holds {
         backup.save_one_by_one()?;
     }
     let mut manifest = backup.manifest;
-    manifest.one_moment = hindrance.is_none();
-    manifest.why_one_by_one = hindrance;
+    manifest.one_moment = obstacle.is_none();
+    manifest.why_one_by_one = obstacle;
     Ok(manifest)
 }
 
 /// All keyspaces that were created before now, and the map of the node that has listed them. A deposed leader of group
 /// 0 would list too few. It cannot pin a checkpoint, because a quorum must commit an entry for that.
 fn confirmed_list(
-    nodes: &mut Nodes,
-    pace: &mut Pace<'_>,
+    nodes: &mut NodeConnections,
+    pacer: &mut Pacer<'_>,
 ) -> Result<(KeyspaceList, Option<SlotMap>), Failure> {
-    let mut saving = Saving {
+    let mut saver = GroupSaver {
         nodes,
-        pace,
+        pacer,
         keyspace: None,
         group: GroupId::SYSTEM,
         run: 0,
     };
     let mut reason = String::new();
     for _ in 0..ATTEMPTS_MAX {
-        let node = match saving.pin() {
+        let node = match saver.pin() {
             Ok((node, ..)) => node,
-            Err(Setback::Final(failure)) => return Err(failure),
-            Err(Setback::Again(reason)) => return Err(saving.not_taken(&reason)),
+            Err(AttemptError::Fatal(failure)) => return Err(failure),
+            Err(AttemptError::Retry(reason)) => return Err(saver.not_taken(&reason)),
         };
-        saving.release(node);
-        match saving.nodes.ask(node, &KeyspaceListRequest) {
+        saver.release(node);
+        match saver.nodes.ask(node, &KeyspaceListRequest) {
             Ok(list) => {
-                let slots = saving.nodes.ask(node, &SlotMapRequest::All).ok();
+                let slots = saver.nodes.ask(node, &SlotMapRequest::All).ok();
                 if let Some(slots) = &slots {
-                    saving.nodes.follow(slots.map.clone());
+                    saver.nodes.update_map(slots.map.clone());
                 }
                 return Ok((list, slots));
             }
             Err(error) => reason = error.to_string(),
         }
     }
-    Err(saving.not_taken(&reason))
+    Err(saver.not_taken(&reason))
 }
 
 impl Backup<'_, '_> {
@@ -150,10 +150,10 @@ impl Backup<'_, '_> {
         loop {
             let reason = match self.try_at_once() {
                 Ok(()) => return Ok(None),
-                Err(Obstacle::Final(failure)) => return Err(failure),
-                Err(Obstacle::Lasting(reason)) => return Ok(Some(reason)),
-                Err(Obstacle::Passing(reason)) => reason,
-                Err(Obstacle::Nothing(group, reason)) => {
+                Err(Obstacle::Fatal(failure)) => return Err(failure),
+                Err(Obstacle::Persistent(reason)) => return Ok(Some(reason)),
+                Err(Obstacle::Transient(reason)) => reason,
+                Err(Obstacle::NothingToSave(group, reason)) => {
                     let found = self.chosen.iter().find(|it| it.groups.contains(&group));
                     let Some(keyspace) = found.cloned() else {
                         return Ok(Some(format!("group {group}: {reason}")));
@@ -168,10 +168,11 @@ impl Backup<'_, '_> {
                     "{attempts} attempts have failed; the last one: {reason}"
                 )));
             }
-            self.pace.note(&format!("all groups begin again: {reason}"));
-            let chance_ms = RandomState::new().hash_one(attempts) % ATTEMPT_PAUSE_MS;
-            self.pace
-                .wait(Duration::from_millis(ATTEMPT_PAUSE_MS + chance_ms))?;
+            self.pacer
+                .note(&format!("all groups begin again: {reason}"));
+            let jitter_ms = RandomState::new().hash_one(attempts) % ATTEMPT_PAUSE_MS;
+            self.pacer
+                .wait(Duration::from_millis(ATTEMPT_PAUSE_MS + jitter_ms))?;
         }
     }
 
@@ -182,30 +183,30 @@ impl Backup<'_, '_> {
         } else {
             &[]
         };
-        let moment = Moment::take(&mut self.nodes, &self.chosen, others, self.pace)?;
-        let mut shards = Shards::default();
-        shards.follow(&self.nodes);
-        moment.keep_during(shards, || {
+        let cut = ConsistentCut::take(&mut self.nodes, &self.chosen, others, self.pacer)?;
+        let mut shards = ShardConnections::default();
+        shards.update_endpoints(&self.nodes);
+        cut.keep_during(shards, || {
             if self.is_of_all {
-                self.demand_all_at(moment.pin_of(GroupId::SYSTEM).1)?;
+                self.require_all_listed_at(cut.pin_of(GroupId::SYSTEM).1)?;
             }
-            self.save_keyspaces(Some(&moment))
-                .map_err(|setback| match setback {
-                    Setback::Again(reason) => Obstacle::Passing(reason),
-                    Setback::Final(failure) => Obstacle::Final(failure),
+            self.save_keyspaces(Some(&cut))
+                .map_err(|error| match error {
+                    AttemptError::Retry(reason) => Obstacle::Transient(reason),
+                    AttemptError::Fatal(failure) => Obstacle::Fatal(failure),
                 })
         })
     }
 
     /// Fails if a keyspace was created between the list and this entry of group 0. The next attempt has it.
-    fn demand_all_at(&mut self, index: Index) -> Result<(), Obstacle> {
+    fn require_all_listed_at(&mut self, index: Index) -> Result<(), Obstacle> {
         let (globals, listed) = (&self.nodes.globals, self.listed);
         let list = attempts(globals.deadline(), PAUSE).find_map(|()| {
             let list = operator::keyspace_list(&globals.addresses(), globals.timeout());
             list.ok().filter(|it| it.index >= index)
         });
         let list = list.ok_or_else(|| {
-            Obstacle::Passing("group 0 has not listed the keyspaces in time".to_owned())
+            Obstacle::Transient("group 0 has not listed the keyspaces in time".to_owned())
         })?;
         let mut new = list.keyspaces;
         new.retain(|it| listed < it.created && it.created <= index);
@@ -224,34 +225,36 @@ impl Backup<'_, '_> {
         self.chosen.extend(new);
         self.chosen.sort_by(|one, other| one.name.cmp(&other.name));
         self.listed = index;
-        Err(Obstacle::Passing(reason))
+        Err(Obstacle::Transient(reason))
     }
 
     fn save_one_by_one(&mut self) -> Result<(), Failure> {
-        self.save_keyspaces(None).map_err(|setback| match setback {
-            Setback::Again(reason) => Failure::new(Code::BackupNotTaken).with("reason", reason),
-            Setback::Final(failure) => failure,
+        self.save_keyspaces(None).map_err(|error| match error {
+            AttemptError::Retry(reason) => {
+                Failure::new(Code::BackupNotTaken).with("reason", reason)
+            }
+            AttemptError::Fatal(failure) => failure,
         })
     }
 
-    /// [`Setback::Again`] says why a pin of the moment is lost.
-    fn save_keyspaces(&mut self, moment: Option<&Moment>) -> Result<(), Setback> {
+    /// [`AttemptError::Retry`] says why a pin of the moment is lost.
+    fn save_keyspaces(&mut self, cut: Option<&ConsistentCut>) -> Result<(), AttemptError> {
         self.manifest.keyspaces.clear();
         let (mut done, count) = (0, self.group_count());
         for keyspace in self.chosen.clone() {
-            match self.save_keyspace(&keyspace, moment, (done, count)) {
+            match self.save_keyspace(&keyspace, cut, (done, count)) {
                 Ok(saved) => self.manifest.keyspaces.push(saved),
-                Err(Setback::Again(reason)) if moment.is_some() => {
-                    if demand_undeleted(&self.nodes.globals, &keyspace).is_ok() {
-                        return Err(Setback::Again(format!(
+                Err(AttemptError::Retry(reason)) if cut.is_some() => {
+                    if require_not_deleted(&self.nodes.globals, &keyspace).is_ok() {
+                        return Err(AttemptError::Retry(format!(
                             "keyspace {}: {reason}",
                             keyspace.name
                         )));
                     }
                     self.leave_out(&keyspace, DELETED)?;
                 }
-                Err(Setback::Again(reason)) => self.leave_out(&keyspace, &reason)?,
-                Err(Setback::Final(failure)) => return Err(Setback::Final(failure)),
+                Err(AttemptError::Retry(reason)) => self.leave_out(&keyspace, &reason)?,
+                Err(AttemptError::Fatal(failure)) => return Err(AttemptError::Fatal(failure)),
             }
             done += keyspace.groups.len();
         }
@@ -266,7 +269,7 @@ impl Backup<'_, '_> {
             );
         }
         if reason == BackupAnswer::BEING_RESTORED {
-            demand_closed(&self.nodes.globals, keyspace)?;
+            require_closed(&self.nodes.globals, keyspace)?;
         }
         keyspace
             .groups
@@ -282,23 +285,23 @@ impl Backup<'_, '_> {
     fn save_keyspace(
         &mut self,
         keyspace: &Keyspace,
-        moment: Option<&Moment>,
+        cut: Option<&ConsistentCut>,
         (done, count): (usize, usize),
-    ) -> Result<SavedKeyspace, Setback> {
+    ) -> Result<SavedKeyspace, AttemptError> {
         let keys = self.keys_of(keyspace)?;
         let mut groups = Vec::new();
         for group in keyspace.groups.iter().copied() {
-            self.pace.enter(done + groups.len(), count);
-            let mut saving = Saving {
+            self.pacer.begin_part(done + groups.len(), count);
+            let mut saver = GroupSaver {
                 nodes: &mut self.nodes,
-                pace: self.pace,
+                pacer: self.pacer,
                 keyspace: Some(keyspace),
                 group,
-                run: moment.map_or(0, Moment::run),
+                run: cut.map_or(0, ConsistentCut::run),
             };
-            groups.push(match moment {
-                Some(moment) => saving.save_pinned(moment.pin_of(group), self.target)?,
-                None => saving.save(self.target)?,
+            groups.push(match cut {
+                Some(cut) => saver.save_pinned(cut.pin_of(group), self.target)?,
+                None => saver.save(self.target)?,
             });
         }
         Ok(SavedKeyspace {
@@ -316,7 +319,7 @@ impl Backup<'_, '_> {
     }
 
     /// How the keys of a keyspace are spread. The map is read again only if it lacks the keyspace.
-    fn keys_of(&mut self, keyspace: &Keyspace) -> Result<Keys, Setback> {
+    fn keys_of(&mut self, keyspace: &Keyspace) -> Result<KeyLayout, AttemptError> {
         let globals = &self.nodes.globals;
         let (mut endpoints, deadline) = (globals.addresses(), globals.deadline());
         let knows_it = |slots: &&SlotMap| {
@@ -328,23 +331,23 @@ impl Backup<'_, '_> {
                 self.slots = Some(slots.map_err(endpoint_failure)?);
             }
             if let Some(known) = self.slots.as_ref().filter(knows_it) {
-                return Keys::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(
+                return KeyLayout::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(
                     || {
                         let failure = not_taken(keyspace, "this version cannot save its slots");
-                        Setback::Final(failure.remedy("use the binary of the nodes"))
+                        AttemptError::Fatal(failure.remedy("use the binary of the nodes"))
                     },
                 );
             }
-            demand_undeleted(globals, keyspace)?;
+            require_not_deleted(globals, keyspace)?;
             endpoints.rotate_left(1);
         }
         let failure = not_taken(keyspace, "the nodes that answer do not know it yet");
-        Err(Setback::Final(failure.remedy("repeat the command")))
+        Err(AttemptError::Fatal(failure.remedy("repeat the command")))
     }
 }
 
 /// A keyspace must not be left out if it may have acknowledged commands, as groups that began empty do.
-fn demand_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> {
+fn require_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> {
     let closed = groups_being_restored(globals);
     match keyspace.groups.iter().find(|it| !closed.contains(it)) {
         None => Ok(()),

@@ -3,9 +3,9 @@
 //! The checksum of a record covers the number of its group, and a live set names entries by their checksums. So a new
 //! group gets other records and another live set. Both files have the same order, and are read side by side.
 
-use super::files::{Records, demand_unchanged, stream};
+use super::files::{Records, require_unchanged, stream};
 use super::manifest::{SavedGroup, damaged, hash_text};
-use super::pace::{Pace, Setback};
+use super::pacer::{AttemptError, Pacer};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, KEPT_PIECE_BYTES};
 use margay_machine::{LiveEntry, Outline, Sink};
@@ -13,13 +13,17 @@ use margay_types::GroupId;
 use std::path::Path;
 
 /// Takes the pieces of a state, or of its entries.
-pub(super) type Taker<'a> = dyn FnMut(Vec<u8>) -> Result<(), Setback> + 'a;
+pub(super) type ChunkConsumer<'a> = dyn FnMut(Vec<u8>) -> Result<(), AttemptError> + 'a;
 
 impl SavedGroup {
     /// Reads all of it, and returns what its state says about itself.
-    pub(super) fn check(&self, directory: &Path, pace: &mut Pace<'_>) -> Result<Outline, Failure> {
-        demand_unchanged(directory, &self.state, pace)?;
-        demand_unchanged(directory, &self.kept, pace)?;
+    pub(super) fn check(
+        &self,
+        directory: &Path,
+        pacer: &mut Pacer<'_>,
+    ) -> Result<Outline, Failure> {
+        require_unchanged(directory, &self.state, pacer)?;
+        require_unchanged(directory, &self.kept, pacer)?;
         let path = directory.join(&self.state.name);
         // The bytes are those that were written.
         let outline = Outline::read(&mut stream(&path)?.0).map_err(|_| {
@@ -28,11 +32,11 @@ impl SavedGroup {
                 .with("reason", "this version cannot read the state in it")
                 .remedy("use a binary of the version that the nodes ran, or a later one")
         })?;
-        let mut count = |chunk: Vec<u8>| Ok(pace.count(chunk.len())?);
+        let mut count = |chunk: Vec<u8>| Ok(pacer.count(chunk.len())?);
         match self.read_state(directory, GroupId::new(self.group), &mut count) {
             Ok(()) => Ok(outline),
-            Err(Setback::Final(failure)) => Err(failure),
-            Err(Setback::Again(reason)) => Err(damaged(&path, reason)),
+            Err(AttemptError::Fatal(failure)) => Err(failure),
+            Err(AttemptError::Retry(reason)) => Err(damaged(&path, reason)),
         }
     }
 
@@ -42,36 +46,36 @@ impl SavedGroup {
         &self,
         directory: &Path,
         to: GroupId,
-        take: &mut Taker<'_>,
-    ) -> Result<(), Setback> {
+        consume: &mut ChunkConsumer<'_>,
+    ) -> Result<(), AttemptError> {
         let (path, kept_path) = (
             directory.join(&self.state.name),
             directory.join(&self.kept.name),
         );
-        let (mut state, whole) = stream(&path)?;
-        let (mut records, mut unread) = (Records::open(kept_path.clone())?, None);
+        let (mut state, digest) = stream(&path)?;
+        let (mut records, mut read_failure) = (Records::open(kept_path.clone())?, None);
         let mut checksum_of = |entry: LiveEntry| {
             let record = records
                 .read()
-                .map_err(|failure| unread = Some(failure))
+                .map_err(|failure| read_failure = Some(failure))
                 .ok()??;
             let found = (record.index(), record.checksum(), record.bytes().len());
             (found == (entry.index, entry.checksum, entry.bytes as usize))
                 .then(|| record.checksum_in(to))
         };
-        let mut chunks = Chunks::new(take);
+        let mut chunks = Chunks::new(consume);
         let copied = Outline::copy_head(&mut state, &mut chunks, &mut checksum_of);
-        unread.map_or(Ok(()), Err)?;
+        read_failure.map_or(Ok(()), Err)?;
         if copied.is_err() || records.read()?.is_some() {
             return Err(
                 damaged(&kept_path, "its entries are not those that the state keeps").into(),
             );
         }
-        while let Some(bytes) = state.take_some().filter(|_| chunks.taken.is_ok()) {
+        while let Some(bytes) = state.take_some().filter(|_| chunks.result.is_ok()) {
             chunks.put(bytes);
         }
-        std::mem::replace(&mut chunks.taken, Ok(()))?;
-        let Some((_, hash)) = whole
+        std::mem::replace(&mut chunks.result, Ok(()))?;
+        let Some((_, hash)) = digest
             .get()
             .filter(|(bytes, _)| *bytes == self.state.plain_bytes)
         else {
@@ -92,19 +96,19 @@ impl SavedGroup {
         &self,
         directory: &Path,
         to: GroupId,
-        take: &mut Taker<'_>,
-    ) -> Result<(), Setback> {
+        consume: &mut ChunkConsumer<'_>,
+    ) -> Result<(), AttemptError> {
         let (mut records, mut piece) =
             (Records::open(directory.join(&self.kept.name))?, Vec::new());
         while let Some(record) = records.read()? {
             if !piece.is_empty() && piece.len() + record.bytes().len() > KEPT_PIECE_BYTES {
-                take(std::mem::take(&mut piece))?;
+                consume(std::mem::take(&mut piece))?;
             }
             piece.extend(record.moved_to(to));
         }
         match piece.is_empty() {
             true => Ok(()),
-            false => take(piece),
+            false => consume(piece),
         }
     }
 }
@@ -112,38 +116,38 @@ impl SavedGroup {
 /// Cuts a state into chunks. After an error it drops the rest.
 pub(super) struct Chunks<'a, 'b> {
     chunk: Vec<u8>,
-    take: &'a mut Taker<'b>,
-    taken: Result<(), Setback>,
+    consume: &'a mut ChunkConsumer<'b>,
+    result: Result<(), AttemptError>,
 }
 
 impl<'a, 'b> Chunks<'a, 'b> {
-    pub(super) fn new(take: &'a mut Taker<'b>) -> Self {
+    pub(super) fn new(consume: &'a mut ChunkConsumer<'b>) -> Self {
         Self {
             chunk: Vec::new(),
-            take,
-            taken: Ok(()),
+            consume,
+            result: Ok(()),
         }
     }
 
     /// Hands over the last chunk.
-    pub(super) fn finish(self) -> Result<(), Setback> {
-        self.taken?;
+    pub(super) fn finish(self) -> Result<(), AttemptError> {
+        self.result?;
         match self.chunk.is_empty() {
             true => Ok(()),
-            false => (self.take)(self.chunk),
+            false => (self.consume)(self.chunk),
         }
     }
 }
 
 impl Sink for Chunks<'_, '_> {
     fn put(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() && self.taken.is_ok() {
+        while !bytes.is_empty() && self.result.is_ok() {
             let (fitting, rest) =
                 bytes.split_at(bytes.len().min(CHECKPOINT_CHUNK_BYTES - self.chunk.len()));
             self.chunk.extend_from_slice(fitting);
             bytes = rest;
             if self.chunk.len() == CHECKPOINT_CHUNK_BYTES {
-                self.taken = (self.take)(std::mem::take(&mut self.chunk));
+                self.result = (self.consume)(std::mem::take(&mut self.chunk));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Asks many groups at once: all shards of all nodes in parallel, because a hold lasts only a few round trips.
 
-use super::nodes::{Nodes, Place, SILENT_TIME};
-use crate::cluster::at_once;
+use super::nodes::{NodeConnections, NodeEndpoint, SILENT_BACKOFF};
+use crate::cluster::in_parallel;
 use margay_client::operator::{Deadline, Line, OperatorError};
 use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::admin::backup::{HoldAction, HoldAnswer, HoldStep};
@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 /// The groups that each node is asked about.
-pub(super) type Questions = BTreeMap<NodeId, Vec<GroupId>>;
+pub(super) type GroupsByNode = BTreeMap<NodeId, Vec<GroupId>>;
 
 /// What one shard has said about these groups, or why a node has not said all.
 pub(super) struct Reply {
@@ -22,10 +22,10 @@ pub(super) struct Reply {
 
 /// The connections for the steps of holds.
 #[derive(Default)]
-pub(super) struct Shards(BTreeMap<NodeId, Contact>);
+pub(super) struct ShardConnections(BTreeMap<NodeId, NodeContact>);
 
-struct Contact {
-    place: Place,
+struct NodeContact {
+    endpoint: NodeEndpoint,
     /// Each takes one request at a time, for any shard.
     lines: Mutex<Vec<Line>>,
     /// Known while there is a line.
@@ -34,16 +34,18 @@ struct Contact {
     silent: Option<Deadline>,
 }
 
-impl Shards {
+impl ShardConnections {
     /// Learns where the nodes of the map are.
-    pub(super) fn follow(&mut self, nodes: &Nodes) {
+    pub(super) fn update_endpoints(&mut self, nodes: &NodeConnections) {
         for node in nodes.map.nodes.iter().map(|it| it.node) {
-            let is_new = |place: &Place| self.0.get(&node).is_none_or(|it| it.place != *place);
-            if let Some(place) = nodes.place(node).filter(is_new) {
+            let is_new = |endpoint: &NodeEndpoint| {
+                self.0.get(&node).is_none_or(|it| it.endpoint != *endpoint)
+            };
+            if let Some(endpoint) = nodes.endpoint(node).filter(is_new) {
                 self.0.insert(
                     node,
-                    Contact {
-                        place,
+                    NodeContact {
+                        endpoint,
                         lines: Mutex::default(),
                         shard_count: 0,
                         silent: None,
@@ -58,9 +60,9 @@ impl Shards {
         &mut self,
         run: u64,
         action: HoldAction,
-        questions: &Questions,
+        groups_by_node: &GroupsByNode,
     ) -> Vec<Reply> {
-        let unknown = questions
+        let unknown = groups_by_node
             .iter()
             .filter(|(node, _)| !self.0.contains_key(node));
         let unknown = unknown.map(|(node, groups)| Reply {
@@ -71,7 +73,7 @@ impl Shards {
         let mut replies: Vec<Reply> = unknown.collect();
         thread::scope(|scope| {
             let asked = self.0.iter_mut().filter_map(|(node, contact)| {
-                let groups = questions.get(node)?;
+                let groups = groups_by_node.get(node)?;
                 Some(scope.spawn(move || contact.ask(*node, run, action, groups)))
             });
             for asked in asked.collect::<Vec<_>>() {
@@ -82,7 +84,7 @@ impl Shards {
     }
 }
 
-impl Contact {
+impl NodeContact {
     fn ask(
         &mut self,
         node: NodeId,
@@ -105,7 +107,7 @@ impl Contact {
             .into_values()
             .map(|it| HoldStep::new(run, action, it))
             .collect();
-        let answers = at_once(&steps, |step| self.ask_shard(step));
+        let answers = in_parallel(&steps, |step| self.ask_shard(step));
         let both = steps.into_iter().zip(answers);
         both.map(|(step, answer)| self.reply(node, step.groups, answer))
             .collect()
@@ -113,8 +115,8 @@ impl Contact {
 
     fn ask_shard(&self, step: &HoldStep) -> Result<HoldAnswer, OperatorError> {
         let idle = self.idle_lines().pop();
-        let mut line = idle.map_or_else(|| self.place.connect().map(|(line, _)| line), Ok)?;
-        let answer = line.ask(step, Deadline::after(self.place.patience));
+        let mut line = idle.map_or_else(|| self.endpoint.connect().map(|(line, _)| line), Ok)?;
+        let answer = line.ask(step, Deadline::after(self.endpoint.timeout));
         if !answer.as_ref().is_err_and(|it| it.refusal().is_none()) {
             self.idle_lines().push(line);
         }
@@ -127,12 +129,12 @@ impl Contact {
 
     fn shard_count(&mut self) -> Result<u16, OperatorError> {
         if self.silent.is_some_and(|until| until.left().is_some()) {
-            let address = self.place.address.clone();
+            let address = self.endpoint.address.clone();
             return Err(OperatorError::TimedOut { address });
         }
         self.silent = None;
         if self.idle_lines().is_empty() {
-            let (line, info) = self.place.connect()?;
+            let (line, info) = self.endpoint.connect()?;
             self.idle_lines().push(line);
             self.shard_count = info.shards;
         }
@@ -146,7 +148,7 @@ impl Contact {
         answer: Result<HoldAnswer, OperatorError>,
     ) -> Reply {
         if let Err(OperatorError::TimedOut { .. }) = answer {
-            self.silent.get_or_insert(Deadline::after(SILENT_TIME));
+            self.silent.get_or_insert(Deadline::after(SILENT_BACKOFF));
         }
         Reply {
             node,

@@ -1,8 +1,8 @@
 //! The state of one group that a restore installs: in the files of a backup, or made from a snapshot of etcd.
 
 use super::manifest::SavedGroup;
-use super::pace::Setback;
-use super::saved::{Chunks, Taker};
+use super::pacer::AttemptError;
+use super::saved::{ChunkConsumer, Chunks};
 use margay_machine::{FrozenHost, Outline};
 use margay_types::GroupId;
 use std::path::PathBuf;
@@ -48,7 +48,11 @@ impl Source {
     }
 
     /// Reads the state in chunks, as the group `to` needs it.
-    pub(super) fn read_state(&self, to: GroupId, take: &mut Taker<'_>) -> Result<(), Setback> {
+    pub(super) fn read_state(
+        &self,
+        to: GroupId,
+        take: &mut ChunkConsumer<'_>,
+    ) -> Result<(), AttemptError> {
         match &self.content {
             Content::Saved(directory, saved) => saved.read_state(directory, to, take),
             Content::Frozen(state, _) => {
@@ -60,7 +64,11 @@ impl Source {
     }
 
     /// The same for its kept entries.
-    pub(super) fn read_entries(&self, to: GroupId, take: &mut Taker<'_>) -> Result<(), Setback> {
+    pub(super) fn read_entries(
+        &self,
+        to: GroupId,
+        take: &mut ChunkConsumer<'_>,
+    ) -> Result<(), AttemptError> {
         match &self.content {
             Content::Saved(directory, saved) => saved.read_entries(directory, to, take),
             Content::Frozen(..) => Ok(()),

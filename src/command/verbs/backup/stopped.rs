@@ -3,8 +3,8 @@
 //! A log does not say how much of it is committed. All of it is applied, as by a forced recovery, because its end has
 //! the last answered commands. The backup says from where on that is uncertain, and what could not be saved.
 
-use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace};
-use super::pace::{Pace, Setback};
+use super::manifest::{KeyLayout, Manifest, SavedGroup, SavedKeyspace};
+use super::pacer::{AttemptError, Pacer};
 use super::target::{GroupFiles, Target};
 use crate::verbs::inspect::{FoundReplica, StoppedNode};
 use margay_engine::codes::{Code, Failure};
@@ -23,7 +23,7 @@ pub(super) fn save(
     names: &[String],
     machines: &Registry,
     target: &Target,
-    pace: &mut Pace<'_>,
+    pacer: &mut Pacer<'_>,
 ) -> Result<Manifest, Failure> {
     let mut manifest = Manifest::new(node.cluster());
     manifest.stopped_node = Some(node.title());
@@ -45,24 +45,21 @@ pub(super) fn save(
                 return Ok(());
             }
         };
-        pace.begin(format!("{}, group {id}", stored.keyspace()), 0);
-        let mut saving = Saving {
+        pacer.begin(format!("{}, group {id}", stored.keyspace()), 0);
+        let mut saver = ReplicaSaver {
             found,
             stored: &stored,
             machines,
-            pace,
+            pacer,
             remarks: Vec::new(),
         };
         if id == GroupId::SYSTEM {
-            layout = saving
-                .replay()
-                .ok()
-                .and_then(|mut it| Layout::of(it.host()));
+            layout = saver.replay().ok().and_then(|mut it| Layout::of(it.host()));
         } else if names.is_empty() || names.iter().any(|name| name == stored.keyspace()) {
-            match saving.save(target) {
+            match saver.save(target) {
                 Ok(saved) => add(&mut manifest, &stored, saved),
-                Err(Setback::Final(failure)) => return Err(failure),
-                Err(Setback::Again(reason)) => {
+                Err(AttemptError::Fatal(failure)) => return Err(failure),
+                Err(AttemptError::Retry(reason)) => {
                     target.drop_group(id);
                     manifest.left_out.push(format!(
                         "group {id} of keyspace {}: {reason}",
@@ -77,8 +74,8 @@ pub(super) fn save(
     if let Some(layout) = layout {
         layout.complete(&mut manifest, names);
     }
-    demand_found(&manifest, names)?;
-    name_apart(&mut manifest.keyspaces);
+    require_keyspaces_saved(&manifest, names)?;
+    disambiguate_names(&mut manifest.keyspaces);
     manifest
         .keyspaces
         .sort_by(|one, other| one.name.cmp(&other.name));
@@ -104,12 +101,12 @@ fn add(manifest: &mut Manifest, stored: &StoredReplica, saved: SavedGroup) {
         keyspaces.len() - 1
     });
     let keyspace = &mut keyspaces[at];
-    let place = keyspace.all_groups.partition_point(|it| *it < saved.group);
-    keyspace.all_groups.insert(place, saved.group);
-    keyspace.groups.insert(place, saved);
+    let position = keyspace.all_groups.partition_point(|it| *it < saved.group);
+    keyspace.all_groups.insert(position, saved.group);
+    keyspace.groups.insert(position, saved);
 }
 
-fn demand_found(manifest: &Manifest, names: &[String]) -> Result<(), Failure> {
+fn require_keyspaces_saved(manifest: &Manifest, names: &[String]) -> Result<(), Failure> {
     let missing = names
         .iter()
         .find(|name| manifest.keyspaces.iter().all(|it| it.name != **name));
@@ -129,7 +126,7 @@ fn demand_found(manifest: &Manifest, names: &[String]) -> Result<(), Failure> {
 }
 
 /// A keyspace that was set aside may have the name of another one.
-fn name_apart(keyspaces: &mut [SavedKeyspace]) {
+fn disambiguate_names(keyspaces: &mut [SavedKeyspace]) {
     let names: Vec<String> = keyspaces.iter().map(|it| it.name.clone()).collect();
     for keyspace in keyspaces.iter_mut().filter(|it| it.keys.is_none()) {
         if names.iter().filter(|name| **name == keyspace.name).count() > 1 {
@@ -189,33 +186,33 @@ impl Layout {
                 .groups
                 .iter()
                 .find(|it| Some(&it.group) == known.groups.first());
-            saved.keys = Keys::of(slots.map(|it| it.slots.clone()), &known.groups);
+            saved.keys = KeyLayout::of(slots.map(|it| it.slots.clone()), &known.groups);
             saved.replicas = first.map_or(0, |it| it.members.len());
             saved.all_groups = all_groups;
         }
     }
 }
 
-/// One replica on its way into the backup. [`Setback::Again`] says why it is left out.
-struct Saving<'a, 'b, 'c, 'd> {
+/// One replica on its way into the backup. [`AttemptError::Retry`] says why it is left out.
+struct ReplicaSaver<'a, 'b, 'c, 'd> {
     found: &'a mut FoundReplica<'b, 'c>,
     stored: &'a StoredReplica,
     machines: &'a Registry,
-    pace: &'a mut Pace<'d>,
+    pacer: &'a mut Pacer<'d>,
     remarks: Vec<String>,
 }
 
-impl Saving<'_, '_, '_, '_> {
-    fn save(&mut self, target: &Target) -> Result<SavedGroup, Setback> {
+impl ReplicaSaver<'_, '_, '_, '_> {
+    fn save(&mut self, target: &Target) -> Result<SavedGroup, AttemptError> {
         let group = self.found.group;
         let files = match self.save_replayed(target) {
-            Err(Setback::Again(reason)) if self.stored.state().is_some() => {
+            Err(AttemptError::Retry(reason)) if self.stored.state().is_some() => {
                 self.remarks = vec![format!("only its checkpoint is saved: {reason}")];
                 self.save_checkpoint(target)?
             }
             files => files?,
         };
-        let mut saved = target.end_group(files, self.pace)?;
+        let mut saved = target.end_group(files, self.pacer)?;
         let checkpoint = group
             .checkpoint
             .as_ref()
@@ -236,31 +233,31 @@ impl Saving<'_, '_, '_, '_> {
         Ok(saved)
     }
 
-    fn save_replayed(&mut self, target: &Target) -> Result<GroupFiles, Setback> {
+    fn save_replayed(&mut self, target: &Target) -> Result<GroupFiles, AttemptError> {
         let mut replay = self.replay()?;
         let history = replay.history().clone();
         let host = replay.host();
         if host.applied_index() == Index::ZERO {
-            return Err(Setback::Again(
+            return Err(AttemptError::Retry(
                 "it has neither a state nor entries".to_owned(),
             ));
         }
         let frozen = host
             .freeze()
-            .map_err(|stopped| Setback::Again(stopped.to_string()))?;
+            .map_err(|stopped| AttemptError::Retry(stopped.to_string()))?;
         let mut files = target.begin_group(self.found.group.group)?;
         files.history = Some(history);
-        guard::catch(&mut || frozen.encode_to(&mut files.state)).map_err(Setback::Again)?;
+        guard::catch(&mut || frozen.encode_to(&mut files.state)).map_err(AttemptError::Retry)?;
         self.save_entries(&host.live().cloned().unwrap_or_default(), files)
     }
 
     /// This needs no machine.
-    fn save_checkpoint(&mut self, target: &Target) -> Result<GroupFiles, Setback> {
+    fn save_checkpoint(&mut self, target: &Target) -> Result<GroupFiles, AttemptError> {
         let live = self
             .stored
             .state()
             .and_then(|mut it| LiveSet::of_checkpoint(&mut it).ok());
-        let unread = || Setback::Again("this version cannot read its checkpoint".to_owned());
+        let unread = || AttemptError::Retry("this version cannot read its checkpoint".to_owned());
         let (live, mut state) = live.zip(self.stored.state()).ok_or_else(unread)?;
         let mut files = target.begin_group(self.found.group.group)?;
         files.history = Some(self.stored.history().clone());
@@ -274,22 +271,22 @@ impl Saving<'_, '_, '_, '_> {
         &mut self,
         live: &LiveSet,
         mut files: GroupFiles,
-    ) -> Result<GroupFiles, Setback> {
+    ) -> Result<GroupFiles, AttemptError> {
         for entry in live.listed_after(OperationId::new(0), Index::ZERO) {
-            let lost = || Setback::Again(format!("the kept entry {} is damaged", entry.index));
+            let lost = || AttemptError::Retry(format!("the kept entry {} is damaged", entry.index));
             files.kept.write(
                 self.found
                     .kept_entry(id_of(entry))
                     .ok_or_else(lost)?
                     .bytes(),
             )?;
-            self.pace.count(0)?;
+            self.pacer.count(0)?;
         }
         Ok(files)
     }
 
     /// Applies as much of the log as can be trusted, and as the machine takes.
-    fn replay(&mut self) -> Result<Replay, Setback> {
+    fn replay(&mut self) -> Result<Replay, AttemptError> {
         let mut last = self.found.group.salvaged_end();
         loop {
             let (mut replay, lost) = self.rebuild()?;
@@ -302,9 +299,9 @@ impl Saving<'_, '_, '_, '_> {
                 result = replay
                     .apply(entry)
                     .map_err(|stopped| (entry.index(), stopped));
-                result.is_ok() && self.pace.count(0).is_ok()
+                result.is_ok() && self.pacer.count(0).is_ok()
             });
-            self.pace.count(0)?;
+            self.pacer.count(0)?;
             let Err((index, stopped)) = result else {
                 let text = |first| {
                     format!(
@@ -322,24 +319,24 @@ impl Saving<'_, '_, '_, '_> {
     }
 
     /// The machine at its checkpoint, and the kept entries that it had to do without.
-    fn rebuild(&mut self) -> Result<(Replay, Vec<Index>), Setback> {
+    fn rebuild(&mut self) -> Result<(Replay, Vec<Index>), AttemptError> {
         let replay = self.stored.replay(self.machines);
         let mut replay = replay
-            .map_err(|error| Setback::Again(format!("this binary cannot run it: {error}")))?;
+            .map_err(|error| AttemptError::Retry(format!("this binary cannot run it: {error}")))?;
         if let Some(stopped) = replay.host().stopped() {
-            return Err(Setback::Again(stopped.message.clone()));
+            return Err(AttemptError::Retry(stopped.message.clone()));
         }
         let mut lost = Vec::new();
         while let Some(next) = replay.host().next_to_reinstate() {
             if let Some(record) = self.found.kept_entry(id_of(next)) {
                 replay
                     .reinstate(&record)
-                    .map_err(|stopped| Setback::Again(stopped.to_string()))?;
+                    .map_err(|stopped| AttemptError::Retry(stopped.to_string()))?;
             } else {
                 replay.host().give_up_entry();
                 lost.push(next.index);
             }
-            self.pace.count(0)?;
+            self.pacer.count(0)?;
         }
         Ok((replay, lost))
     }

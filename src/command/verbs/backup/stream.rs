@@ -5,7 +5,7 @@
 //! file before it creates anything.
 
 use super::manifest::MANIFEST_HASH;
-use super::pace::Pace;
+use super::pacer::Pacer;
 use super::packing::{self, Packing};
 use margay_client::operator::PAUSE;
 use margay_engine::codes::{Code, Failure};
@@ -51,16 +51,16 @@ fn misused(reason: &str) -> Failure {
 }
 
 /// A pipe or a file whose waits end at a signal, so that the private folder is removed.
-struct Patient {
+struct InterruptibleFile {
     file: File,
     is_interrupted: Arc<AtomicBool>,
 }
 
-impl Patient {
-    fn new(file: impl AsFd, pace: &Pace<'_>) -> io::Result<Self> {
+impl InterruptibleFile {
+    fn new(file: impl AsFd, pacer: &Pacer<'_>) -> io::Result<Self> {
         Ok(Self {
             file: file.as_fd().try_clone_to_owned()?.into(),
-            is_interrupted: pace.interruption(),
+            is_interrupted: pacer.interruption(),
         })
     }
 
@@ -78,14 +78,14 @@ impl Patient {
     }
 }
 
-impl Read for Patient {
+impl Read for InterruptibleFile {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.wait_for(PollFlags::IN)?;
         self.file.read(bytes)
     }
 }
 
-impl Write for &Patient {
+impl Write for &InterruptibleFile {
     /// A signal ends a write that has taken some bytes, and a pipe that is ready takes some.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.wait_for(PollFlags::OUT)?;
@@ -98,19 +98,19 @@ impl Write for &Patient {
 }
 
 /// Standard output, and the folder in which files wait for it.
-pub(super) struct Outgoing {
-    output: Patient,
+pub(super) struct ArchiveWriter {
+    output: InterruptibleFile,
     pub(super) folder: TempDir,
 }
 
-impl Outgoing {
-    pub(super) fn new(pace: &Pace<'_>) -> Result<Self, Failure> {
+impl ArchiveWriter {
+    pub(super) fn new(pacer: &Pacer<'_>) -> Result<Self, Failure> {
         if io::stdout().is_terminal() {
             return Err(misused(
                 "`--to -` writes to standard output, which is a terminal: add a pipe",
             ));
         }
-        let output = Patient::new(io::stdout(), pace).map_err(unsent)?;
+        let output = InterruptibleFile::new(io::stdout(), pacer).map_err(send_failure)?;
         // The cluster would count it as a backup. A closed output is the same.
         let device = |it: fs::Metadata| (it.file_type().is_char_device(), it.rdev());
         if output.file.metadata().map(device).ok() == fs::metadata("/dev/null").map(device).ok() {
@@ -119,7 +119,7 @@ impl Outgoing {
             ));
         }
         let folder = private_folder()
-            .map_err(|error| super::files::unwritten(&std::env::temp_dir(), error))?;
+            .map_err(|error| super::files::write_failure(&std::env::temp_dir(), error))?;
         Ok(Self { output, folder })
     }
 
@@ -143,30 +143,37 @@ impl Outgoing {
             )?;
             fs::remove_file(path)
         };
-        send().map_err(unsent)
+        send().map_err(send_failure)
     }
 
     /// Ends the archive. A pipe takes a small backup even if nobody will read it, so this waits for its reader.
-    pub(super) fn finish(&self, pace: &mut Pace<'_>) -> Result<(), Failure> {
-        let kind = self.output.file.metadata().map_err(unsent)?.file_type();
+    pub(super) fn finish(&self, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
+        let kind = self
+            .output
+            .file
+            .metadata()
+            .map_err(send_failure)?
+            .file_type();
         while kind.is_fifo() && rustix::io::ioctl_fionread(&self.output.file).is_ok_and(|it| it > 0)
         {
             if !crate::terminal::has_reader()
                 && rustix::io::ioctl_fionread(&self.output.file).is_ok_and(|it| it > 0)
             {
-                return Err(unsent(io::ErrorKind::BrokenPipe.into()));
+                return Err(send_failure(io::ErrorKind::BrokenPipe.into()));
             }
-            pace.wait(PAUSE / 10)?;
+            pacer.wait(PAUSE / 10)?;
         }
-        (&self.output).write_all(&[0; 1_024]).map_err(unsent)?;
+        (&self.output)
+            .write_all(&[0; 1_024])
+            .map_err(send_failure)?;
         match kind.is_file() {
-            true => self.output.file.sync_all().map_err(unsent),
+            true => self.output.file.sync_all().map_err(send_failure),
             false => Ok(()),
         }
     }
 }
 
-fn unsent(error: io::Error) -> Failure {
+fn send_failure(error: io::Error) -> Failure {
     let reason = match error.kind() == io::ErrorKind::BrokenPipe {
         true => "its reader has gone away before the end".to_owned(),
         false => error.to_string(),
@@ -178,13 +185,13 @@ fn unsent(error: io::Error) -> Failure {
 }
 
 /// A backup in a directory, wherever it has come from.
-pub(super) struct Found {
+pub(super) struct BackupDirectory {
     pub(super) path: PathBuf,
     _unpacked: Option<TempDir>,
 }
 
 /// Unpacks `-`, a pipe, or a packed file into a private folder that goes with the result. Other paths stay as they are.
-pub(super) fn find(path: &Path, pace: &mut Pace<'_>) -> Result<Found, Failure> {
+pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory, Failure> {
     let unreadable = |error: io::Error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", path.display());
         failure
@@ -193,36 +200,36 @@ pub(super) fn find(path: &Path, pace: &mut Pace<'_>) -> Result<Found, Failure> {
     };
     let input = if !is_dash(path) {
         let Some(file) = open_if_packed(path).map_err(unreadable)? else {
-            super::folder::demand_no_folder(path)?;
-            return Ok(Found {
+            super::folder::reject_backup_folder(path)?;
+            return Ok(BackupDirectory {
                 path: path.to_owned(),
                 _unpacked: None,
             });
         };
-        Patient::new(file, pace)
+        InterruptibleFile::new(file, pacer)
     } else if io::stdin().is_terminal() {
         return Err(misused(
             "`-` reads a backup from standard input, which is a terminal: add a pipe",
         ));
     } else {
-        Patient::new(io::stdin(), pace)
+        InterruptibleFile::new(io::stdin(), pacer)
     };
-    pace.catch_signals();
-    let folder = private_folder().map_err(no_room)?;
+    pacer.catch_signals();
+    let folder = private_folder().map_err(temp_folder_failure)?;
     let unpacked = match input.and_then(packing::decompress) {
-        Ok((Packing::Bolt, bytes)) => spool(bytes, folder.path().join("unpacked.db"), pace),
+        Ok((Packing::Bolt, bytes)) => spool(bytes, folder.path().join("unpacked.db"), pacer),
         Ok((Packing::Foreign(command), _)) => Err(Failure::new(Code::BackupUnfit)
             .with("file", path.display())
             .with("reason", "it is compressed, and not with gzip or zstd")
             .remedy(format!(
                 "pipe it in, with `-` as the path: {command} FILE | ..."
             ))),
-        Ok((_, bytes)) => unpack(bytes, folder.path(), pace).map(|()| folder.path().to_owned()),
-        Err(error) => Err(unread(error)),
+        Ok((_, bytes)) => unpack(bytes, folder.path(), pacer).map(|()| folder.path().to_owned()),
+        Err(error) => Err(read_failure(error)),
     };
     // An interruption is no damage.
-    pace.count(0)?;
-    Ok(Found {
+    pacer.count(0)?;
+    Ok(BackupDirectory {
         path: unpacked?,
         _unpacked: Some(folder),
     })
@@ -243,7 +250,7 @@ fn open_if_packed(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-fn no_room(error: io::Error) -> Failure {
+fn temp_folder_failure(error: io::Error) -> Failure {
     Failure::new(Code::BackupNotWritten)
         .with("path", std::env::temp_dir().display())
         .with("reason", error)
@@ -251,35 +258,38 @@ fn no_room(error: io::Error) -> Failure {
 }
 
 /// A file of etcd cannot be read from its front to its end, so it is stored first.
-fn spool(input: impl Read, path: PathBuf, pace: &mut Pace<'_>) -> Result<PathBuf, Failure> {
-    pace.begin("receiving the file of etcd".to_owned(), 0);
-    store(input, &path, pace).map(|_| path)
+fn spool(input: impl Read, path: PathBuf, pacer: &mut Pacer<'_>) -> Result<PathBuf, Failure> {
+    pacer.begin("receiving the file of etcd".to_owned(), 0);
+    store(input, &path, pacer).map(|_| path)
 }
 
 /// Returns the size of the new file.
-fn store(mut input: impl Read, path: &Path, pace: &mut Pace<'_>) -> Result<u64, Failure> {
+fn store(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Result<u64, Failure> {
     let (mut file, mut piece, mut bytes) = (
-        File::create(path).map_err(no_room)?,
+        File::create(path).map_err(temp_folder_failure)?,
         vec![0; PIECE_BYTES],
         0,
     );
-    while let count @ 1.. = input.read(&mut piece).map_err(unread)? {
-        file.write_all(&piece[..count]).map_err(no_room)?;
+    while let count @ 1.. = input.read(&mut piece).map_err(read_failure)? {
+        file.write_all(&piece[..count])
+            .map_err(temp_folder_failure)?;
         bytes += count as u64;
-        pace.count(count)?;
+        pacer.count(count)?;
     }
     Ok(bytes)
 }
 
-fn unpack(input: impl Read, folder: &Path, pace: &mut Pace<'_>) -> Result<(), Failure> {
+fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
     let mut archive = tar::Archive::new(input);
     let mut first_parent: Option<PathBuf> = None;
-    for entry in archive.entries().map_err(unread)? {
+    for entry in archive.entries().map_err(read_failure)? {
         // The library would quote the bytes, which may be anything.
         let mut entry = entry.map_err(|_| {
-            unread("it is cut short, or no tar archive; an encrypted one must be decrypted first")
+            read_failure(
+                "it is cut short, or no tar archive; an encrypted one must be decrypted first",
+            )
         })?;
-        let path = entry.path().map_err(unread)?.into_owned();
+        let path = entry.path().map_err(read_failure)?.into_owned();
         let name = path
             .file_name()
             .and_then(|it| it.to_str())
@@ -295,29 +305,31 @@ fn unpack(input: impl Read, folder: &Path, pace: &mut Pace<'_>) -> Result<(), Fa
                     "unpack it with `tar -x`, and name the snapshot or the directory of the member",
                 ));
         } else if !is_own_name(name) || !entry.header().entry_type().is_file() {
-            return Err(unread(format!("it has {path:?}, which no backup has")));
+            return Err(read_failure(format!(
+                "it has {path:?}, which no backup has"
+            )));
         }
         let parent = path.with_file_name("");
         if *first_parent.get_or_insert_with(|| parent.clone()) != parent {
-            return Err(several("it has files of several folders"));
+            return Err(several_backups_failure("it has files of several folders"));
         }
-        pace.begin(format!("receiving {name}"), entry.size());
-        if store(&mut entry, &folder.join(name), pace)? < entry.size() {
-            return Err(unread(format!("it is cut short in {name}")));
+        pacer.begin(format!("receiving {name}"), entry.size());
+        if store(&mut entry, &folder.join(name), pacer)? < entry.size() {
+            return Err(read_failure(format!("it is cut short in {name}")));
         }
     }
-    demand_end(archive.into_inner())?;
+    require_end(archive.into_inner())?;
     match folder.join(MANIFEST_HASH).exists() {
         true => Ok(()),
-        false => Err(unread("it is cut short: it ends before its manifest")),
+        false => Err(read_failure("it is cut short: it ends before its manifest")),
     }
 }
 
 /// Reads the padding after an archive. Otherwise the writer would lose its pipe, and fail.
-fn demand_end(rest: impl Read) -> Result<(), Failure> {
+fn require_end(rest: impl Read) -> Result<(), Failure> {
     for byte in BufReader::new(rest).bytes() {
-        if byte.map_err(unread)? != 0 {
-            return Err(several(
+        if byte.map_err(read_failure)? != 0 {
+            return Err(several_backups_failure(
                 "more follows the end of its archive, as after `>>`",
             ));
         }
@@ -326,7 +338,7 @@ fn demand_end(rest: impl Read) -> Result<(), Failure> {
 }
 
 /// Only one of the backups would be checked or restored, and perhaps the oldest.
-fn several(reason: &str) -> Failure {
+fn several_backups_failure(reason: &str) -> Failure {
     Failure::new(Code::BackupUnfit)
         .with("file", "the stream")
         .with("reason", reason)
@@ -335,7 +347,7 @@ fn several(reason: &str) -> Failure {
         )
 }
 
-fn unread(reason: impl Display) -> Failure {
+fn read_failure(reason: impl Display) -> Failure {
     Failure::new(Code::BackupDamaged)
         .with("file", "the stream")
         .with("reason", reason)

@@ -2,10 +2,10 @@
 //!
 //! A command that fails removes it. One that is killed leaves it to the next command with the same `--to`.
 
-use super::files::{Writer, unwritten};
+use super::files::{Writer, write_failure};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
-use super::pace::Pace;
-use super::stream::{Outgoing, is_own_name};
+use super::pacer::Pacer;
+use super::stream::{ArchiveWriter, is_own_name};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, History};
 use std::ffi::OsString;
@@ -24,7 +24,7 @@ pub(super) struct Target {
     parent: File,
     is_named: bool,
     /// Where the files go from here, if the backup is a stream.
-    stream: Option<Outgoing>,
+    stream: Option<ArchiveWriter>,
 }
 
 /// The two files of a group that is being saved.
@@ -39,36 +39,36 @@ pub(super) struct GroupFiles {
 
 impl Target {
     /// One whose files go on to standard output.
-    pub(super) fn streaming(pace: &Pace<'_>) -> Result<Self, Failure> {
-        let stream = Outgoing::new(pace)?;
+    pub(super) fn streaming(pacer: &Pacer<'_>) -> Result<Self, Failure> {
+        let stream = ArchiveWriter::new(pacer)?;
         let mut target = Self::begin(&stream.folder.path().join("backup"))?;
         target.stream = Some(stream);
         Ok(target)
     }
 
     pub(super) fn begin(path: &Path) -> Result<Self, Failure> {
-        let path = std::path::absolute(path).map_err(|error| unwritten(path, error))?;
+        let path = std::path::absolute(path).map_err(|error| write_failure(path, error))?;
         let name = path
             .file_name()
             .filter(|_| path.symlink_metadata().is_err());
         let name =
-            name.ok_or_else(|| unwritten(&path, "it exists, and a backup replaces nothing"))?;
+            name.ok_or_else(|| write_failure(&path, "it exists, and a backup replaces nothing"))?;
         if name.as_encoded_bytes().ends_with(b".partial") {
-            return Err(unwritten(
+            return Err(write_failure(
                 &path,
                 "names that end in .partial are for unfinished backups",
             ));
         }
         let partial = path.with_file_name(name).with_added_extension("partial");
-        let above = partial.parent().unwrap_or(&partial);
-        let parent = File::open(above).map_err(|error| {
+        let parent_path = partial.parent().unwrap_or(&partial);
+        let parent = File::open(parent_path).map_err(|error| {
             if error.kind() == ErrorKind::NotFound {
-                unwritten(&path, "the directory that should contain it does not exist")
+                write_failure(&path, "the directory that should contain it does not exist")
             } else {
-                unwritten(above, error)
+                write_failure(parent_path, error)
             }
         })?;
-        let failed = |error| unwritten(&partial, error);
+        let failed = |error| write_failure(&partial, error);
         // It has all the data of the cluster.
         let is_left_over = match DirBuilder::new().mode(0o700).create(&partial) {
             Ok(()) => false,
@@ -76,15 +76,21 @@ impl Target {
             Err(error) => return Err(failed(error)),
         };
         if !partial.symlink_metadata().map_err(failed)?.is_dir() {
-            return Err(unwritten(&partial, "it exists, and is a link or a file"));
+            return Err(write_failure(
+                &partial,
+                "it exists, and is a link or a file",
+            ));
         }
         let directory = File::open(&partial).map_err(failed)?;
         // A file system without locks can still take a backup.
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
-            return Err(unwritten(&partial, "another backup is being written to it"));
+            return Err(write_failure(
+                &partial,
+                "another backup is being written to it",
+            ));
         }
         if is_left_over {
-            take_over(&partial, &directory).map_err(failed)?;
+            reuse_leftover(&partial, &directory).map_err(failed)?;
         }
         Ok(Self {
             path: path.with_file_name(name),
@@ -120,7 +126,7 @@ impl Target {
     pub(super) fn end_group(
         &self,
         files: GroupFiles,
-        pace: &mut Pace<'_>,
+        pacer: &mut Pacer<'_>,
     ) -> Result<SavedGroup, Failure> {
         let mut saved = SavedGroup {
             group: files.group.number(),
@@ -133,7 +139,7 @@ impl Target {
             state_hash: files.state_hash.map(hash_text),
             history: files.history.as_ref().map(ballots_of),
         };
-        let outline = saved.check(&self.partial, pace)?;
+        let outline = saved.check(&self.partial, pacer)?;
         (saved.index, saved.term) = (outline.index.number(), outline.term.number());
         saved.committed = saved.index;
         if let Some(stream) = &self.stream {
@@ -147,20 +153,20 @@ impl Target {
     pub(super) fn finish(
         mut self,
         manifest: &Manifest,
-        pace: &mut Pace<'_>,
+        pacer: &mut Pacer<'_>,
     ) -> Result<(), Failure> {
         for (name, bytes) in manifest.files() {
             let path = self.partial.join(name);
             let written = File::create(&path)
                 .and_then(|mut it| it.write_all(&bytes).and_then(|()| it.sync_all()));
-            written.map_err(|error| unwritten(&path, error))?;
+            written.map_err(|error| write_failure(&path, error))?;
             self.stream.iter().try_for_each(|it| it.send(&path))?;
         }
         if let Some(stream) = &self.stream {
-            return stream.finish(pace);
+            return stream.finish(pacer);
         }
-        self.demand_whole(manifest)?;
-        let failed = |error| unwritten(&self.path, error);
+        self.require_intact(manifest)?;
+        let failed = |error| write_failure(&self.path, error);
         self.directory.sync_all().map_err(failed)?;
         // This fails if a backup has got the name meanwhile.
         fs::rename(&self.partial, &self.path).map_err(failed)?;
@@ -169,9 +175,9 @@ impl Target {
     }
 
     /// Where locks fail, or hold only on one host, another command may have cleared the directory.
-    fn demand_whole(&self, manifest: &Manifest) -> Result<(), Failure> {
+    fn require_intact(&self, manifest: &Manifest) -> Result<(), Failure> {
         let changed = |name: &str| {
-            unwritten(
+            write_failure(
                 &self.partial.join(name),
                 "another program has removed or changed it",
             )
@@ -201,7 +207,7 @@ impl Drop for Target {
 }
 
 /// Empties what a killed command has left, and makes it private. Anything else stays as it is.
-fn take_over(path: &Path, directory: &File) -> io::Result<()> {
+fn reuse_leftover(path: &Path, directory: &File) -> io::Result<()> {
     if own_files(path)?.iter().any(|name| name == MANIFEST_HASH) {
         return Err(io::Error::other(
             "it exists, and may be a whole backup: rename or remove it",

@@ -2,7 +2,7 @@
 
 use super::import;
 use super::manifest::Manifest;
-use super::pace::Pace;
+use super::pacer::Pacer;
 use super::{report, stream};
 use crate::terminal::{Console, Outcome};
 use clap::Args;
@@ -19,8 +19,8 @@ pub(super) struct Verify {
 
 impl Verify {
     pub(super) fn execute(&self, console: &Console) -> Outcome {
-        let mut pace = Pace::new(console, None);
-        let found = stream::find(&self.directory, &mut pace)?;
+        let mut pacer = Pacer::new(console, None);
+        let found = stream::find(&self.directory, &mut pacer)?;
         let directory = &found.path;
         if let Some(file) = import::file_of(directory) {
             return import::verify(console, &file).map(|()| Exit::Done);
@@ -31,13 +31,13 @@ impl Verify {
             .flat_map(|it| it.groups.iter().map(|group| (&it.name, group)))
             .collect();
         for (done, (keyspace, group)) in groups.iter().enumerate() {
-            pace.enter(done, groups.len());
-            pace.begin(format!("checking {keyspace}, group {}", group.group), 0);
+            pacer.begin_part(done, groups.len());
+            pacer.begin(format!("checking {keyspace}, group {}", group.group), 0);
             group
-                .check(directory, &mut pace)
+                .check(directory, &mut pacer)
                 .map_err(|it| it.with("keyspace", keyspace))?;
         }
-        drop(pace);
+        drop(pacer);
         report::print(console, &self.directory, &manifest, None);
         Ok(Exit::Done)
     }

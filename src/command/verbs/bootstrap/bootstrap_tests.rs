@@ -38,7 +38,7 @@ struct Node {
     genesis: Option<Genesis>,
     claim: Option<Genesis>,
     /// This rival takes the node right after it has next answered a request for its identity.
-    rival: Option<Genesis>,
+    foreign: Option<Genesis>,
 }
 
 #[derive(Clone)]
@@ -54,7 +54,7 @@ impl Handle {
             address,
             genesis: None,
             claim: None,
-            rival: None,
+            foreign: None,
         })));
         let served = node.clone();
         thread::spawn(move || {
@@ -110,8 +110,8 @@ impl Node {
         match frame.kind {
             FrameKind::NodeInfo => {
                 say::<NodeInfoRequest>(out, frame, &self.info());
-                if let Some(rival) = self.rival.take() {
-                    self.genesis = Some(rival);
+                if let Some(foreign) = self.foreign.take() {
+                    self.genesis = Some(foreign);
                 }
             }
             FrameKind::Bootstrap if claim.is_some() && self.version == Version::WithClaims => {
@@ -216,7 +216,7 @@ fn say<R: Request>(out: &mut Vec<u8>, frame: &Frame<'_>, answer: &R::Answer) {
     write_answer::<R>(out, frame.request, ResponseHead::default(), answer).expect("it fits");
 }
 
-fn bootstrap(name: &str, nodes: &[&Handle]) -> Result<Formed, Failure> {
+fn bootstrap(name: &str, nodes: &[&Handle]) -> Result<FormedCluster, Failure> {
     let quiet = Arguments::try_parse_from(["margay", "--quiet", "status"]).expect("it makes sense");
     let nodes: Vec<String> = nodes.iter().map(|node| node.address()).collect();
     Bootstrap::of(name, &nodes)?.form(&Console::new(&quiet.globals), Deadline::after(TIMEOUT))
@@ -236,7 +236,7 @@ fn genesis(name: &str, nodes: &[&Handle]) -> Genesis {
 fn an_attempt_that_loses_a_node_in_the_middle_changes_nothing() {
     let [one, two, three] = [1, 2, 3].map(|number| Handle::start(number, Version::WithClaims));
     let theirs = genesis("theirs", &[&two, &three]);
-    two.with(|node| node.rival = Some(theirs));
+    two.with(|node| node.foreign = Some(theirs));
     let failure = bootstrap("ours", &[&one, &two]).err().expect("it is taken");
     assert_eq!(failure.code(), Code::NodeNotBlank);
     assert_eq!(
@@ -273,7 +273,7 @@ fn of_two_bootstraps_at_once_one_forms_its_cluster_and_the_other_changes_nothing
 fn among_nodes_without_claims_the_one_of_the_attempt_that_lost_is_named() {
     let [one, two, three] = [1, 2, 3].map(|number| Handle::start(number, Version::WithoutClaims));
     let theirs = genesis("theirs", &[&two, &three]);
-    two.with(|node| node.rival = Some(theirs));
+    two.with(|node| node.foreign = Some(theirs));
     for _ in 0..2 {
         let failure = bootstrap("ours", &[&one, &two]).err().expect("it is taken");
         let text = failure.to_string();

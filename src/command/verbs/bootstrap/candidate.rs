@@ -4,7 +4,7 @@
 //! the other twice, so it keeps one connection to each of them. Otherwise the claims on distant nodes would expire
 //! before the last node is formed.
 
-use crate::cluster::{Named, at_once, operator_failure, retry};
+use crate::cluster::{AddressSource, in_parallel, operator_failure, retry};
 use margay_client::input::Endpoint;
 use margay_client::operator::{
     Deadline, Line, OperatorError, PAUSE, Question, ask_at, newest_rules, resolve,
@@ -36,8 +36,9 @@ impl<'a> Candidate<'a> {
     pub(super) fn find(endpoint: &'a Endpoint, deadline: Deadline) -> Result<Self, Failure> {
         let name = endpoint.to_string();
         let mut line = Line::to(name.clone());
-        let failure = |error| with_addresses(operator_failure(error, Named::WithNodes), &name);
-        let info = insist(&mut line, &NodeInfoRequest, deadline).map_err(failure)?;
+        let failure =
+            |error| with_addresses(operator_failure(error, AddressSource::NodesOption), &name);
+        let info = ask_with_retries(&mut line, &NodeInfoRequest, deadline).map_err(failure)?;
         let newest = newest_rules(&name, deadline).map_err(failure)?;
         require_one_node(&name, &info)?;
         let line = Mutex::new(line);
@@ -56,7 +57,7 @@ impl<'a> Candidate<'a> {
 }
 
 /// Asks a node until it answers. All requests of a bootstrap are safe to repeat.
-pub(super) fn insist<Q: Question>(
+pub(super) fn ask_with_retries<Q: Question>(
     line: &mut Line,
     question: &Q,
     deadline: Deadline,
@@ -72,8 +73,8 @@ fn with_addresses(failure: Failure, name: &str) -> Failure {
     if failure.code() != Code::Unreachable || name.parse::<SocketAddr>().is_ok() {
         return failure;
     }
-    let places = resolve(name, Deadline::after(ADDRESS_TIMEOUT)).unwrap_or_default();
-    places
+    let addresses = resolve(name, Deadline::after(ADDRESS_TIMEOUT)).unwrap_or_default();
+    addresses
         .iter()
         .fold(failure, |all, it| all.with("at", it.ip()))
 }
@@ -83,18 +84,19 @@ fn with_addresses(failure: Failure, name: &str) -> Failure {
 /// The name of a headless service of Kubernetes, or of a scaled service of Compose, has an address for each node, and
 /// each host sorts its own address first. Every node would take itself for the whole list, and found its own cluster.
 fn require_one_node(name: &str, first: &NodeInfo) -> Result<(), Failure> {
-    let places = resolve(name, Deadline::after(ADDRESS_TIMEOUT));
-    let mut places = places.map_err(|error| operator_failure(error, Named::WithNodes))?;
-    places.sort_unstable();
-    places.dedup();
-    if places.len() < 2 {
+    let addresses = resolve(name, Deadline::after(ADDRESS_TIMEOUT));
+    let mut addresses =
+        addresses.map_err(|error| operator_failure(error, AddressSource::NodesOption))?;
+    addresses.sort_unstable();
+    addresses.dedup();
+    if addresses.len() < 2 {
         return Ok(());
     }
     let deadline = Deadline::after(ADDRESS_TIMEOUT);
-    let answers = at_once(&places, |place: &SocketAddr| {
+    let answers = in_parallel(&addresses, |address: &SocketAddr| {
         Some((
-            *place,
-            ask_at(name, *place, &NodeInfoRequest, deadline)
+            *address,
+            ask_at(name, *address, &NodeInfoRequest, deadline)
                 .ok()?
                 .incarnation,
         ))
@@ -103,14 +105,17 @@ fn require_one_node(name: &str, first: &NodeInfo) -> Result<(), Failure> {
     if answers.iter().all(|(_, it)| *it == first.incarnation) {
         return Ok(());
     }
-    let places: Vec<String> = answers.iter().map(|(place, _)| place.to_string()).collect();
+    let addresses: Vec<String> = answers
+        .iter()
+        .map(|(address, _)| address.to_string())
+        .collect();
     Err(Failure::new(Code::Refused)
         .with("node", name)
         .with(
             "reason",
             format!(
                 "this name leads to different nodes, at {}",
-                places.join(" and ")
+                addresses.join(" and ")
             ),
         )
         .remedy("list each node under a name or an IP address of its own"))

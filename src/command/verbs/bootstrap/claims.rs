@@ -11,9 +11,9 @@
 //! continues. A node of a version without claims refuses the request. It is formed without a claim, after the usual
 //! check of its identity.
 
-use super::candidate::{Candidate, insist};
-use super::conflict::{Rival, conflict};
-use crate::cluster::{Named, at_once, operator_failure};
+use super::candidate::{Candidate, ask_with_retries};
+use super::conflict::{ForeignNode, conflict};
+use crate::cluster::{AddressSource, in_parallel, operator_failure};
 use crate::terminal::refused;
 use margay_client::operator::{Claim, Claimed, Deadline, OperatorError, PAUSE};
 use margay_engine::codes::{Code, Failure};
@@ -22,10 +22,10 @@ use margay_wire::genesis::Genesis;
 use std::time::Duration;
 
 /// How long a node is reserved. The attempt must form it within half of this time, or not at all.
-const HOLD: Duration = Duration::from_secs(30);
+const CLAIM_DURATION: Duration = Duration::from_secs(30);
 
 /// How long to wait until a node confirms its release. The claim expires in any case.
-const LET_GO: Duration = Duration::from_millis(500);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Reserves all nodes for this attempt. Returns the deadline for forming them.
 ///
@@ -37,7 +37,7 @@ pub(super) fn claim(
     deadline: Deadline,
 ) -> Result<Deadline, Failure> {
     let outcome = loop {
-        let forming = deadline.at_most(HOLD / 2);
+        let forming = deadline.at_most(CLAIM_DURATION / 2);
         match claim_each(candidates, genesis, deadline) {
             Ok(None) if forming.left().is_some() => return Ok(forming),
             // All nodes are reserved, but the first ones not for long enough.
@@ -48,18 +48,18 @@ pub(super) fn claim(
             Err(failure) => break failure,
         }
     };
-    let_go(candidates, genesis);
+    release(candidates, genesis);
     Err(outcome)
 }
 
 /// Releases the nodes. If one does not receive the request, its claim expires.
-pub(super) fn let_go(candidates: &[Candidate<'_>], genesis: &Genesis) {
+pub(super) fn release(candidates: &[Candidate<'_>], genesis: &Genesis) {
     let request = Claim {
         genesis: genesis.encode(),
         hold_ms: 0,
     };
-    at_once(candidates, |it| {
-        drop(it.line().ask(&request, Deadline::after(LET_GO)))
+    in_parallel(candidates, |it| {
+        drop(it.line().ask(&request, Deadline::after(RELEASE_TIMEOUT)))
     });
 }
 
@@ -71,13 +71,13 @@ fn claim_each(
 ) -> Result<Option<Failure>, Failure> {
     let request = Claim {
         genesis: genesis.encode(),
-        hold_ms: u32::try_from(HOLD.as_millis()).unwrap_or(u32::MAX),
+        hold_ms: u32::try_from(CLAIM_DURATION.as_millis()).unwrap_or(u32::MAX),
     };
     for candidate in candidates {
         let endpoint = candidate.endpoint;
         let refused =
             |reason: String, remedy: &str| refused::node(endpoint).because(reason).remedy(remedy);
-        let answer = insist(&mut candidate.line(), &request, deadline);
+        let answer = ask_with_retries(&mut candidate.line(), &request, deadline);
         match answer {
             Ok(Claimed::Yours) => {}
             Ok(Claimed::Busy { cluster, name }) => {
@@ -92,12 +92,12 @@ fn claim_each(
                 return Ok(Some(busy));
             }
             Ok(Claimed::OtherCluster { cluster, name }) => {
-                let rival = Rival {
+                let foreign = ForeignNode {
                     endpoint,
                     cluster,
                     name,
                 };
-                return Err(conflict(&rival, candidates, genesis));
+                return Err(conflict(&foreign, candidates, genesis));
             }
             Ok(Claimed::NotMe { incarnation }) => {
                 let reason = format!("it is node incarnation {incarnation} now");
@@ -110,7 +110,7 @@ fn claim_each(
                 refusal: Refusal::BadRequest,
                 ..
             }) => {}
-            Err(error) => return Err(operator_failure(error, Named::WithNodes)),
+            Err(error) => return Err(operator_failure(error, AddressSource::NodesOption)),
         }
     }
     Ok(None)

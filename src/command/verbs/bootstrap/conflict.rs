@@ -19,7 +19,7 @@ const MAP_TIMEOUT: Duration = Duration::from_secs(3);
 const OTHER_NODES: &str = "for another cluster, name nodes that belong to none";
 
 /// A node that belongs to another cluster, and that cluster.
-pub(super) struct Rival<'a> {
+pub(super) struct ForeignNode<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) cluster: ClusterId,
     pub(super) name: String,
@@ -27,7 +27,7 @@ pub(super) struct Rival<'a> {
 
 /// The error when a node belongs to another cluster.
 pub(super) fn conflict(
-    rival: &Rival<'_>,
+    foreign: &ForeignNode<'_>,
     candidates: &[Candidate<'_>],
     genesis: &Genesis,
 ) -> Failure {
@@ -42,14 +42,14 @@ pub(super) fn conflict(
         .map(|candidate| candidate.endpoint.to_string())
         .collect();
     let failure = Failure::new(Code::NodeNotBlank)
-        .with("node", rival.endpoint)
-        .with("cluster", format!("{} {}", rival.name, rival.cluster));
+        .with("node", foreign.endpoint)
+        .with("cluster", format!("{} {}", foreign.name, foreign.cluster));
     if holders.is_empty() {
-        let map = operator::map(&[rival.endpoint.to_string()], MAP_TIMEOUT);
-        return match map.ok().filter(|map| map.cluster == rival.cluster) {
-            Some(map) => advise(failure, rival, &map, candidates, genesis),
+        let map = operator::map(&[foreign.endpoint.to_string()], MAP_TIMEOUT);
+        return match map.ok().filter(|map| map.cluster == foreign.cluster) {
+            Some(map) => advise(failure, foreign, &map, candidates, genesis),
             None => failure
-                .remedy(look_at(rival.endpoint))
+                .remedy(status_remedy(foreign.endpoint))
                 .remedy("to complete it, repeat the first attempt: the same name, nodes and order")
                 .remedy(OTHER_NODES),
         };
@@ -69,7 +69,7 @@ pub(super) fn conflict(
     failure
         .remedy(format!(
             "leave {} as it is, and start {names} with a newly formatted directory:",
-            rival.endpoint
+            foreign.endpoint
         ))
         .remedy("too few nodes accepted this attempt, so its cluster was never formed")
 }
@@ -77,12 +77,12 @@ pub(super) fn conflict(
 /// No node has this attempt. The other cluster may be in use, so the advice never touches its nodes.
 fn advise(
     failure: Failure,
-    rival: &Rival<'_>,
+    foreign: &ForeignNode<'_>,
     map: &Map,
     candidates: &[Candidate<'_>],
     genesis: &Genesis,
 ) -> Failure {
-    let Rival { endpoint, name, .. } = rival;
+    let ForeignNode { endpoint, name, .. } = foreign;
     let mut failure = failure.with("nodes", node_names(map, map.nodes.iter().map(|it| it.node)));
     let was = |candidate: &Candidate<'_>| {
         let address = candidate.endpoint.to_string();
@@ -110,7 +110,9 @@ fn advise(
     if name == genesis.name() && first.len() == typed.len() && first.iter().all(is_listed) {
         if first == typed {
             let reason = "the cluster is formed, and its nodes have changed since";
-            return failure.with("reason", reason).remedy(look_at(endpoint));
+            return failure
+                .with("reason", reason)
+                .remedy(status_remedy(endpoint));
         }
         let reason =
             "the first attempt named these nodes in another order, which gave them their numbers";
@@ -124,6 +126,6 @@ fn advise(
         .remedy(OTHER_NODES)
 }
 
-fn look_at(endpoint: &Endpoint) -> String {
+fn status_remedy(endpoint: &Endpoint) -> String {
     format!("margay status --endpoints {endpoint}   shows its cluster")
 }

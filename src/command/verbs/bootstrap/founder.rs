@@ -9,9 +9,9 @@
 //! peers. So every listed node must also have listened for some seconds without being contacted by a member.
 
 use super::candidate::Candidate;
-use super::{Bootstrap, claim_and_form, demand_blank_or_same, require_distinct};
+use super::{Bootstrap, claim_and_form, require_blank_or_same, require_distinct};
 use crate::cluster::service_state::ask_service_state;
-use crate::cluster::{Named, at_once, operator_failure};
+use crate::cluster::{AddressSource, in_parallel, operator_failure};
 use crate::terminal::{Console, argument_value, refused};
 use margay_client::operator::{Deadline, node_info};
 use margay_engine::codes::{Code, Failure};
@@ -32,7 +32,9 @@ const FORMING_TIME_PER_NODE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Why it does not.
-pub(in crate::verbs) fn demand_open(until_seconds: Option<u64>) -> Result<(), &'static str> {
+pub(in crate::verbs) fn require_founding_open(
+    until_seconds: Option<u64>,
+) -> Result<(), &'static str> {
     let until_seconds = until_seconds.ok_or("`cluster.found_until` is not set")?;
     match until_seconds > margay_tls::unix_seconds() {
         _ if is_far_ahead(until_seconds) => Err(FAR_AHEAD),
@@ -61,7 +63,7 @@ impl Founder {
             failure.with("reason", reason)
         })?;
         let bootstrap = Bootstrap::of(&config.name, &config.nodes)?;
-        let checked = bootstrap.demand_names_of_nodes();
+        let checked = bootstrap.check_addresses();
         checked.map_err(|it| it.with("setting", "cluster.nodes"))?;
         let nodes = config.nodes.clone();
         Ok(Self { bootstrap, nodes })
@@ -84,17 +86,17 @@ impl Founder {
         let member = answers.iter().flatten().find(is_member);
         let has_begun = member.is_some();
         // This comes before the errors of silent nodes, which may have left that cluster long ago.
-        member.map_or(Ok(()), |it| require_place_beside(it, own))?;
+        member.map_or(Ok(()), |it| require_known_to(it, own))?;
         let candidates = require_distinct(console, answers)?;
         if !candidates.iter().any(|it| it.info.incarnation == own) {
             return Err(refused::because("this node is not among `cluster.nodes`")
                 .remedy("correct the list, or once the cluster exists: margay node join HOST"));
         }
         let genesis = self.bootstrap.genesis(&candidates)?;
-        demand_blank_or_same(&candidates, &genesis)?;
+        require_blank_or_same(&candidates, &genesis)?;
         if !has_begun {
             let deadline = Deadline::after(STEP_TIMEOUT);
-            let states = at_once(&candidates, |it| self.ask_for_consent(it, deadline));
+            let states = in_parallel(&candidates, |it| self.ask_for_consent(it, deadline));
             let states: Vec<ServiceState> = states.into_iter().collect::<Result<_, _>>()?;
             if !states.iter().all(|it| it.has_listened) {
                 return Ok(());
@@ -112,7 +114,7 @@ impl Founder {
         deadline: Deadline,
     ) -> Result<ServiceState, Failure> {
         let state = ask_service_state(&mut candidate.line(), deadline);
-        let state = state.map_err(|error| operator_failure(error, Named::WithNodes))?;
+        let state = state.map_err(|error| operator_failure(error, AddressSource::NodesOption))?;
         let (node, settings) = (refused::node(candidate.endpoint), &state.services);
         if let Some(cluster) = &state.contacted_by {
             return Err(node
@@ -131,7 +133,7 @@ impl Founder {
                     "give all nodes the same name and list, in the same order, and restart them",
                 ));
         }
-        demand_open(settings.found_until_seconds).map_err(|reason| {
+        require_founding_open(settings.found_until_seconds).map_err(|reason| {
             node.because(reason).remedy(
                 "if the cluster has existed, mount its disks; for a new one: margay bootstrap",
             )
@@ -145,7 +147,7 @@ impl Founder {
 ///
 /// # Errors
 /// The cluster exists without this node. The remedy names the command that takes the node in.
-fn require_place_beside(member: &Candidate<'_>, own: Incarnation) -> Result<(), Failure> {
+fn require_known_to(member: &Candidate<'_>, own: Incarnation) -> Result<(), Failure> {
     let map = member
         .line()
         .ask(&MapRequest, Deadline::after(STEP_TIMEOUT));
@@ -155,7 +157,7 @@ fn require_place_beside(member: &Candidate<'_>, own: Incarnation) -> Result<(), 
     if map.nodes.iter().any(|it| it.incarnation == own) {
         return Ok(());
     }
-    let leads_here = at_once(&map.nodes, |node: &MapNode| {
+    let leads_here = in_parallel(&map.nodes, |node: &MapNode| {
         node_info(&node.address, STEP_TIMEOUT).is_ok_and(|it| it.incarnation == own)
     });
     let former = map

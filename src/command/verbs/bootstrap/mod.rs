@@ -16,12 +16,14 @@ mod claims;
 mod conflict;
 pub(super) mod founder;
 
-use crate::cluster::{Named, at_once, attempts, demand_one_machine, node_at, operator_failure};
+use crate::cluster::{
+    AddressSource, attempts, in_parallel, node_at, operator_failure, reject_wildcard_address,
+};
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
-use candidate::{Candidate, insist};
-use claims::{claim, let_go};
+use candidate::{Candidate, ask_with_retries};
+use claims::{claim, release};
 use clap::Args;
-use conflict::{Rival, conflict};
+use conflict::{ForeignNode, conflict};
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, Line, OperatorError, PAUSE, ask};
 use margay_engine::codes::{Code, Exit, Failure};
@@ -34,7 +36,7 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// The longest first start of a node, on a slow disk.
-const FIRST_START_TIME: Duration = Duration::from_mins(2);
+const FIRST_START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A bootstrap takes at most this many times as long as a request on a new connection, for each of its nodes.
 const REQUEST_TIMES_PER_NODE: u32 = 4;
@@ -75,12 +77,12 @@ struct ReportNode {
 }
 
 /// A cluster that was formed.
-pub(super) struct Formed {
+pub(super) struct FormedCluster {
     genesis: Genesis,
     leader: NodeId,
 }
 
-impl Formed {
+impl FormedCluster {
     /// The id of the cluster.
     pub(super) fn cluster(&self) -> ClusterId {
         self.genesis.cluster_id()
@@ -125,22 +127,26 @@ impl Bootstrap {
     ///
     /// # Errors
     /// The node that prevents it, and why. Or that there is no leader yet. It is safe to repeat.
-    pub(super) fn form(&self, console: &Console, deadline: Deadline) -> Result<Formed, Failure> {
-        self.demand_names_of_nodes()?;
+    pub(super) fn form(
+        &self,
+        console: &Console,
+        deadline: Deadline,
+    ) -> Result<FormedCluster, Failure> {
+        self.check_addresses()?;
         let candidates = require_distinct(console, self.find_candidates(deadline))?;
         let genesis = self.genesis(&candidates)?;
-        demand_blank_or_same(&candidates, &genesis)?;
+        require_blank_or_same(&candidates, &genesis)?;
         claim_and_form(console, candidates, &genesis, deadline)?;
         let leader = self.wait_for_leader(genesis.cluster_id(), deadline)?;
-        Ok(Formed { genesis, leader })
+        Ok(FormedCluster { genesis, leader })
     }
 
     /// Returns the deadline of a bootstrap without `--timeout`. It is later than `usual` if the nodes are far away, or
     /// if one of them is still creating its logs, which a node does at its first start before it answers.
     fn default_deadline(&self, console: &Console, usual: Deadline) -> Deadline {
-        let first_start = Deadline::after(FIRST_START_TIME);
-        let answers = at_once(&self.nodes, |endpoint: &Endpoint| {
-            insist(&mut Line::to(endpoint.to_string()), &NodeInfoRequest, usual)
+        let first_start = Deadline::after(FIRST_START_TIMEOUT);
+        let answers = in_parallel(&self.nodes, |endpoint: &Endpoint| {
+            ask_with_retries(&mut Line::to(endpoint.to_string()), &NodeInfoRequest, usual)
         });
         for (endpoint, answer) in self.nodes.iter().zip(&answers) {
             if let Err(OperatorError::TimedOut { .. }) = answer {
@@ -162,8 +168,8 @@ impl Bootstrap {
 
     /// # Errors
     /// A node is named twice, or by an address that stands for every machine.
-    pub(super) fn demand_names_of_nodes(&self) -> Result<(), Failure> {
-        self.nodes.iter().try_for_each(demand_one_machine)?;
+    pub(super) fn check_addresses(&self) -> Result<(), Failure> {
+        self.nodes.iter().try_for_each(reject_wildcard_address)?;
         let mut names: Vec<&Endpoint> = self.nodes.iter().collect();
         names.sort_unstable();
         match names.windows(2).find(|pair| pair[0] == pair[1]) {
@@ -177,7 +183,7 @@ impl Bootstrap {
     /// Asks all nodes in parallel for their identities. The results are in the order of the list.
     fn find_candidates(&self, deadline: Deadline) -> Vec<Result<Candidate<'_>, Failure>> {
         let endpoints: Vec<&Endpoint> = self.nodes.iter().collect();
-        at_once(&endpoints, |it| Candidate::find(it, deadline))
+        in_parallel(&endpoints, |it| Candidate::find(it, deadline))
     }
 
     fn genesis(&self, candidates: &[Candidate<'_>]) -> Result<Genesis, Failure> {
@@ -251,7 +257,7 @@ fn claim_and_form(
     candidates.sort_by_key(|candidate| candidate.info.incarnation);
     let forming = claim(&candidates, genesis, deadline)?;
     form_all(console, &mut candidates, genesis, forming)
-        .inspect_err(|_| let_go(&candidates, genesis))
+        .inspect_err(|_| release(&candidates, genesis))
 }
 
 /// The newest rules that all nodes support. If some nodes already belong to an unfinished attempt, its rules are kept.
@@ -272,18 +278,18 @@ fn rules_for(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
 }
 
 /// Checks that every node is blank or part of this attempt. Nodes of other clusters and attempts are not changed.
-fn demand_blank_or_same(candidates: &[Candidate<'_>], genesis: &Genesis) -> Result<(), Failure> {
+fn require_blank_or_same(candidates: &[Candidate<'_>], genesis: &Genesis) -> Result<(), Failure> {
     let ours = genesis.cluster_id();
     for candidate in candidates {
         if let Formation::Member { cluster, name, .. } = &candidate.info.formation
             && *cluster != ours
         {
-            let rival = Rival {
+            let foreign = ForeignNode {
                 endpoint: candidate.endpoint,
                 cluster: *cluster,
                 name: name.clone(),
             };
-            return Err(conflict(&rival, candidates, genesis));
+            return Err(conflict(&foreign, candidates, genesis));
         }
     }
     Ok(())
@@ -323,17 +329,17 @@ fn form(
         genesis: genesis.encode(),
     };
     let endpoint = candidates[at].endpoint;
-    let answer = insist(&mut candidates[at].line(), &request, deadline)
-        .map_err(|error| operator_failure(error, Named::WithNodes))?;
+    let answer = ask_with_retries(&mut candidates[at].line(), &request, deadline)
+        .map_err(|error| operator_failure(error, AddressSource::NodesOption))?;
     match answer {
         BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt => Ok(()),
         BootstrapAnswer::OtherCluster { cluster, name } => {
-            let rival = Rival {
+            let foreign = ForeignNode {
                 endpoint,
                 cluster,
                 name,
             };
-            Err(conflict(&rival, candidates, genesis))
+            Err(conflict(&foreign, candidates, genesis))
         }
         BootstrapAnswer::NotBlank => Err(Failure::new(Code::NodeNotBlank)
             .with("node", endpoint)
@@ -351,8 +357,8 @@ fn form(
     }
 }
 
-fn report(console: &Console, formed: &Formed, deadline: Deadline) {
-    let Formed { genesis, leader } = formed;
+fn report(console: &Console, formed: &FormedCluster, deadline: Deadline) {
+    let FormedCluster { genesis, leader } = formed;
     let nodes: Vec<ReportNode> = genesis
         .members()
         .map(|member| ReportNode {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Interval at which signals and a closed pipe are noticed.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Print the events of a session as lines of JSON, after a command if one is given
 #[derive(Args, Debug)]
@@ -60,40 +60,42 @@ impl Listen {
             self.command.as_deref().unwrap_or_default(),
             &input,
         );
-        let connected = self.target.connect(console, globals, catalog, first)?;
-        if *connected.description.event() == false {
+        let connection = self.target.connect(console, globals, catalog, first)?;
+        if *connection.description.event() == false {
             return Err(refused::because(format!(
                 "the machine `{}` has no events",
-                connected.machine
+                connection.machine
             )));
         }
         let should_stop = stop_flag()?;
-        let session = connected
+        let session = connection
             .session
             .open()
-            .map_err(|it| connected.failure(it))?;
-        let mut events = session.events().map_err(|it| connected.failure(it))?;
+            .map_err(|it| connection.failure(it))?;
+        let mut events = session.events().map_err(|it| connection.failure(it))?;
         if let Some(command) = &self.command {
-            let (output, _) = connected.call(&session, command, &input, Until::Applied)?;
+            let (output, _) = connection.call(&session, command, &input, Until::Applied)?;
             console.note(&format!("{command}: {output}"));
         }
         console.note(&format!("listening in session {}", session.id()));
         let mut left = self.count.unwrap_or(u64::MAX);
         while left > 0 && has_reader() && !should_stop.load(Ordering::Relaxed) {
-            match events.next_within(LOOK) {
+            match events.next_within(POLL_PAUSE) {
                 Ok(event) => {
-                    let json = connected.description.event_json(&event.0);
+                    let json = connection.description.event_json(&event.0);
                     let json =
                         json.map_err(|it| refused::because(format!("an event is lost: {it}")))?;
                     let event =
                         serde_json::from_str(&json).unwrap_or_else(|_| json.as_str().into());
-                    console.result(&Line { event }, |_| crate::terminal::harmless_json(&json));
-                    console.demand_printed()?;
+                    console.result(&Line { event }, |_| {
+                        crate::terminal::terminal_safe_json(&json)
+                    });
+                    console.require_printed()?;
                     left -= 1;
                 }
                 Err(EventError::TimedOut) => {}
-                Err(news @ (EventError::Suspended | EventError::Resumed)) => {
-                    console.warn(&news.to_string());
+                Err(notice @ (EventError::Suspended | EventError::Resumed)) => {
+                    console.warn(&notice.to_string());
                 }
                 Err(error) => return Err(refused::because(error.to_string())),
             }

@@ -13,7 +13,7 @@ use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::{Catalog, Kind};
 use serde::Serialize;
 use serde_json::Value;
-use target::{Connected, Target, read_input};
+use target::{Connection, Target, read_input};
 
 /// Call a state machine with JSON: run a command, and print its output
 #[derive(Args, Debug)]
@@ -93,7 +93,7 @@ impl Call {
         catalog: &Catalog,
     ) -> Outcome {
         let input = read_input(self.input.as_deref())?;
-        let connected = self.target.connect(
+        let connection = self.target.connect(
             console,
             globals,
             catalog,
@@ -104,12 +104,12 @@ impl Call {
             _ => Until::Applied,
         };
         let (output, is_received) =
-            connected.call(&connected.session, &self.command, &input, until)?;
+            connection.call(&connection.session, &self.command, &input, until)?;
         let received = (until == Until::Received).then_some(is_received);
         if received == Some(false) {
             console.warn("warning: it was applied, but not all sessions have received its events");
         }
-        print(console, &connected, output, received);
+        print(console, &connection, output, received);
         Ok(Exit::Done)
     }
 }
@@ -122,20 +122,20 @@ impl Query {
         catalog: &Catalog,
     ) -> Outcome {
         let input = read_input(self.input.as_deref())?;
-        let connected = self.target.connect(
+        let connection = self.target.connect(
             console,
             globals,
             catalog,
             (Kind::Query, &self.query, &input),
         )?;
-        let (operation, bytes) = connected.encode(Kind::Query, &self.query, &input)?;
+        let (operation, bytes) = connection.encode(Kind::Query, &self.query, &input)?;
         match self
             .at_least
             .as_ref()
-            .map(|it| connected.client.at_least(it))
+            .map(|it| connection.client.at_least(it))
         {
             None | Some(Ok(())) => {}
-            Some(Err(TokenError::Call(error))) => return Err(connected.failure(error)),
+            Some(Err(TokenError::Call(error))) => return Err(connection.failure(error)),
             Some(Err(error)) => return Err(Failure::new(Code::TokenRefused).with("reason", error)),
         }
         let level = match self.level {
@@ -144,27 +144,27 @@ impl Query {
             Some(Level::Bounded) => QueryLevel::BoundedLinearizable,
             Some(Level::Linearizable) | None => QueryLevel::Linearizable,
         };
-        let reply = connected
+        let reply = connection
             .session
             .read_encoded(operation.id(), &bytes, level);
-        let reply = reply.map_err(|error| connected.failure(error))?;
-        let output = connected
+        let reply = reply.map_err(|error| connection.failure(error))?;
+        let output = connection
             .complete(operation, &bytes, reply.bytes)
             .map_err(refused::because)?;
-        let output = connected.description.output_json(operation, &output);
+        let output = connection.description.output_json(operation, &output);
         let output = output.map_err(refused::because)?;
-        print(console, &connected, output, None);
+        print(console, &connection, output, None);
         Ok(Exit::Done)
     }
 }
 
-fn print(console: &Console, connected: &Connected, output: String, received: Option<bool>) {
+fn print(console: &Console, connection: &Connection, output: String, received: Option<bool>) {
     let is_for_programs = console.output() == crate::terminal::Output::Json;
-    let token = is_for_programs.then(|| connected.session.token().ok());
+    let token = is_for_programs.then(|| connection.session.token().ok());
     let report = Report {
         output: serde_json::from_str(&output).unwrap_or_else(|_| output.as_str().into()),
         token: token.flatten().map(|it| it.to_string()),
         received,
     };
-    console.result(&report, |_| crate::terminal::harmless_json(&output));
+    console.result(&report, |_| crate::terminal::terminal_safe_json(&output));
 }

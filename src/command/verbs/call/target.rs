@@ -1,7 +1,7 @@
 //! The group that a call goes to, and the description of its machine.
 
-use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble, with_stop};
-use crate::terminal::{Console, Globals, Writing, argument_value, refused, text_of};
+use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble, with_stop_reason};
+use crate::terminal::{ByteFormat, Console, Globals, argument_value, refused, text_of};
 use clap::Args;
 use futures_util::FutureExt;
 use margay_client::encoded::{AnyMachine, Until};
@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// How long to wait until the sessions are closed. After that, they end by their timeout.
-const CLOSE_TIME: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
 pub(super) struct Target {
@@ -36,7 +36,7 @@ pub(super) struct Target {
 }
 
 /// A client for the group. Dropping it closes its sessions.
-pub(super) struct Connected {
+pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) session: Session<AnyMachine>,
     pub(super) description: Description,
@@ -51,12 +51,13 @@ impl Target {
         globals: &Globals,
         catalog: &Catalog,
         (kind, operation, input): (Kind, &str, &Value),
-    ) -> Result<Connected, Failure> {
+    ) -> Result<Connection, Failure> {
         let (name, deadline) = (self.keyspace.as_str(), globals.deadline());
-        let found = keyspaces::reach(console, globals, name, Options::default(), deadline);
+        let found =
+            keyspaces::connect_with_map(console, globals, name, Options::default(), deadline);
         let ((client, _), endpoints) = (found?, globals.addresses());
         let find = || client.any_keyspace(name);
-        let (keyspace, names) = keyspaces::patiently(&client, &endpoints, name, deadline, find)?;
+        let (keyspace, names) = keyspaces::retry_lookup(&client, &endpoints, name, deadline, find)?;
         let refused = |reason: &str| refused::keyspace(name).because(reason);
         let description = catalog.find(&names.registered, names.own.as_deref());
         let description = description.map_err(|reason| refused(&reason))?;
@@ -89,7 +90,7 @@ impl Target {
                 "warning: this goes to group {chosen}, but its key belongs to group {right}"
             ));
         }
-        Ok(Connected {
+        Ok(Connection {
             session,
             client,
             description,
@@ -99,7 +100,7 @@ impl Target {
     }
 }
 
-impl Connected {
+impl Connection {
     pub(super) fn encode(
         &self,
         kind: Kind,
@@ -182,14 +183,14 @@ impl Connected {
                 let failure = flaws.fold(failure, |all, it| all.with("flaw", it));
                 failure.remedy("margay upgrade status   shows whether an older version or older types are in force")
             }
-            Some(_) | None => with_stop(failure, trouble),
+            Some(_) | None => with_stop_reason(failure, trouble),
         }
     }
 }
 
-impl Drop for Connected {
+impl Drop for Connection {
     fn drop(&mut self) {
-        let _ = self.client.within(CLOSE_TIME).close();
+        let _ = self.client.within(CLOSE_TIMEOUT).close();
     }
 }
 
@@ -199,7 +200,7 @@ pub(super) fn read_input(argument: Option<&str>) -> Result<Value, Failure> {
     let file = argument
         .strip_prefix('@')
         .or((argument == "-").then_some("-"));
-    let parsed = match file.map(|it| Writing::default().read_path(Path::new(it))) {
+    let parsed = match file.map(|it| ByteFormat::default().read_path(Path::new(it))) {
         None => margay_json::parse(argument.as_bytes()),
         Some(Err(failure)) => return Err(failure),
         Some(Ok(None)) => Err(Mistake::new("it is too long for any command")),

@@ -8,10 +8,10 @@
 //! out whether the port is free, and `margay inspect verify` checks the logs. Certificates are always read.
 
 use super::certificates;
-use crate::local::capacity::Fitted;
+use crate::local::capacity::ShardPlan;
 use crate::local::certificates::warnings;
-use crate::local::data_directory::{demand_formatted, has_manifest};
-use crate::local::identity::{self, made_for};
+use crate::local::data_directory::{has_manifest, require_formatted};
+use crate::local::identity::{self, fixed_shard_count};
 use crate::local::ownership;
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, table};
@@ -63,16 +63,16 @@ impl CheckConfig {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Exit {
         let layers = self.settings.layers(globals);
         let found = Config::new(&layers);
-        let at_home = found.iter().flat_map(|it| {
+        let local_problems = found.iter().flat_map(|it| {
             let certificates = certificates::problems(it, &layers);
             // A door would name the same file again.
             let services = services(it, &layers).filter(|_| certificates.is_empty());
-            home(it, &layers)
+            local_problem(it, &layers)
                 .into_iter()
                 .chain(certificates)
                 .chain(services)
         });
-        let at_home: Vec<Problem> = at_home.collect();
+        let local_problems: Vec<Problem> = local_problems.collect();
         let owner = found
             .as_ref()
             .ok()
@@ -90,7 +90,7 @@ impl CheckConfig {
             console.warn(&format!("{code} {text}"));
         }
         let problems = match &found {
-            Ok(_) => at_home.as_slice(),
+            Ok(_) => local_problems.as_slice(),
             Err(problems) => problems.all(),
         };
         let report = Report {
@@ -104,7 +104,7 @@ impl CheckConfig {
 
 /// The problem that a start on this machine would have with the directory or the cores. `None` when this machine does
 /// not have the node's directory.
-fn home(config: &Config, layers: &Layers) -> Option<Problem> {
+fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     if !has_manifest(&config.data) {
         return None;
     }
@@ -120,29 +120,29 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
             remedy,
         })
     };
-    let node = demand_formatted(&config.data).and_then(|_| identity::read(&config.data));
-    let node = node.and_then(|node| ownership::demand_access(&config.data).map(|()| node));
+    let node = require_formatted(&config.data).and_then(|_| identity::read(&config.data));
+    let node = node.and_then(|node| ownership::require_access(&config.data).map(|()| node));
     let node = match node {
         Ok(node) => node,
         Err(failure) => {
-            let told = (
+            let details = (
                 failure.facts_line(),
                 failure.advice().map(ToOwned::to_owned),
             );
-            return problem(DATA, failure.code(), told);
+            return problem(DATA, failure.code(), details);
         }
     };
-    let placed = Fitted::new(config, &HostCores::detect(), made_for(&node));
+    let placed = ShardPlan::new(config, &HostCores::detect(), fixed_shard_count(&node));
     let placed = placed.and_then(|it| it.shortage.map_or(Ok(it.shards), Err));
-    let (code, told) = match placed {
-        Err(misplaced) => (misplaced.code, (misplaced.reason, Some(misplaced.remedy))),
+    let (code, details) = match placed {
+        Err(error) => (error.code, (error.reason, Some(error.remedy))),
         Ok(placed) => {
             let (limits, reserved) = (process_limits(), config.http_descriptors());
             let refused = descriptor_shares_reserving(limits, placed.len(), reserved).err()?;
             (refused.code(), (refused.to_string(), None))
         }
     };
-    problem(CORES, code, told)
+    problem(CORES, code, details)
 }
 
 /// Why the cluster could never be founded, or the door or the gateway could never start.
@@ -184,8 +184,8 @@ fn exit(problems: &[Problem]) -> Exit {
 }
 
 fn row(problem: &Problem) -> Row {
-    let place = problem.source.as_ref().and_then(Source::line);
-    let file = match (place, &problem.subject) {
+    let location = problem.source.as_ref().and_then(Source::line);
+    let file = match (location, &problem.subject) {
         (Some((file, _)), _) => Some(file.to_owned()),
         (None, Subject::File(file)) => Some(file.clone()),
         (None, Subject::Setting(_) | Subject::Profile(_) | Subject::Flag(_)) => None,
@@ -198,7 +198,7 @@ fn row(problem: &Problem) -> Row {
         value: problem.value.clone(),
         source: problem.source.as_ref().map(Source::to_string),
         file,
-        line: place.map(|(_, line)| line),
+        line: location.map(|(_, line)| line),
         reason: problem.reason.clone(),
         nearest: problem.nearest.clone(),
         remedy: problem.remedy.clone(),
@@ -215,7 +215,7 @@ fn text(problems: &[Problem]) -> String {
     }
     let rows = problems.iter().map(|problem| {
         vec![
-            place(problem),
+            location(problem),
             problem.code.to_string(),
             what(problem),
             sentence(problem),
@@ -239,7 +239,7 @@ fn explained(code: &Code) -> String {
 }
 
 /// The place of the problem: a line, a variable or a flag, or else the whole file.
-fn place(problem: &Problem) -> String {
+fn location(problem: &Problem) -> String {
     let subject = &problem.subject;
     match (&problem.source, subject) {
         (Some(source), _) => source.to_string(),

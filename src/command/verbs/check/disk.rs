@@ -1,7 +1,7 @@
 //! `margay check disk`: runs the probe of a start on a directory, and compares its disk with what a profile expects.
 
 use super::report::{EXIT_CODES, Report};
-use super::subject::{profile, this_host};
+use super::this_host::{profile, this_host};
 use crate::local::data_directory::failed;
 use crate::local::runtime_failure;
 use crate::local::settings::{self, SettingOptions};
@@ -34,7 +34,7 @@ pub(super) struct CheckDisk {
 struct DiskReport {
     #[serde(flatten)]
     report: Report,
-    probe: Option<Measured>,
+    probe: Option<ProbeReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     measured: Option<Limits>,
 }
@@ -48,7 +48,7 @@ struct Limits {
 
 /// The times of writes.
 #[derive(Serialize)]
-struct Measured {
+struct ProbeReport {
     device: Option<String>,
     #[serde(rename = "virtual")]
     is_virtual: bool,
@@ -76,7 +76,7 @@ impl CheckDisk {
             .transpose()?;
         let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
         let exit = report.exit();
-        let probe = host.timed_probe().ok().map(Measured::new);
+        let probe = host.timed_probe().ok().map(ProbeReport::new);
         console.result(
             &DiskReport {
                 report,
@@ -85,7 +85,7 @@ impl CheckDisk {
             },
             |it| {
                 let parts = [
-                    it.probe.as_ref().map(Measured::text),
+                    it.probe.as_ref().map(ProbeReport::text),
                     Some(it.report.text()),
                     it.measured.as_ref().map(Limits::text),
                 ];
@@ -123,7 +123,7 @@ fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
     disk_probe::probe(folder.path(), wanted).map_err(runtime_failure)
 }
 
-impl Measured {
+impl ProbeReport {
     fn new(facts: &DiskFacts) -> Self {
         Self {
             device: (!facts.device.is_empty()).then(|| facts.device.clone()),

@@ -1,7 +1,7 @@
 //! `margay check host`: compares this host with what a profile expects. It only reads.
 
 use super::report::{EXIT_CODES, Report, Verdict};
-use super::subject::{profile, this_host};
+use super::this_host::{profile, this_host};
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals, Outcome};

@@ -8,7 +8,7 @@ mod config;
 mod disk;
 mod host;
 mod report;
-mod subject;
+mod this_host;
 
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};

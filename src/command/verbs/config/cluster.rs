@@ -32,7 +32,7 @@ pub(super) struct Set {
 #[derive(Clone, Debug)]
 enum Value {
     TimeMs(u64),
-    Word(String),
+    Keyword(String),
 }
 
 /// Give a setting of the cluster its default
@@ -65,7 +65,7 @@ fn value(text: &str) -> Result<Value, String> {
         .iter()
         .any(|it| it.words.contains(&text))
     {
-        return Ok(Value::Word(text.to_owned()));
+        return Ok(Value::Keyword(text.to_owned()));
     }
     let others = |reason| format!("{reason}; or `{NEVER}`; for `leases`: auto, on or off");
     let time_ms = u64::try_from(argument_value::time(text).map_err(others)?.as_millis());
@@ -94,11 +94,11 @@ struct Row {
 impl Row {
     fn new(setting: ClusterSetting, set: Option<u64>) -> Self {
         let value = set.unwrap_or(setting.default_ms);
-        let word = setting.word(value);
-        let value_ms = Some(value).filter(|it| *it != ClusterSetting::NEVER && word.is_none());
+        let keyword = setting.word(value);
+        let value_ms = Some(value).filter(|it| *it != ClusterSetting::NEVER && keyword.is_none());
         Self {
             key: setting.name,
-            value: value_ms.map_or_else(|| word.unwrap_or(NEVER).to_owned(), time),
+            value: value_ms.map_or_else(|| keyword.unwrap_or(NEVER).to_owned(), time),
             value_ms,
             is_default: set.is_none(),
             meaning: setting.meaning,
@@ -148,7 +148,7 @@ impl Set {
         let setting = self.named.setting;
         let value = match &self.value {
             Value::TimeMs(time_ms) => setting.words.is_empty().then_some(*time_ms),
-            Value::Word(word) => setting.value_of(word),
+            Value::Keyword(keyword) => setting.value_of(keyword),
         };
         let value = value.ok_or_else(|| changes::refused(&setting.out_of_range(), None))?;
         self.named.put(console, globals, Some(value))

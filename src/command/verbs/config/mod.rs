@@ -142,13 +142,13 @@ fn row(setting: &Setting) -> Row {
 
 fn value(setting: &'static Setting, layers: &Layers) -> Value {
     let (text, source) = layers.get(setting.key).unzip();
-    let place = source.and_then(Source::line);
+    let location = source.and_then(Source::line);
     Value {
         key: setting.key,
         value: text.map(str::to_owned),
         source: source.map(Source::to_string),
-        file: place.map(|(file, _)| file.to_owned()),
-        line: place.map(|(_, line)| line),
+        file: location.map(|(file, _)| file.to_owned()),
+        line: location.map(|(_, line)| line),
         unit: setting.unit,
         least: setting.range.map(config::Range::min),
         greatest: setting.range.map(config::Range::max),
@@ -162,7 +162,7 @@ const fn is_restart_needed(setting: &Setting) -> bool {
     }
 }
 
-const fn restart_word(is_needed: bool) -> &'static str {
+const fn restart_label(is_needed: bool) -> &'static str {
     if is_needed { "yes" } else { "no" }
 }
 
@@ -175,7 +175,7 @@ fn text(reference: &Reference) -> String {
             setting.default.unwrap_or("must be given").to_owned(),
             setting.unit.to_owned(),
             range.unwrap_or_else(|| "-".to_owned()),
-            restart_word(is_restart_needed(setting)).to_owned(),
+            restart_label(is_restart_needed(setting)).to_owned(),
         ]
     });
     let mut lines = vec![table(&["KEY", "DEFAULT", "UNIT", "RANGE", "RESTART"], rows)];
@@ -206,7 +206,7 @@ fn values_text(values: &Values, has_sources: bool) -> String {
             [setting.key, value]
                 .into_iter()
                 .chain(source)
-                .chain([unit.as_str(), restart_word(shown.restart_needed)])
+                .chain([unit.as_str(), restart_label(shown.restart_needed)])
                 .map(str::to_owned)
                 .collect()
         });

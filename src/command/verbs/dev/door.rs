@@ -57,17 +57,17 @@ impl DevDoor {
         listen: Option<IpAddr>,
         globals: &Globals,
     ) -> Result<Self, Failure> {
-        let ((option, usual, rival), mut admission) = (api.facts(), Admission::default());
+        let ((option, usual, likely_holder), mut admission) = (api.facts(), Admission::default());
         // This door has no TLS and is the administrator, so it would be a way around --tls.
         admission.insecure = listen.is_some() && !super::tls::is_wanted(globals)?;
-        admission.allow(address).map_err(|_| {
+        admission.check_listen_address(address).map_err(|_| {
             Failure::new(Code::DoorExposed)
                 .with("address", address)
                 .with("reason", "the door of `dev` asks nobody for a certificate")
                 .remedy(format!("keep it on this host with {option} {usual},"))
                 .remedy("or open it with --listen 0.0.0.0 and without --tls")
         })?;
-        let (listener, mut address) = bind(address, &format!("{option}=IP:PORT"), rival)?;
+        let (listener, mut address) = bind(address, &format!("{option}=IP:PORT"), likely_holder)?;
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }

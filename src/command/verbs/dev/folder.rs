@@ -10,8 +10,8 @@
 //!
 //! A folder that is not empty and has no `dev.json` is not changed, because it belongs to something else.
 
-use super::super::format::{draw, format};
-use crate::local::data_directory::{demand_empty, demand_formatted, failed};
+use super::super::format::{format, random_incarnation};
+use crate::local::data_directory::{failed, require_empty, require_formatted};
 use crate::local::{identity, runtime_failure};
 use crate::terminal::counted;
 use margay_engine::codes::{Code, Failure};
@@ -35,7 +35,7 @@ const PORT_DEFAULT: u16 = 7400;
 
 /// The options of the user.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wish<'a> {
+pub(super) struct FolderOptions<'a> {
     /// The folder; a temporary one if it is missing.
     pub(super) data: Option<&'a Path>,
     /// The number of nodes.
@@ -45,12 +45,12 @@ pub(super) struct Wish<'a> {
     /// The address on which all ports listen instead of 127.0.0.1.
     pub(super) listen: Option<IpAddr>,
     /// What happens to a temporary folder at the end.
-    pub(super) temporary: Temporary,
+    pub(super) temporary: TempFolderPolicy,
 }
 
 /// What happens to a temporary folder at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Temporary {
+pub(super) enum TempFolderPolicy {
     /// It is deleted.
     Removed,
     /// It is kept.
@@ -62,7 +62,7 @@ pub(super) enum Temporary {
 pub(super) struct DevFolder {
     path: PathBuf,
     plan: Plan,
-    age: Age,
+    state: FolderState,
     listen: Option<IpAddr>,
     _lock: DirectoryLock,
     /// Deleted when this is dropped, unless the user wants to keep it.
@@ -72,11 +72,11 @@ pub(super) struct DevFolder {
 
 /// Whether the folder already has a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Age {
+enum FolderState {
     /// No. Its plan is not written yet, and can still change.
     New,
     /// Yes. Its plan does not change.
-    Old,
+    Existing,
 }
 
 /// The content of `dev.json`.
@@ -88,7 +88,7 @@ struct Plan {
 
 /// The name, directory and address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct DevPlace {
+pub(super) struct DevNodeSpec {
     /// The name: `n1`, `n2`, ...
     pub(super) name: String,
     pub(super) address: SocketAddr,
@@ -107,30 +107,30 @@ impl DevFolder {
     ///
     /// # Errors
     /// When the folder belongs to something else, another `dev` uses it, or its cluster does not match the options.
-    pub(super) fn open(wish: Wish<'_>) -> Result<Self, Failure> {
-        let temporary = match wish.data {
+    pub(super) fn open(options: FolderOptions<'_>) -> Result<Self, Failure> {
+        let temporary = match options.data {
             Some(_) => None,
-            None => Some(temporary(wish.temporary)?),
+            None => Some(temporary(options.temporary)?),
         };
-        let given = temporary.as_ref().map(TempDir::path).or(wish.data);
+        let given = temporary.as_ref().map(TempDir::path).or(options.data);
         let path = given.expect("a folder is given or was made").to_owned();
         let known = read_plan(&path)?;
         if known.is_none() {
-            demand_empty(&path)?;
+            require_empty(&path)?;
         }
         let lock = DirectoryLock::acquire(&path).map_err(runtime_failure)?;
-        let (plan, age) = match known {
-            Some(plan) => (plan.demand(&path, wish)?, Age::Old),
-            None => (Plan::new(wish), Age::New),
+        let (plan, state) = match known {
+            Some(plan) => (plan.require_match(&path, options)?, FolderState::Existing),
+            None => (Plan::new(options), FolderState::New),
         };
         Ok(Self {
             // The nodes' arguments must not depend on the working directory.
             path: path.canonicalize().map_err(|error| failed(&path, &error))?,
             plan,
-            age,
-            listen: wish.listen,
+            state,
+            listen: options.listen,
             _lock: lock,
-            is_removed: temporary.is_some() && wish.temporary == Temporary::Removed,
+            is_removed: temporary.is_some() && options.temporary == TempFolderPolicy::Removed,
             _temporary: temporary,
         })
     }
@@ -146,9 +146,9 @@ impl DevFolder {
     }
 
     /// The names, directories and addresses of the nodes.
-    pub(super) fn places(&self) -> Vec<DevPlace> {
+    pub(super) fn node_specs(&self) -> Vec<DevNodeSpec> {
         let ports = self.plan.ports.iter().zip(1..);
-        let place = |(port, number): (&u16, usize)| DevPlace {
+        let spec = |(port, number): (&u16, usize)| DevNodeSpec {
             name: format!("n{number}"),
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, *port)),
             http: None,
@@ -157,17 +157,17 @@ impl DevFolder {
             data: self.path.join(format!("n{number}")),
             log: self.path.join(format!("n{number}.log")),
         };
-        ports.map(place).collect()
+        ports.map(spec).collect()
     }
 
     /// Checks that the ports of the nodes are free.
     ///
     /// # Errors
     /// `ListenRefused` or `PermissionDenied`, with the first port that is not available.
-    pub(super) fn demand_ports(&self) -> Result<(), Failure> {
-        for place in self.places() {
-            if let Err(error) = listen(opened(place.address, self.listen)) {
-                return Err(port_refused(&place, self.age, &error));
+    pub(super) fn require_free_ports(&self) -> Result<(), Failure> {
+        for spec in self.node_specs() {
+            if let Err(error) = listen(listen_address(spec.address, self.listen)) {
+                return Err(port_refused(&spec, self.state, &error));
             }
         }
         Ok(())
@@ -178,9 +178,9 @@ impl DevFolder {
     /// # Errors
     /// The error of the file system.
     pub(super) fn write_plan(&self) -> Result<(), Failure> {
-        match self.age {
-            Age::New => self.plan.write(&self.path),
-            Age::Old => Ok(()),
+        match self.state {
+            FolderState::New => self.plan.write(&self.path),
+            FolderState::Existing => Ok(()),
         }
     }
 
@@ -190,10 +190,10 @@ impl DevFolder {
     /// When a directory cannot be used, or one is missing although the cluster was already formed.
     pub(super) fn format_nodes(&self) -> Result<(), Failure> {
         let (mut missing, mut is_formed) = (Vec::new(), false);
-        for place in self.places() {
-            match demand_formatted(&place.data) {
-                Ok(_) => is_formed |= !identity::read(&place.data)?.cluster.is_zero(),
-                Err(failure) if failure.code() == Code::NotFormatted => missing.push(place.data),
+        for spec in self.node_specs() {
+            match require_formatted(&spec.data) {
+                Ok(_) => is_formed |= !identity::read(&spec.data)?.cluster.is_zero(),
+                Err(failure) if failure.code() == Code::NotFormatted => missing.push(spec.data),
                 Err(failure) => return Err(failure),
             }
         }
@@ -204,7 +204,7 @@ impl DevFolder {
                 .remedy("put the directory back, or start over in another folder"));
         }
         for data in &missing {
-            let incarnation = draw().map_err(|error| {
+            let incarnation = random_incarnation().map_err(|error| {
                 Failure::new(Code::KernelRefused)
                     .with("call", "draw the name of a node")
                     .with("reason", error)
@@ -216,9 +216,9 @@ impl DevFolder {
 }
 
 impl Plan {
-    fn new(wish: Wish<'_>) -> Self {
-        let first = wish.port.unwrap_or(PORT_DEFAULT);
-        let count = wish.nodes.unwrap_or(NODES_DEFAULT);
+    fn new(options: FolderOptions<'_>) -> Self {
+        let first = options.port.unwrap_or(PORT_DEFAULT);
+        let count = options.nodes.unwrap_or(NODES_DEFAULT);
         Self {
             schema: PLAN_SCHEMA,
             ports: (first..).take(usize::from(count)).collect(),
@@ -226,7 +226,7 @@ impl Plan {
     }
 
     /// Returns this plan if it matches the options.
-    fn demand(self, path: &Path, wish: Wish<'_>) -> Result<Self, Failure> {
+    fn require_match(self, path: &Path, options: FolderOptions<'_>) -> Result<Self, Failure> {
         let refused = |option: &'static str, value: u16, reason: String| {
             Failure::new(Code::ValueRefused)
                 .with("option", format!("{option} {value}"))
@@ -237,7 +237,7 @@ impl Plan {
                 ))
         };
         let count = self.ports.len();
-        if let Some(nodes) = wish.nodes.filter(|nodes| usize::from(*nodes) != count) {
+        if let Some(nodes) = options.nodes.filter(|nodes| usize::from(*nodes) != count) {
             return Err(refused(
                 "-n",
                 nodes,
@@ -245,7 +245,7 @@ impl Plan {
             ));
         }
         let first = self.ports.first().copied();
-        if let Some(port) = wish.port.filter(|port| Some(*port) != first) {
+        if let Some(port) = options.port.filter(|port| Some(*port) != first) {
             let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
             let reason = format!("its nodes keep their ports {}", ports.join(" "));
             return Err(refused("--port", port, reason));
@@ -261,7 +261,7 @@ impl Plan {
 }
 
 /// Where a port listens that this host reaches at `address`.
-pub(super) fn opened(address: SocketAddr, listen: Option<IpAddr>) -> SocketAddr {
+pub(super) fn listen_address(address: SocketAddr, listen: Option<IpAddr>) -> SocketAddr {
     SocketAddr::new(listen.unwrap_or(address.ip()), address.port())
 }
 
@@ -293,27 +293,29 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
     Ok(Some(plan))
 }
 
-fn temporary(kept: Temporary) -> Result<TempDir, Failure> {
+fn temporary(kept: TempFolderPolicy) -> Result<TempDir, Failure> {
     tempfile::Builder::new()
         .prefix("margay-dev-")
-        .disable_cleanup(kept == Temporary::Kept)
+        .disable_cleanup(kept == TempFolderPolicy::Kept)
         .tempdir()
         .map_err(|error| failed(&std::env::temp_dir(), &error))
 }
 
-fn port_refused(place: &DevPlace, age: Age, error: &io::Error) -> Failure {
+fn port_refused(spec: &DevNodeSpec, state: FolderState, error: &io::Error) -> Failure {
     let failure = |code| {
         Failure::new(code)
-            .with("node", &place.name)
-            .with("listen", opened(place.address, place.listen))
+            .with("node", &spec.name)
+            .with("listen", listen_address(spec.address, spec.listen))
     };
     if error.kind() == ErrorKind::AddrInUse {
         failure(Code::ListenRefused)
             .with("reason", "the port is in use")
             .remedy("stop what listens there (ss -ltnp shows it),")
-            .remedy(match age {
-                Age::New => "or use other ports: margay dev --port 7500",
-                Age::Old => "or start over in another folder: a cluster keeps its ports",
+            .remedy(match state {
+                FolderState::New => "or use other ports: margay dev --port 7500",
+                FolderState::Existing => {
+                    "or start over in another folder: a cluster keeps its ports"
+                }
             })
     } else if error.kind() == ErrorKind::PermissionDenied {
         failure(Code::PermissionDenied).remedy("use ports above 1023: --port")

@@ -3,12 +3,12 @@
 use super::*;
 use std::net::TcpListener;
 
-const THREE: Wish<'static> = Wish {
+const THREE: FolderOptions<'static> = FolderOptions {
     data: None,
     nodes: None,
     port: None,
     listen: None,
-    temporary: Temporary::Removed,
+    temporary: TempFolderPolicy::Removed,
 };
 
 /// A directory on a disk. This uses the build's own folder, because `/tmp` may be in memory.
@@ -17,7 +17,7 @@ fn parent() -> TempDir {
         .expect("it is writable")
 }
 
-fn refused(wish: Wish<'_>) -> Failure {
+fn refused(wish: FolderOptions<'_>) -> Failure {
     match DevFolder::open(wish) {
         Ok(folder) => panic!("{folder:?}"),
         Err(failure) => failure,
@@ -25,15 +25,15 @@ fn refused(wish: Wish<'_>) -> Failure {
 }
 
 fn ports(folder: &DevFolder) -> Vec<u16> {
-    let places = folder.places();
-    places.iter().map(|place| place.address.port()).collect()
+    let specs = folder.node_specs();
+    specs.iter().map(|spec| spec.address.port()).collect()
 }
 
 #[test]
 fn a_new_folder_has_the_nodes_and_ports_that_were_asked_for() {
     let parent = parent();
     let path = parent.path().join("deep/dev");
-    let folder = DevFolder::open(Wish {
+    let folder = DevFolder::open(FolderOptions {
         data: Some(&path),
         nodes: Some(2),
         port: Some(9000),
@@ -42,9 +42,9 @@ fn a_new_folder_has_the_nodes_and_ports_that_were_asked_for() {
     let folder = folder.expect("it is made");
     assert_eq!(ports(&folder), [9000, 9001]);
     assert!(!folder.is_removed());
-    let place = &folder.places()[1];
+    let spec = &folder.node_specs()[1];
     assert_eq!(
-        (place.name.as_str(), &place.log),
+        (spec.name.as_str(), &spec.log),
         ("n2", &folder.path().join("n2.log"))
     );
 }
@@ -53,7 +53,7 @@ fn a_new_folder_has_the_nodes_and_ports_that_were_asked_for() {
 fn a_folder_is_found_again_as_it_was_and_refuses_to_be_another() {
     let parent = parent();
     let data = Some(parent.path());
-    let first = Wish {
+    let first = FolderOptions {
         data,
         nodes: Some(2),
         port: Some(9000),
@@ -62,21 +62,21 @@ fn a_folder_is_found_again_as_it_was_and_refuses_to_be_another() {
     let made = DevFolder::open(first).expect("it is made");
     made.write_plan().expect("it is writable");
     drop(made);
-    let again = DevFolder::open(Wish { data, ..THREE }).expect("it is found");
+    let again = DevFolder::open(FolderOptions { data, ..THREE }).expect("it is found");
     assert_eq!(ports(&again), [9000, 9001]);
-    let held = refused(Wish { data, ..THREE });
+    let held = refused(FolderOptions { data, ..THREE });
     assert_eq!(held.code(), Code::DirectoryLocked);
     drop(again);
     for (wish, words) in [
         (
-            Wish {
+            FolderOptions {
                 nodes: Some(3),
                 ..first
             },
             "2 nodes",
         ),
         (
-            Wish {
+            FolderOptions {
                 port: Some(7400),
                 ..first
             },
@@ -93,7 +93,7 @@ fn a_folder_is_found_again_as_it_was_and_refuses_to_be_another() {
 fn a_folder_of_somebody_else_is_left_alone() {
     let parent = parent();
     fs::write(parent.path().join("thesis.pdf"), "").expect("it is writable");
-    let failure = refused(Wish {
+    let failure = refused(FolderOptions {
         data: Some(parent.path()),
         ..THREE
     });
@@ -112,7 +112,7 @@ fn a_plan_that_makes_no_sense_is_refused_by_name() {
     ] {
         let parent = parent();
         fs::write(parent.path().join(PLAN_FILE), text).expect("it is writable");
-        let failure = refused(Wish {
+        let failure = refused(FolderOptions {
             data: Some(parent.path()),
             ..THREE
         });
@@ -129,8 +129,8 @@ fn a_temporary_folder_goes_unless_it_is_kept() {
     drop(gone);
     assert!(!path.exists());
 
-    let kept = DevFolder::open(Wish {
-        temporary: Temporary::Kept,
+    let kept = DevFolder::open(FolderOptions {
+        temporary: TempFolderPolicy::Kept,
         ..THREE
     });
     let kept = kept.expect("it is made");
@@ -147,14 +147,14 @@ fn a_port_that_somebody_has_is_named_with_its_node() {
     let held = TcpListener::bind("127.0.0.1:0").expect("any free port");
     let port = held.local_addr().expect("it listens").port();
     let parent = parent();
-    let wish = |port| Wish {
+    let wish = |port| FolderOptions {
         data: Some(parent.path()),
         nodes: Some(1),
         port: Some(port),
         ..THREE
     };
     let folder = DevFolder::open(wish(port)).expect("it is made");
-    let failure = folder.demand_ports().expect_err("it is held");
+    let failure = folder.require_free_ports().expect_err("it is held");
     assert_eq!(failure.code(), Code::ListenRefused);
     let text = failure.to_string();
     assert!(

@@ -14,17 +14,17 @@ mod door;
 mod folder;
 mod http_ports;
 mod nodes;
-mod own;
+mod own_machines;
 mod report;
 mod tls;
 
 use super::bootstrap::Bootstrap;
-use crate::cluster::{Overview, Survey, endpoint_failure};
+use crate::cluster::{ClusterSnapshot, Overview, endpoint_failure};
 use crate::local::runtime_failure;
 use crate::terminal::{Console, Globals, Outcome, counted, refused, shell_word, version};
 use clap::Args;
 use door::{Api, DevDoor};
-use folder::{DevFolder, DevPlace, Temporary, Wish};
+use folder::{DevFolder, DevNodeSpec, FolderOptions, TempFolderPolicy};
 use margay_client::operator::{Deadline, PAUSE, ask, keyspace_create, try_version_of_all};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
@@ -55,9 +55,9 @@ const DEMO: Keyspace = Keyspace::new("demo", "kv");
 const UNOPTIMISED: &str = "this build is not optimised: fine for trying things out, not for benchmarks; \
                            `cargo build --release` makes the fast one";
 /// The longest attempt of a stage. Signals and ended nodes are noticed between attempts.
-const ATTEMPT_TIME: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest time for all stages together, unless `--timeout` is longer.
-const START_TIME: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which ended nodes are noticed.
 const WATCH_PAUSE: Duration = Duration::from_millis(200);
 /// The highest first port that leaves enough ports for all nodes.
@@ -115,15 +115,15 @@ struct Keyspace {
 }
 
 /// Why the start does not continue.
-enum Halt {
+enum StartAbort {
     /// The user wants to stop.
-    Asked,
+    Interrupted,
     /// A stage failed.
     Failed(Failure),
 }
 
 /// The state of a start.
-struct Start<'a> {
+struct Startup<'a> {
     console: &'a Console,
     signals: &'a Signals,
     nodes: &'a mut DevNodes,
@@ -135,7 +135,7 @@ struct Start<'a> {
 
 impl Dev {
     /// The options that the folder does not keep, each with a space before it.
-    fn passing_options(&self) -> String {
+    fn unstored_options(&self) -> String {
         let listen = self
             .listen
             .map(|ip| format!(" --listen {ip}"))
@@ -155,7 +155,7 @@ impl Dev {
         wanted.into_iter().filter_map(|(api, address)| {
             Some((
                 api,
-                address?.unwrap_or(folder::opened(api.facts().1, self.listen)),
+                address?.unwrap_or(folder::listen_address(api.facts().1, self.listen)),
             ))
         })
     }
@@ -172,47 +172,47 @@ impl Dev {
             .doors()
             .map(|it| DevDoor::bind(it, self.listen, globals));
         let mut doors = doors.collect::<Result<Vec<DevDoor>, Failure>>()?;
-        let folder = DevFolder::open(Wish {
+        let folder = DevFolder::open(FolderOptions {
             data: self.data.as_deref(),
             nodes: self.nodes,
             port: self.port,
             listen: self.listen,
             temporary: if self.keep {
-                Temporary::Kept
+                TempFolderPolicy::Kept
             } else {
-                Temporary::Removed
+                TempFolderPolicy::Removed
             },
         })?;
-        folder.demand_ports()?;
+        folder.require_free_ports()?;
         folder.write_plan()?;
         folder.format_nodes()?;
-        let mut places = folder.places();
-        http_ports::assign(&mut places, self.http_port);
-        let tls = has_tls.then(|| DevTls::provide(folder.path(), CLUSTER_NAME, &mut places));
+        let mut specs = folder.node_specs();
+        http_ports::assign(&mut specs, self.http_port);
+        let tls = has_tls.then(|| DevTls::provide(folder.path(), CLUSTER_NAME, &mut specs));
         let tls = tls.transpose()?;
-        self.greet(console, &folder, &places, tls.as_ref());
-        let endpoints = places.iter().map(|place| place.address.to_string());
+        self.greet(console, &folder, &specs, tls.as_ref());
+        let endpoints = specs.iter().map(|spec| spec.address.to_string());
         let endpoints: Vec<String> = endpoints.collect();
-        let mut nodes = DevNodes::start(places, globals)?;
-        let start = Start {
+        let mut nodes = DevNodes::start(specs, globals)?;
+        let start = Startup {
             console,
             signals: &signals,
             nodes: &mut nodes,
             doors: &mut doors,
             tls,
             endpoints,
-            deadline: Deadline::after(START_TIME.max(globals.timeout())),
+            deadline: Deadline::after(START_TIMEOUT.max(globals.timeout())),
         };
         let watched =
-            match start.all_stages(&folder, catalog) {
+            match start.run_stages(&folder, catalog) {
                 Ok(report) => {
                     console.result(&report, |report| text(report, &folder, catalog));
                     watch(console, &signals, &mut nodes)
                 }
-                Err(Halt::Asked) => Ok(Exit::Done),
-                Err(Halt::Failed(failure)) if folder.is_removed() => Err(failure
+                Err(StartAbort::Interrupted) => Ok(Exit::Done),
+                Err(StartAbort::Failed(failure)) if folder.is_removed() => Err(failure
                     .remedy("margay dev --keep   keeps the folder with the logs of all nodes")),
-                Err(Halt::Failed(failure)) => Err(failure),
+                Err(StartAbort::Failed(failure)) => Err(failure),
             };
         let watched = doors
             .into_iter()
@@ -222,7 +222,7 @@ impl Dev {
         stopped?;
         console.note(&farewell(
             &folder,
-            &(self.passing_options() + if has_tls { " --tls" } else { "" }),
+            &(self.unstored_options() + if has_tls { " --tls" } else { "" }),
         ));
         Ok(exit)
     }
@@ -231,10 +231,10 @@ impl Dev {
         &self,
         console: &Console,
         folder: &DevFolder,
-        places: &[DevPlace],
+        specs: &[DevNodeSpec],
         tls: Option<&DevTls>,
     ) {
-        console.note(&greeting(folder, places));
+        console.note(&greeting(folder, specs));
         if !margay_node::IS_OPTIMISED {
             console.note(UNOPTIMISED);
         }
@@ -247,26 +247,26 @@ impl Dev {
     }
 }
 
-impl Start<'_> {
-    fn all_stages(mut self, folder: &DevFolder, catalog: &Catalog) -> Result<Report, Halt> {
+impl Startup<'_> {
+    fn run_stages(mut self, folder: &DevFolder, catalog: &Catalog) -> Result<Report, StartAbort> {
         for endpoint in self.endpoints.clone() {
-            self.insist(|_, attempt| {
+            self.retry_stage(|_, attempt| {
                 ask(&endpoint, &NodeInfoRequest, attempt).map_err(endpoint_failure)
             })?;
         }
-        self.stage(&format!(
+        self.note_stage(&format!(
             "started {}",
             counted(self.endpoints.len(), "node")
         ));
-        let bootstrap = Bootstrap::of(CLUSTER_NAME, &self.endpoints).map_err(Halt::Failed)?;
-        let formed = self.insist(|start, attempt| bootstrap.form(start.console, attempt))?;
+        let bootstrap = Bootstrap::of(CLUSTER_NAME, &self.endpoints).map_err(StartAbort::Failed)?;
+        let formed = self.retry_stage(|start, attempt| bootstrap.form(start.console, attempt))?;
         let cluster = formed.cluster().to_string();
-        self.stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
+        self.note_stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
         let (keyspace, locks) = (self.create(KEYS)?, self.create(LOCKS)?);
         let queues = self.create(QUEUES)?;
         let [etcd, gateway] = self.open_doors(catalog)?;
         let mut own = Vec::new();
-        for name in own::machines(catalog) {
+        for name in own_machines::machines(catalog) {
             own.extend(self.create(Keyspace::new(name, name))?);
         }
         // It comes last, because scripts know the group numbers of the others. An author's machine keeps its name.
@@ -274,8 +274,8 @@ impl Start<'_> {
             true => None,
             false => self.create(DEMO)?,
         };
-        self.insist(|start, attempt| demand_health(&start.endpoints, attempt))?;
-        self.stage("all is well");
+        self.retry_stage(|start, attempt| require_healthy(&start.endpoints, attempt))?;
+        self.note_stage("all is well");
         Ok(Report {
             cluster,
             name: CLUSTER_NAME,
@@ -295,25 +295,25 @@ impl Start<'_> {
     }
 
     /// Returns the URLs of the etcd door and of the gateway, if they were asked for.
-    fn open_doors(&mut self, catalog: &Catalog) -> Result<[Option<String>; 2], Halt> {
+    fn open_doors(&mut self, catalog: &Catalog) -> Result<[Option<String>; 2], StartAbort> {
         let [mut etcd, mut gateway] = [None, None];
         for door in std::mem::take(&mut self.doors) {
-            let url = self.insist(|start, _| door.open(&start.endpoints, catalog))?;
-            let (what, place) = match door.api() == Api::Gateway {
+            let url = self.retry_stage(|start, _| door.open(&start.endpoints, catalog))?;
+            let (what, slot) = match door.api() == Api::Gateway {
                 true => ("gateway", &mut gateway),
                 false => ("keyspace etcd: machine kv,", &mut etcd),
             };
-            self.stage(&format!("{what} at {url}"));
-            *place = Some(url);
+            self.note_stage(&format!("{what} at {url}"));
+            *slot = Some(url);
         }
         Ok([etcd, gateway])
     }
 
-    fn create(&mut self, wanted: Keyspace) -> Result<Option<&'static str>, Halt> {
+    fn create(&mut self, wanted: Keyspace) -> Result<Option<&'static str>, StartAbort> {
         let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
         let keyspace =
-            self.insist(|start, attempt| create_keyspace(&start.endpoints, wanted, attempt))?;
-        self.stage(&match (keyspace, groups) {
+            self.retry_stage(|start, attempt| create_keyspace(&start.endpoints, wanted, attempt))?;
+        self.note_stage(&match (keyspace, groups) {
             (Some(_), 1) => format!("keyspace {name}: machine {machine}"),
             (Some(_), _) => format!("keyspace {name}: {groups} groups, machine {machine}"),
             (None, _) => format!(
@@ -324,29 +324,29 @@ impl Start<'_> {
     }
 
     /// Repeats a stage until it succeeds, unless a node ends or the user wants to stop.
-    fn insist<T>(
+    fn retry_stage<T>(
         &mut self,
         mut attempt: impl FnMut(&Self, Deadline) -> Result<T, Failure>,
-    ) -> Result<T, Halt> {
+    ) -> Result<T, StartAbort> {
         loop {
-            let has_come = self.signals.wait_timeout(PAUSE);
-            if has_come.map_err(|error| Halt::Failed(runtime_failure(error)))? {
-                return Err(Halt::Asked);
+            let is_signalled = self.signals.wait_timeout(PAUSE);
+            if is_signalled.map_err(|error| StartAbort::Failed(runtime_failure(error)))? {
+                return Err(StartAbort::Interrupted);
             }
             if let Some(ended) = self.nodes.take_ended().into_iter().next() {
-                return Err(Halt::Failed(ended.failure()));
+                return Err(StartAbort::Failed(ended.failure()));
             }
-            let failure = match attempt(self, Deadline::after(ATTEMPT_TIME)) {
+            let failure = match attempt(self, Deadline::after(ATTEMPT_TIMEOUT)) {
                 Ok(done) => return Ok(done),
                 Err(failure) => failure,
             };
-            if !may_pass(&failure) || self.deadline.left().is_none() {
-                return Err(Halt::Failed(failure));
+            if !is_transient(&failure) || self.deadline.left().is_none() {
+                return Err(StartAbort::Failed(failure));
             }
         }
     }
 
-    fn stage(&self, text: &str) {
+    fn note_stage(&self, text: &str) {
         let seconds = self.deadline.elapsed().as_secs_f32();
         self.console.note(&format!("{text:<60} [{seconds:.1} s]"));
     }
@@ -370,7 +370,7 @@ fn wildcard(text: &str) -> Result<IpAddr, &'static str> {
 }
 
 /// Whether another attempt may succeed.
-fn may_pass(failure: &Failure) -> bool {
+fn is_transient(failure: &Failure) -> bool {
     matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
 }
 
@@ -384,7 +384,7 @@ fn create_keyspace(
     // The first version would lack commands that the printed lines use, so a slow node is asked again.
     let version = try_version_of_all(endpoints, machine, attempt);
     let machine_version = match version.map_err(endpoint_failure) {
-        Err(failure) if may_pass(&failure) => return Err(failure),
+        Err(failure) if is_transient(&failure) => return Err(failure),
         version => version.unwrap_or(1),
     };
     let request = KeyspaceCreate {
@@ -416,8 +416,8 @@ fn create_keyspace(
     }
 }
 
-fn demand_health(endpoints: &[String], attempt: Deadline) -> Result<(), Failure> {
-    let overview = Overview::new(&Survey::of(endpoints, attempt)?);
+fn require_healthy(endpoints: &[String], attempt: Deadline) -> Result<(), Failure> {
+    let overview = Overview::new(&ClusterSnapshot::of(endpoints, attempt)?);
     match overview.health.first() {
         None => Ok(()),
         Some(reason) => Err(Failure::new(Code::TimedOut)
@@ -432,7 +432,7 @@ fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome 
     while !signals.wait_timeout(WATCH_PAUSE).map_err(runtime_failure)? {
         for ended in nodes.take_ended() {
             let failure = ended.failure_among_others();
-            console.fail(&failure);
+            console.print_failure(&failure);
             exit = failure.exit();
         }
         if !nodes.any_runs() {
@@ -443,16 +443,16 @@ fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome 
     Ok(exit)
 }
 
-fn greeting(folder: &DevFolder, places: &[DevPlace]) -> String {
-    let fate = if folder.is_removed() {
+fn greeting(folder: &DevFolder, specs: &[DevNodeSpec]) -> String {
+    let retention = if folder.is_removed() {
         "removed at the end, unless --keep"
     } else {
         "kept"
     };
     format!(
-        "margay {}   {} on this host   folder {} ({fate})",
+        "margay {}   {} on this host   folder {} ({retention})",
         version(),
-        counted(places.len(), "node"),
+        counted(specs.len(), "node"),
         folder.path().display()
     )
 }

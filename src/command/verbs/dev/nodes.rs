@@ -3,7 +3,7 @@
 //! No node is left, however `dev` ends. Normally the nodes are asked to stop, and killed if they are late. If an error
 //! drops this, they are killed. If `dev` itself is killed, the kernel kills them.
 
-use super::folder::{DevPlace, opened};
+use super::folder::{DevNodeSpec, listen_address};
 use crate::local::data_directory::failed;
 use crate::local::parent;
 use crate::terminal::Globals;
@@ -20,17 +20,17 @@ use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
 /// How long a node may take to stop. It transfers its leaderships and writes its data.
-const STOP_TIME: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of last log lines that are shown when a node has ended.
 const LINES_SHOWN: usize = 8;
 
 /// Options of all nodes of `dev`, because they share the machine.
-const SHARED_MACHINE: [&str; 4] = ["--cores", "anywhere:1", "--profile", "laptop"];
+const SHARED_HOST_OPTIONS: [&str; 4] = ["--cores", "anywhere:1", "--profile", "laptop"];
 
 /// A node and its process.
 #[derive(Debug)]
 pub(super) struct DevNode {
-    pub(super) place: DevPlace,
+    pub(super) spec: DevNodeSpec,
     /// `None` after the process has ended and was reaped.
     child: Option<Child>,
 }
@@ -41,13 +41,13 @@ pub(super) struct DevNodes(Vec<DevNode>);
 
 /// A node that ended by itself.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct NodeExit {
     /// The node, how it ended, and its last log lines.
     failure: Failure,
-    place: DevPlace,
+    spec: DevNodeSpec,
 }
 
-impl Ended {
+impl NodeExit {
     /// The error when `dev` stops because of this node.
     pub(super) fn failure(self) -> Failure {
         self.failure
@@ -55,11 +55,11 @@ impl Ended {
 
     /// The error when the other nodes keep running.
     pub(super) fn failure_among_others(self) -> Failure {
-        let words = run_arguments(&self.place);
+        let words = run_arguments(&self.spec);
         let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
         let run_line = words.join(" ");
         self.failure
-            .with("log", self.place.log.display())
+            .with("log", self.spec.log.display())
             .remedy(format!("margay {run_line}   starts it again"))
     }
 }
@@ -69,12 +69,12 @@ impl DevNodes {
     ///
     /// # Errors
     /// When a log or a process cannot be created. The processes that were already started are killed.
-    pub(super) fn start(places: Vec<DevPlace>, globals: &Globals) -> Result<Self, Failure> {
+    pub(super) fn start(specs: Vec<DevNodeSpec>, globals: &Globals) -> Result<Self, Failure> {
         let mut nodes = Self(Vec::new());
-        for place in places {
-            let child = spawn(&place, globals)?;
+        for spec in specs {
+            let child = spawn(&spec, globals)?;
             nodes.0.push(DevNode {
-                place,
+                spec,
                 child: Some(child),
             });
         }
@@ -92,12 +92,12 @@ impl DevNodes {
     }
 
     /// The nodes that ended by themselves since the last call.
-    pub(super) fn take_ended(&mut self) -> Vec<Ended> {
+    pub(super) fn take_ended(&mut self) -> Vec<NodeExit> {
         let ended = |node: &mut DevNode| {
             let status = node.take_ended()?;
-            Some(Ended {
-                failure: node.ended(status),
-                place: node.place.clone(),
+            Some(NodeExit {
+                failure: node.exit_failure(status),
+                spec: node.spec.clone(),
             })
         };
         self.0.iter_mut().filter_map(ended).collect()
@@ -111,14 +111,14 @@ impl DevNodes {
     pub(super) fn stop(&mut self, signals: &Signals) -> Result<(), Failure> {
         // All nodes get the signal before the first one is waited for.
         for node in &self.0 {
-            node.tell(Signal::TERM);
+            node.send_signal(Signal::TERM);
         }
-        let deadline = Deadline::after(STOP_TIME);
+        let deadline = Deadline::after(STOP_TIMEOUT);
         let mut outcome = Ok(());
         while self.any_runs() {
             for node in &mut self.0 {
-                if let Some(status) = node.take_ended().filter(|status| !is_told(*status)) {
-                    outcome = outcome.and(Err(node.ended(status)));
+                if let Some(status) = node.take_ended().filter(|status| !is_clean_exit(*status)) {
+                    outcome = outcome.and(Err(node.exit_failure(status)));
                 }
             }
             if !self.any_runs() {
@@ -146,7 +146,7 @@ impl DevNodes {
             let _ = child.wait();
             node.child = None;
             let failure = Failure::new(Code::NodeKilled)
-                .with("node", &node.place.name)
+                .with("node", &node.spec.name)
                 .with("reason", why);
             outcome = outcome.and(Err(failure));
         }
@@ -174,52 +174,52 @@ impl DevNode {
         Some(status)
     }
 
-    fn tell(&self, signal: Signal) {
+    fn send_signal(&self, signal: Signal) {
         if let Some(child) = &self.child {
             // An ended process keeps its id until it is reaped, so the signal cannot reach another process.
             let _ = kill_process(Pid::from_child(child), signal);
         }
     }
 
-    fn ended(&self, status: ExitStatus) -> Failure {
-        let place = &self.place;
-        let said = fs::read(&place.log).unwrap_or_default();
+    fn exit_failure(&self, status: ExitStatus) -> Failure {
+        let spec = &self.spec;
+        let log = fs::read(&spec.log).unwrap_or_default();
         Failure::new(Code::NodeEnded)
-            .with("node", format!("{} {}", place.name, place.address))
+            .with("node", format!("{} {}", spec.name, spec.address))
             .with("ended", status)
-            .with("it said", last_lines(&String::from_utf8_lossy(&said)))
+            .with("it said", last_lines(&String::from_utf8_lossy(&log)))
     }
 }
 
 /// Whether a node ended as expected after it was asked to stop. If it was not ready for signals yet, the signal itself
 /// ends it.
-fn is_told(status: ExitStatus) -> bool {
+fn is_clean_exit(status: ExitStatus) -> bool {
     status.success() || status.signal() == Some(Signal::TERM.as_raw())
 }
 
-fn run_arguments(place: &DevPlace) -> Vec<String> {
+fn run_arguments(spec: &DevNodeSpec) -> Vec<String> {
     let mut arguments = vec![
         "run".to_owned(),
         "--data".to_owned(),
-        place.data.display().to_string(),
+        spec.data.display().to_string(),
         "--set".to_owned(),
-        format!("listen={}", opened(place.address, place.listen)),
+        format!("listen={}", listen_address(spec.address, spec.listen)),
     ];
-    if let Some(http) = place.http.map(|it| opened(it, place.listen)) {
+    if let Some(http) = spec.http.map(|it| listen_address(it, spec.listen)) {
         arguments.extend(["--set".to_owned(), format!("http.listen={http}")]);
     }
-    for setting in &place.settings {
+    for setting in &spec.settings {
         arguments.extend(["--set".to_owned(), setting.clone()]);
     }
-    arguments.extend(SHARED_MACHINE.map(str::to_owned));
+    arguments.extend(SHARED_HOST_OPTIONS.map(str::to_owned));
     arguments
 }
 
-fn spawn(place: &DevPlace, globals: &Globals) -> Result<Child, Failure> {
-    let log = open_log(&place.log).map_err(|error| failed(&place.log, &error))?;
+fn spawn(spec: &DevNodeSpec, globals: &Globals) -> Result<Child, Failure> {
+    let log = open_log(&spec.log).map_err(|error| failed(&spec.log, &error))?;
     let start = || -> io::Result<Child> {
         let mut command = parent::own_program(&[])?;
-        command.args(run_arguments(place));
+        command.args(run_arguments(spec));
         if let Some(config) = &globals.config {
             command.arg("--config").arg(config);
         }
@@ -234,7 +234,7 @@ fn spawn(place: &DevPlace, globals: &Globals) -> Result<Child, Failure> {
     };
     start().map_err(|error| {
         Failure::new(Code::KernelRefused)
-            .with("call", format!("start node {}", place.name))
+            .with("call", format!("start node {}", spec.name))
             .with("reason", error)
     })
 }
@@ -257,7 +257,7 @@ mod tests {
     use std::process::Command;
 
     fn nodes(folder: &Path, script: &str) -> DevNodes {
-        let place = DevPlace {
+        let spec = DevNodeSpec {
             name: "n1".to_owned(),
             address: SocketAddr::from(([127, 0, 0, 1], 7400)),
             http: None,
@@ -266,14 +266,14 @@ mod tests {
             data: folder.join("n1"),
             log: folder.join("n1.log"),
         };
-        let log = open_log(&place.log).expect("the folder is ours");
+        let log = open_log(&spec.log).expect("the folder is ours");
         let child = Command::new("sh")
             .args(["-c", script])
             .stdout(log)
             .spawn()
             .expect("a shell can be started");
         DevNodes(vec![DevNode {
-            place,
+            spec,
             child: Some(child),
         }])
     }

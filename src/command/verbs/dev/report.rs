@@ -2,7 +2,7 @@
 
 use super::folder::DevFolder;
 use super::nodes::DevNode;
-use super::own;
+use super::own_machines;
 use super::tls::DevTls;
 use crate::terminal::{columns, shell_word};
 use margay_engine::codes::program;
@@ -46,14 +46,14 @@ pub(super) struct ReportNode {
 
 impl ReportNode {
     pub(super) fn new(node: &DevNode) -> Self {
-        let place = &node.place;
+        let spec = &node.spec;
         Self {
-            name: place.name.clone(),
-            address: place.address.to_string(),
-            http: place.http.map(|address| format!("http://{address}/")),
+            name: spec.name.clone(),
+            address: spec.address.to_string(),
+            http: spec.http.map(|address| format!("http://{address}/")),
             process: node.process(),
-            data: place.data.display().to_string(),
-            log: place.log.display().to_string(),
+            data: spec.data.display().to_string(),
+            log: spec.log.display().to_string(),
         }
     }
 }
@@ -80,8 +80,13 @@ pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> St
     let endpoints = report.endpoints.join(",");
     lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));
     lines.extend(report.tls.iter().flat_map(DevTls::lines));
-    lines.extend(report.own.iter().flat_map(|it| own::calls(catalog, it)));
-    lines.extend(own::creations(catalog));
+    lines.extend(
+        report
+            .own
+            .iter()
+            .flat_map(|it| own_machines::calls(catalog, it)),
+    );
+    lines.extend(own_machines::creations(catalog));
     if let Some(keyspace) = report.demo.or(report.keyspace) {
         lines.push(format!("  margay kv put {keyspace} greeting hello"));
         lines.push(format!("  margay kv get {keyspace} greeting"));

@@ -1,6 +1,6 @@
 //! The certificates of `dev --tls`. Those that its folder has are kept, so clients go on working after a new start.
 
-use super::folder::DevPlace;
+use super::folder::DevNodeSpec;
 use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
 use crate::terminal::shell_word::quoted;
 use crate::terminal::{Globals, file_failure};
@@ -30,7 +30,7 @@ pub(super) struct DevTls {
 /// # Errors
 /// If files are named, which `dev` would not use.
 pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
-    let mut typed = globals.tls.typed();
+    let mut typed = globals.tls.explicit();
     let mode = typed.mode.take();
     if typed != Choice::default() || mode == Some(Mode::Prefer) {
         let reason = "`dev` makes its own certificates, and requires them: give it --tls alone";
@@ -44,23 +44,23 @@ impl DevTls {
     pub(super) fn provide(
         path: &Path,
         cluster: &str,
-        places: &mut [DevPlace],
+        specs: &mut [DevNodeSpec],
     ) -> Result<Self, Failure> {
         let folder = CertificateFolder(absolute(path).unwrap_or(path.into()).join("certs"));
-        if folder.taken(AUTHORITY).is_none() {
+        if folder.existing_file(AUTHORITY).is_none() {
             folder.init(cluster, days(DAYS))?;
         }
         let files = |name: &str| folder.files(name).map(|it| it.display().to_string());
         let provide = |holder, name: &str| {
-            if folder.taken(name).is_none() {
+            if folder.existing_file(name).is_none() {
                 folder.issue(holder, name, &[], days(DAYS))?;
             }
             Ok::<_, Failure>(files(name))
         };
         let [ca, _] = files(AUTHORITY);
-        for place in places {
-            let [cert, key] = provide(Holder::Node(None), &place.name)?;
-            place.settings = vec![
+        for spec in specs {
+            let [cert, key] = provide(Holder::Node(None), &spec.name)?;
+            spec.settings = vec![
                 "security.mode=required".to_owned(),
                 format!("security.admin={ADMINISTRATOR}"),
                 format!("security.ca={ca}"),

@@ -89,7 +89,8 @@ impl Etcd {
         }
         tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
         systemd::notify_ready(&format!("serving keyspace {keyspace} at {address}"));
-        let should_stop = heartbeat::beating(globals.parent, door.outage(), tls, should_stop);
+        let should_stop =
+            heartbeat::with_heartbeat(globals.parent, door.outage(), tls, should_stop);
         door.serve(listener, should_stop).map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)
@@ -120,7 +121,7 @@ pub(super) fn open(
     tls: Option<&Arc<Store>>,
     globals: &Globals,
 ) -> Result<Door, Failure> {
-    let (keyspace, budget) = (options.keyspace(), options.admission.take_resources());
+    let (keyspace, budget) = (options.keyspace(), options.admission.set_up_limits());
     if store::provide(globals, keyspace, !options.no_create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
     }

@@ -143,8 +143,13 @@ impl DoorOptions {
         let option = self.node.map_or("--listen", |_| "etcd.listen");
         let default = self.listen.is_empty().then_some(LISTEN_DEFAULT);
         let for_clients = self.listen.iter().copied().chain(default);
-        let for_clients = for_clients
-            .map(|it| door::bind(self.admission.allow(it)?, option, "an etcd with other data"));
+        let for_clients = for_clients.map(|it| {
+            door::bind(
+                self.admission.check_listen_address(it)?,
+                option,
+                "an etcd with other data",
+            )
+        });
         let for_metrics = self
             .listen_metrics
             .iter()

@@ -21,15 +21,15 @@ const REPLICAS_MAX: u16 = 5;
 /// The cluster does not answer, cannot create it, or has a keyspace of this name that a door cannot serve.
 pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result<bool, Failure> {
     let map = read_map(globals)?;
-    if let Some(fit) = find(&map.keyspaces, name) {
-        return fit.map(|()| false);
+    if let Some(check) = find(&map.keyspaces, name) {
+        return check.map(|()| false);
     }
     if !may_create {
         // The map of a node that has just started may be old.
         let list =
             keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
-        if let Some(fit) = find(&list.keyspaces, name) {
-            return fit.map(|()| false);
+        if let Some(check) = find(&list.keyspaces, name) {
+            return check.map(|()| false);
         }
         return Err(Failure::new(Code::DoorWithoutStore)
             .with("keyspace", name)
@@ -59,7 +59,7 @@ pub(in crate::verbs) fn provide_for_node(
         failure.with("reason", reason)
     };
     if let Some(keyspace) = map.keyspace(name) {
-        demand_fit(keyspace)?;
+        require_servable(keyspace)?;
         if groups_being_restored(globals).contains(&keyspace.groups[0]) {
             takeover.note_no_store();
             return Err(missing("it is being restored"));
@@ -81,7 +81,7 @@ pub(in crate::verbs) fn provide_for_node(
         0
     };
     let consent = match may_create {
-        true => demand_consent(map, globals.deadline(), takeover),
+        true => require_consent(map, globals.deadline(), takeover),
         false => Err("the cluster is not being founded".to_owned()),
     };
     if let Err(why) = consent {
@@ -110,7 +110,7 @@ pub(in crate::verbs) fn provide_for_node(
 ///
 /// # Errors
 /// Why it may not.
-fn demand_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result<(), String> {
+fn require_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result<(), String> {
     let states = service_states(map, deadline);
     if states.iter().any(|(_, it)| it.services.awaits_import) {
         takeover.await_import();
@@ -137,7 +137,7 @@ fn demand_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result<
 }
 
 fn find(all: &[Keyspace], name: &str) -> Option<Result<(), Failure>> {
-    all.iter().find(|it| it.name == name).map(demand_fit)
+    all.iter().find(|it| it.name == name).map(require_servable)
 }
 
 /// Returns whether this call has created it. 0 `replicas` are the default.
@@ -162,17 +162,17 @@ fn create(globals: &Globals, map: &Map, name: &str, replicas: u16) -> Result<boo
     }
     // Somebody else may have been faster, with other settings.
     let list = keyspace_list(&endpoints, timeout).map_err(endpoint_failure)?;
-    let fit = find(&list.keyspaces, name).ok_or_else(|| {
+    let check = find(&list.keyspaces, name).ok_or_else(|| {
         refused::keyspace(name)
             .because("it is missing, and cannot be created")
             .remedy(format!(
                 "margay keyspace create {name} --machine {MACHINE}   says why"
             ))
     })?;
-    fit.map(|()| false)
+    check.map(|()| false)
 }
 
-fn demand_fit(keyspace: &Keyspace) -> Result<(), Failure> {
+fn require_servable(keyspace: &Keyspace) -> Result<(), Failure> {
     let reason = if keyspace.machine != MACHINE {
         format!("its machine is `{}`, not `{MACHINE}`", keyspace.machine)
     } else if keyspace.groups.len() != 1 {

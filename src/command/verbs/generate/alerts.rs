@@ -32,7 +32,7 @@ pub(super) struct Alerts {
 
     /// Let each alert fire after this time, to try them [default: its own]
     #[arg(long = "for", value_name = "TIME", value_parser = argument_value::time)]
-    patience: Option<Duration>,
+    pending_time: Option<Duration>,
 }
 
 /// One rule.
@@ -77,14 +77,14 @@ impl Alerts {
     }
 
     fn rule(&self, alert: &Alert) -> Value {
-        let patience = match self.patience {
+        let delay = match self.pending_time {
             Some(time) => format!("{}ms", time.as_millis()),
             None => format!("{}m", alert.minutes),
         };
         json!({
             "alert": alert.name,
             "expr": alert.expression,
-            "for": patience,
+            "for": delay,
             "labels": { "severity": alert.severity },
             "annotations": {
                 "summary": alert.summary,

@@ -86,7 +86,7 @@ impl BackupUnits {
             schedule = schedule
         );
         let units = self.units.clone().unwrap_or_else(|| UNITS_DEFAULT.into());
-        demand_same_backups(&units.join(format!("{name}-backup.service")), &service)?;
+        require_same_backups(&units.join(format!("{name}-backup.service")), &service)?;
         for (kind, text) in [
             ("service", service + &sandbox(&paths, false)),
             ("timer", timer),
@@ -131,7 +131,7 @@ impl BackupUnits {
 }
 
 /// A unit that saves another cluster, or to another folder, is not replaced: its backups would stop unnoticed.
-fn demand_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
+fn require_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
     if fs::read_to_string(unit).is_ok_and(|old| !takes_same_backups(&old, new)) {
         return Err(Failure::new(Code::ValueRefused)
             .with("file", unit.display())

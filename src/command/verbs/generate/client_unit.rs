@@ -56,7 +56,7 @@ impl ClientCommand {
         let own = globals.tls.apply()?;
         if own.mode != Some(Mode::Off) {
             // The variables of this shell are likely to be those of an administrator.
-            if own.certificate != globals.tls.typed().certificate {
+            if own.certificate != globals.tls.explicit().certificate {
                 return Err(misused(format!(
                     "name the {noun}'s own certificate with --tls-cert and --tls-key, or say --tls off"
                 )));

@@ -12,7 +12,7 @@ const WIDTH: usize = 8;
 const HEIGHT: usize = 7;
 
 /// The nodes that the viewer has chosen.
-const CHOSEN: &str = r#"{job="$job",instance=~"$instance"}"#;
+const SELECTOR: &str = r#"{job="$job",instance=~"$instance"}"#;
 
 /// Print a dashboard for Grafana
 #[derive(Args, Debug)]
@@ -111,10 +111,13 @@ const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
 
 /// A row that is closed, since many clusters have no door.
 fn door_row(id: usize, top: usize) -> Value {
-    let panel = |(place, (title, query, legend, unit)): (usize, (&str, &str, &str, &str))| {
-        let (x, y) = (place % COLUMNS * WIDTH, top + 1 + place / COLUMNS * HEIGHT);
+    let panel = |(position, (title, query, legend, unit)): (usize, (&str, &str, &str, &str))| {
+        let (x, y) = (
+            position % COLUMNS * WIDTH,
+            top + 1 + position / COLUMNS * HEIGHT,
+        );
         json!({
-            "id": id + 1 + place, "type": "timeseries", "title": title, "datasource": source(),
+            "id": id + 1 + position, "type": "timeseries", "title": title, "datasource": source(),
             "gridPos": { "x": x, "y": y, "w": WIDTH, "h": HEIGHT },
             "fieldConfig": { "defaults": { "unit": unit, "min": 0 }, "overrides": [] },
             "targets": [{ "refId": "A", "expr": query, "legendFormat": legend }],
@@ -154,7 +157,7 @@ fn panels() -> Vec<Value> {
     }
     let width = COLUMNS * WIDTH / QUEUE_PANELS.len();
     for (column, (title, names, sum, unit)) in QUEUE_PANELS.into_iter().enumerate() {
-        let chosen = CHOSEN.replace('}', &format!(",name=~\"{names}\"}}"));
+        let chosen = SELECTOR.replace('}', &format!(",name=~\"{names}\"}}"));
         let query = format!("{sum} by (keyspace, name) ({}{chosen})", MACHINE.name);
         panels.push(json!({
             "id": panels.len() + 1, "type": "timeseries", "title": title,
@@ -177,10 +180,10 @@ fn targets(metric: &Metric) -> Vec<Value> {
         let legend = legend.join(" ") + suffix;
         json!({ "refId": id, "expr": query, "legendFormat": legend })
     };
-    let rate = |suffix: &str| format!("rate({name}{suffix}{CHOSEN}[$__rate_interval])");
+    let rate = |suffix: &str| format!("rate({name}{suffix}{SELECTOR}[$__rate_interval])");
     let quantile = |share: f64| format!("histogram_quantile({share}, {})", rate("_bucket"));
     let query = match metric.source {
-        Source::Gauge(_) => format!("{name}{CHOSEN}"),
+        Source::Gauge(_) => format!("{name}{SELECTOR}"),
         Source::Counter(_) => rate(""),
         Source::Histogram(_) => {
             return vec![

@@ -67,11 +67,11 @@ impl ProxyUnit {
             .collect();
         let files = admission.files().to_vec();
         let (for_door, for_gateway) = (self.door.words(), self.json.words());
-        demand_none(
+        reject_option(
             for_door.first().filter(|_| !self.etcd),
             "a door: add --etcd",
         )?;
-        demand_none(
+        reject_option(
             for_gateway.first().filter(|_| !self.gateway),
             "a gateway: add --gateway",
         )?;
@@ -86,7 +86,7 @@ impl ProxyUnit {
                     .iter()
                     .find(|(_, path)| path.is_some())
                     .map(|(flag, _)| (*flag).to_owned());
-                return demand_none(
+                return reject_option(
                     shared.first().or(file.as_ref()),
                     "a door: add --etcd, or --gateway",
                 )
@@ -95,7 +95,7 @@ impl ProxyUnit {
         };
         listen
             .iter()
-            .try_for_each(|it| admission.allow(*it).map(drop))?;
+            .try_for_each(|it| admission.check_listen_address(*it).map(drop))?;
         let mut words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
         let strict = "--refuse-wrong-groups".to_owned();
         words.extend((self.gateway && !words.contains(&strict)).then_some(strict));
@@ -118,8 +118,8 @@ impl ProxyUnit {
     }
 }
 
-fn demand_none(word: Option<&String>, whose: &str) -> Result<(), Failure> {
-    word.map_or(Ok(()), |word| {
-        Err(misused(format!("`{word}` is for {whose}")))
+fn reject_option(option: Option<&String>, whose: &str) -> Result<(), Failure> {
+    option.map_or(Ok(()), |option| {
+        Err(misused(format!("`{option}` is for {whose}")))
     })
 }

@@ -63,18 +63,20 @@ impl SourceChoice {
 impl Source {
     /// A file of the template, with this source in the place of the placeholder.
     pub(super) fn named_in(&self, text: &str) -> String {
-        CRATES.iter().fold(text.to_owned(), |text, (name, place)| {
-            let keys = match self {
-                Self::Repository { url, commit: None } => format!("git = \"{url}\""),
-                Self::Repository {
-                    url,
-                    commit: Some(commit),
-                } => format!("git = \"{url}\", rev = \"{commit}\""),
-                Self::Folder(folder) => format!("path = \"{folder}{place}\""),
-            };
-            let line = |keys: &str| format!("{name} = {{ {keys} }}");
-            text.replace(&line(PLACEHOLDER), &line(&keys))
-        })
+        CRATES
+            .iter()
+            .fold(text.to_owned(), |text, (name, subfolder)| {
+                let keys = match self {
+                    Self::Repository { url, commit: None } => format!("git = \"{url}\""),
+                    Self::Repository {
+                        url,
+                        commit: Some(commit),
+                    } => format!("git = \"{url}\", rev = \"{commit}\""),
+                    Self::Folder(folder) => format!("path = \"{folder}{subfolder}\""),
+                };
+                let line = |keys: &str| format!("{name} = {{ {keys} }}");
+                text.replace(&line(PLACEHOLDER), &line(&keys))
+            })
     }
 
     /// The name and text of a folder's lock file. With it, Cargo takes the versions that Margay was tested with.
@@ -129,8 +131,8 @@ fn url(text: &str) -> Result<String, String> {
 fn sources(text: &str) -> Result<String, String> {
     let folder = fs::canonicalize(text).map_err(|error| error.to_string())?;
     let folder = plain(&folder.to_string_lossy())?;
-    let has = |place| Path::new(&format!("{folder}{place}/Cargo.toml")).is_file();
-    match CRATES.iter().all(|(_, place)| has(place)) {
+    let has = |subfolder| Path::new(&format!("{folder}{subfolder}/Cargo.toml")).is_file();
+    match CRATES.iter().all(|(_, subfolder)| has(subfolder)) {
         true => Ok(folder),
         false => Err("name the top folder of Margay's sources".to_owned()),
     }

@@ -71,7 +71,7 @@ impl Systemd {
         if let Some(done) = self.backup.write(&account, console, globals)? {
             return Ok(done);
         }
-        if globals.tls.typed() != Choice::default() {
+        if globals.tls.explicit() != Choice::default() {
             let reason = "the options of TLS are for a door, a gateway or a backup; a node has the settings security.*";
             return Err(Failure::new(Code::Misused).with("reason", reason));
         }

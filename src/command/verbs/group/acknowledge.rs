@@ -1,6 +1,6 @@
 //! `margay group acknowledge`: ends the reasons in `health` that say what a replica may have lost.
 
-use crate::cluster::{Survey, demand_known, endpoint_failure, node_names};
+use crate::cluster::{ClusterSnapshot, endpoint_failure, node_names, require_known_group};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::ask;
@@ -37,23 +37,29 @@ struct Report {
 impl Acknowledge {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let (group, deadline) = (GroupId::new(self.group), globals.deadline());
-        let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
-        demand_known(group, &survey.map)?;
+        let snapshot = ClusterSnapshot::of_group(&globals.addresses(), group, deadline)?;
+        require_known_group(group, &snapshot.map)?;
         let is_lasting = |reason: &HealthReason| {
             reason.group == Some(group) && LASTING.map(Code::number).contains(&reason.code)
         };
         let mut nodes = Vec::new();
-        for (node, status) in survey.up() {
+        for (node, status) in snapshot.up() {
             if status.health.iter().any(is_lasting) {
-                ask(survey.reach(node), &GroupAcknowledge::new(group), deadline)
-                    .map_err(endpoint_failure)?;
+                ask(
+                    snapshot.contact_address(node),
+                    &GroupAcknowledge::new(group),
+                    deadline,
+                )
+                .map_err(endpoint_failure)?;
                 nodes.push(node.node);
             }
         }
-        let meant = survey.map.groups.iter().filter(|it| it.group == group);
+        let meant = snapshot.map.groups.iter().filter(|it| it.group == group);
         let members = meant.flat_map(|it| it.members.iter().copied());
-        let unreached: Vec<NodeId> = members.filter(|it| survey.status(*it).is_none()).collect();
-        let names = |nodes: &[NodeId]| node_names(&survey.map, nodes.iter().copied());
+        let unreached: Vec<NodeId> = members
+            .filter(|it| snapshot.status(*it).is_none())
+            .collect();
+        let names = |nodes: &[NodeId]| node_names(&snapshot.map, nodes.iter().copied());
         let mut text = match nodes.is_empty() {
             true => format!("group {group} has nothing to acknowledge"),
             false => format!("acknowledged for group {group} on {}", names(&nodes)),

@@ -4,7 +4,7 @@
 //! index, or an earlier sample. While they apply entries, there may be no common index for a moment, so they are asked
 //! again.
 
-use crate::cluster::Survey;
+use crate::cluster::ClusterSnapshot;
 use margay_client::operator::{Deadline, PAUSE, ask};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{Chain, ChainLink, ChainRequest, GroupStatus};
@@ -36,13 +36,13 @@ pub(super) enum Verdict {
 
 impl Chains {
     /// Asks the nodes that answer and have a replica of the group.
-    pub(super) fn of(survey: &Survey, group: GroupId, deadline: Deadline) -> Self {
+    pub(super) fn of(snapshot: &ClusterSnapshot, group: GroupId, deadline: Deadline) -> Self {
         let has_replica =
             |groups: &[GroupStatus]| groups.iter().any(|replica| replica.group == group);
-        let nodes: Vec<(NodeId, &str)> = survey
+        let nodes: Vec<(NodeId, &str)> = snapshot
             .up()
             .filter(|(_, status)| has_replica(&status.groups))
-            .map(|(node, _)| (node.node, survey.reach(node)))
+            .map(|(node, _)| (node.node, snapshot.contact_address(node)))
             .collect();
         let mut chains = Self::default();
         for _ in 0..ROUNDS_MAX {
@@ -56,8 +56,8 @@ impl Chains {
     }
 
     fn round(nodes: &[(NodeId, &str)], group: GroupId, deadline: Deadline) -> Self {
-        let chain = |(asked, (node, address)): (usize, &(NodeId, &str))| {
-            let share = deadline.share(nodes.len() - asked);
+        let chain = |(asked_count, (node, address)): (usize, &(NodeId, &str))| {
+            let share = deadline.share(nodes.len() - asked_count);
             // A replica that does not answer is left out of the comparison.
             let chain = ask(address, &ChainRequest { group }, share).ok()?;
             Some((*node, chain))

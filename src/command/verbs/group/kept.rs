@@ -1,6 +1,6 @@
 //! The entries that the machine of a group keeps. A command type whose oldest entry never changes may be a leak.
 
-use crate::cluster::{Survey, at_once};
+use crate::cluster::{ClusterSnapshot, in_parallel};
 use crate::terminal::{rough_size, table};
 use margay_client::operator::{Deadline, ask};
 use margay_types::{GroupId, NodeId};
@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 
 /// What the replica of each node keeps. Nodes of older versions do not tell.
 #[derive(Debug, Default)]
-pub(super) struct Kept(pub(super) BTreeMap<NodeId, KeptReport>);
+pub(super) struct KeptReports(pub(super) BTreeMap<NodeId, KeptReport>);
 
 /// The live entries of a group, for programs.
 #[derive(Debug, Serialize)]
-pub(super) struct Live {
+pub(super) struct LiveEntries {
     /// The node whose replica has counted them, and the last entry that it had applied.
     node: u16,
     index: u64,
@@ -34,25 +34,27 @@ struct Command {
     oldest_version: u32,
 }
 
-impl Kept {
+impl KeptReports {
     /// Asks the nodes that answer and have a replica of the group.
-    pub(super) fn of(survey: &Survey, group: GroupId, deadline: Deadline) -> Self {
-        let nodes = survey
+    pub(super) fn of(snapshot: &ClusterSnapshot, group: GroupId, deadline: Deadline) -> Self {
+        let nodes = snapshot
             .up()
             .filter(|(_, it)| it.groups.iter().any(|it| it.group == group));
-        let nodes: Vec<(NodeId, &str)> = nodes.map(|(it, _)| (it.node, survey.reach(it))).collect();
-        let asked = KeptRequest::new(group, Vec::new());
-        let told = at_once(&nodes, |(node, address)| {
-            Some((*node, ask(address, &asked, deadline).ok()?))
+        let nodes: Vec<(NodeId, &str)> = nodes
+            .map(|(it, _)| (it.node, snapshot.contact_address(it)))
+            .collect();
+        let request = KeptRequest::new(group, Vec::new());
+        let reports = in_parallel(&nodes, |(node, address)| {
+            Some((*node, ask(address, &request, deadline).ok()?))
         });
-        Self(told.into_iter().flatten().collect())
+        Self(reports.into_iter().flatten().collect())
     }
 
     /// According to the member that has come furthest. `None` if the machine cannot keep entries.
-    pub(super) fn live(&self, members: impl Iterator<Item = NodeId>) -> Option<Live> {
-        let told = members.filter_map(|node| Some((node, self.0.get(&node)?)));
-        let told = told.filter(|(_, it)| it.live.is_some());
-        let (node, best) = told.max_by_key(|(_, it)| (!it.is_stopped, it.applied))?;
+    pub(super) fn live(&self, members: impl Iterator<Item = NodeId>) -> Option<LiveEntries> {
+        let reports = members.filter_map(|node| Some((node, self.0.get(&node)?)));
+        let reports = reports.filter(|(_, it)| it.live.is_some());
+        let (node, best) = reports.max_by_key(|(_, it)| (!it.is_stopped, it.applied))?;
         let commands = best.live.iter().flatten().map(|it| Command {
             operation: it.operation,
             entries: it.count,
@@ -61,7 +63,7 @@ impl Kept {
             oldest_version: it.oldest_version,
         });
         let commands: Vec<Command> = commands.collect();
-        Some(Live {
+        Some(LiveEntries {
             node: node.number(),
             index: best.applied.number(),
             entries: commands.iter().map(|it| it.entries).sum(),
@@ -71,7 +73,7 @@ impl Kept {
     }
 }
 
-impl Live {
+impl LiveEntries {
     pub(super) fn text(&self) -> String {
         let (entries, size, index) = (self.entries, rough_size(self.bytes), self.index);
         let head = format!("live entries {entries}   {size}   at index {index}");

@@ -9,7 +9,9 @@ mod show;
 mod skip;
 mod transfer;
 
-use crate::cluster::{GroupOverview, GroupSummary, Survey, UNTOLD, keyspaces, leader_cell};
+use crate::cluster::{
+    ClusterSnapshot, GroupOverview, GroupSummary, UNKNOWN_CELL, keyspaces, leader_cell,
+};
 use crate::terminal::{Console, Globals, Outcome, argument_value, table};
 use clap::{Args, Subcommand};
 use margay_engine::codes::{Exit, Failure};
@@ -82,40 +84,42 @@ impl Group {
 
 impl List {
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let survey = Survey::ask(globals)?;
-        console.result(&self.report(&survey)?, text);
+        let snapshot = ClusterSnapshot::ask(globals)?;
+        console.result(&self.report(&snapshot)?, text);
         Ok(Exit::Done)
     }
 
-    fn report(&self, survey: &Survey) -> Result<Report, Failure> {
+    fn report(&self, snapshot: &ClusterSnapshot) -> Result<Report, Failure> {
         if let Some(keyspace) = &self.keyspace {
-            keyspaces::named(&survey.map.keyspaces, keyspace)?;
+            keyspaces::named(&snapshot.map.keyspaces, keyspace)?;
         }
         let is_meant = |group: &GroupOverview<'_>| match &self.keyspace {
             Some(keyspace) => group.keyspace == keyspace,
             None => true,
         };
-        let groups = GroupOverview::all(survey);
+        let groups = GroupOverview::all(snapshot);
         let meant = groups.iter().filter(|group| is_meant(group));
         Ok(Report {
-            cluster: survey.map.cluster.to_string(),
-            groups: meant.map(|group| ReportGroup::new(survey, group)).collect(),
+            cluster: snapshot.map.cluster.to_string(),
+            groups: meant
+                .map(|group| ReportGroup::new(snapshot, group))
+                .collect(),
         })
     }
 }
 
 impl ReportGroup {
-    fn new(survey: &Survey, group: &GroupOverview<'_>) -> Self {
+    fn new(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Self {
         let members = group.members.iter();
         let lags = members.clone().filter_map(|member| member.lag_entries);
         Self {
-            summary: GroupSummary::new(survey, group),
+            summary: GroupSummary::new(snapshot, group),
             lag_entries: lags.max().unwrap_or_default(),
             voters: group.voters().count(),
             voters_present: group.voters_present().count(),
             shard: group
                 .leader
-                .and_then(|it| survey.map.node(it))
+                .and_then(|it| snapshot.map.node(it))
                 .map(|it| it.shard_of(group.group).number()),
             members: members.map(|member| member.node.number()).collect(),
         }
@@ -132,11 +136,11 @@ fn text(report: &Report) -> String {
 
 fn row(group: &ReportGroup) -> Vec<String> {
     let summary = &group.summary;
-    let told = |text: &str| if text.is_empty() { UNTOLD } else { text }.to_owned();
+    let cell = |text: &str| if text.is_empty() { UNKNOWN_CELL } else { text }.to_owned();
     vec![
         summary.group.to_string(),
-        told(&summary.keyspace),
-        told(&summary.machine),
+        cell(&summary.keyspace),
+        cell(&summary.machine),
         summary.state.to_owned(),
         leader_cell(summary.leader, summary.leader_address.as_deref()),
         summary.term.to_string(),
@@ -144,25 +148,27 @@ fn row(group: &ReportGroup) -> Vec<String> {
         group.lag_entries.to_string(),
         format!("{} of {}", group.voters_present, group.voters),
         summary.sessions.to_string(),
-        group.shard.map_or(UNTOLD.to_owned(), |it| it.to_string()),
+        group
+            .shard
+            .map_or(UNKNOWN_CELL.to_owned(), |it| it.to_string()),
     ]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::samples::{ONE, TWO, group, keyspace, survey, up};
+    use crate::cluster::samples::{ONE, TWO, group, keyspace, snapshot, up};
     use margay_wire::admin::ReplicaRole;
 
-    fn sample() -> Survey {
+    fn sample() -> ClusterSnapshot {
         let groups = |role, applied| vec![group(0, role, 9, 9), group(1, role, 7, applied)];
-        let mut survey = survey(
+        let mut snapshot = snapshot(
             &[0, 1],
             up(ONE, groups(ReplicaRole::Leader, 7)),
             up(TWO, groups(ReplicaRole::Follower, 4)),
         );
-        survey.map.keyspaces.push(keyspace("orders", &[1]));
-        survey
+        snapshot.map.keyspaces.push(keyspace("orders", &[1]));
+        snapshot
     }
 
     fn listed(keyspace: Option<&str>) -> Result<Report, Failure> {

@@ -1,6 +1,6 @@
 //! `margay group move` and `margay group rebalance`: replicas go to other nodes.
 
-use crate::cluster::changes::{Errand, Pace};
+use crate::cluster::changes::{ChangeJob, ChangeOptions};
 use crate::cluster::{NamedNode, Warning, node_name, read_map};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
@@ -23,17 +23,17 @@ pub(super) struct Move {
     to: NamedNode,
 
     #[command(flatten)]
-    pace: Pace,
+    change_options: ChangeOptions,
 }
 
 impl Move {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let (map, group) = (read_map(globals)?, GroupId::new(self.group));
         let (from, to) = (self.from.resolve(&map)?.node, self.to.resolve(&map)?.node);
-        let errand = Errand {
+        let job = ChangeJob {
             order: Order::Move { group, from, to },
             cause: Cause::Move(group),
-            done: format!(
+            done_text: format!(
                 "group {group} has a replica on {}, and none on {}",
                 node_name(&map, to),
                 node_name(&map, from)
@@ -43,7 +43,7 @@ impl Move {
                 "If you meant the other way: margay group move {group} --from {to} --to {from}"
             )),
         };
-        errand.carry_out(console, globals, self.pace)
+        job.run(console, globals, self.change_options)
     }
 }
 
@@ -55,24 +55,24 @@ pub(super) struct Rebalance {
     apply: bool,
 
     #[command(flatten)]
-    pace: Pace,
+    change_options: ChangeOptions,
 }
 
 impl Rebalance {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let errand = Errand {
+        let job = ChangeJob {
             order: Order::Rebalance,
             cause: Cause::Rebalance,
-            done: "the groups whose nodes all answer are spread evenly".to_owned(),
+            done_text: "the groups whose nodes all answer are spread evenly".to_owned(),
             advice: None,
         };
-        let pace = Pace {
+        let options = ChangeOptions {
             dry_run: !self.apply,
-            ..self.pace
+            ..self.change_options
         };
-        let exit = errand.carry_out(console, globals, pace)?;
+        let exit = job.run(console, globals, options)?;
         Warning::print_shortages(console, globals);
-        if !self.apply && !self.pace.dry_run {
+        if !self.apply && !self.change_options.dry_run {
             console
                 .note("margay group rebalance --apply   carries out the moves, if there are any");
         }

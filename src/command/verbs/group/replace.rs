@@ -1,6 +1,6 @@
 //! `margay group replace`: gives a node a new replica of a group in the place of the one that it has.
 
-use crate::cluster::{NamedNode, Patience, ReplicaPlace, node_at, read_map};
+use crate::cluster::{NamedNode, ReplaceTarget, ReplaceTimeouts, node_at, read_map};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -47,14 +47,14 @@ impl Replace {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let map = &read_map(globals)?;
         let node = self.node.resolve_or(map, Code::Refused)?;
-        let place = ReplicaPlace {
+        let target = ReplaceTarget {
             globals,
             map,
             group: GroupId::new(self.group),
             node: node.node,
         };
         let replica = self.replica.map(ReplicaNumber::new);
-        let (state, old, new) = match place.plan(replica)? {
+        let (state, old, new) = match target.plan(replica)? {
             Replacement::Possible { old, new } => ("possible", Some(old), Some(new)),
             Replacement::UnderWay { old, new, .. } => ("under-way", Some(old), Some(new)),
             Replacement::Done { replica } => ("done", None, Some(replica)),
@@ -62,11 +62,11 @@ impl Replace {
         };
         let (state, old, new) = match old.filter(|_| !self.dry_run) {
             Some(old) => {
-                let patience = Patience {
-                    whole: Deadline::after(globals.timeout.unwrap_or(Duration::MAX)),
-                    birth: Duration::MAX,
+                let timeouts = ReplaceTimeouts {
+                    overall: Deadline::after(globals.timeout.unwrap_or(Duration::MAX)),
+                    creation: Duration::MAX,
                 };
-                let new = place.replace(old, patience, &|step| console.note(step))?;
+                let new = target.replace(old, timeouts, &|step| console.note(step))?;
                 ("done", None, Some(new))
             }
             None => (state, old, new),

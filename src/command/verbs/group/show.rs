@@ -2,10 +2,10 @@
 //! and whether all computed the same. For a machine that keeps entries: how many live.
 
 use super::effect_chains::{Chains, Verdict};
-use super::kept::{Kept, Live};
+use super::kept::{KeptReports, LiveEntries};
 use crate::cluster::{
-    GroupOverview, GroupSummary, MemberOverview, Reason, Survey, UNTOLD, demand_known, member_word,
-    node_at, reasons, rows,
+    ClusterSnapshot, GroupOverview, GroupSummary, MemberOverview, Reason, UNKNOWN_CELL,
+    member_label, node_at, reasons, require_known_group, rows,
 };
 use crate::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
@@ -35,7 +35,7 @@ struct Report {
     /// The index at which they were compared.
     chains_index: Option<u64>,
     /// The entries that its machine keeps; null if it cannot keep any, or no node tells.
-    live: Option<Live>,
+    live: Option<LiveEntries>,
     reasons: Vec<Reason>,
 }
 
@@ -77,11 +77,11 @@ impl Show {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = globals.deadline();
         let group = GroupId::new(self.group);
-        let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
-        demand_known(group, &survey.map)?;
-        let kept = Kept::of(&survey, group, deadline.share(2));
-        let chains = Chains::of(&survey, group, deadline);
-        console.result(&Report::new(&survey, group, &chains, &kept), text);
+        let snapshot = ClusterSnapshot::of_group(&globals.addresses(), group, deadline)?;
+        require_known_group(group, &snapshot.map)?;
+        let kept = KeptReports::of(&snapshot, group, deadline.share(2));
+        let chains = Chains::of(&snapshot, group, deadline);
+        console.result(&Report::new(&snapshot, group, &chains, &kept), text);
         Ok(Exit::Done)
     }
 }
@@ -89,79 +89,84 @@ impl Show {
 impl Report {
     /// # Panics
     /// When the map does not contain the group. The caller has checked that it does.
-    fn new(survey: &Survey, group: GroupId, chains: &Chains, kept: &Kept) -> Self {
-        let groups = GroupOverview::all(survey);
+    fn new(
+        snapshot: &ClusterSnapshot,
+        group: GroupId,
+        chains: &Chains,
+        kept: &KeptReports,
+    ) -> Self {
+        let groups = GroupOverview::all(snapshot);
         let found = groups.iter().find(|known| known.group == group);
         let found = found.expect("the group is in the map");
         let members = found.members.iter();
-        let members = members.map(|member| Member::new(survey, found, member, chains, kept));
+        let members = members.map(|member| Member::new(snapshot, found, member, chains, kept));
         let (chains_agree, chains_index) = match chains.verdict() {
             Verdict::Agree { index } => (Some(true), Some(index.number())),
             Verdict::Differ { index } => (Some(false), Some(index.number())),
             Verdict::NotCompared => (None, None),
         };
         Self {
-            cluster: survey.map.cluster.to_string(),
-            summary: GroupSummary::new(survey, found),
+            cluster: snapshot.map.cluster.to_string(),
+            summary: GroupSummary::new(snapshot, found),
             members: members.collect(),
             chains_agree,
             chains_index,
             live: kept.live(found.members.iter().map(|it| it.node)),
-            reasons: reasons_of(survey, found),
+            reasons: reasons_of(snapshot, found),
         }
     }
 }
 
 /// The problems of the group, and of the nodes that have a member of it.
-fn reasons_of(survey: &Survey, group: &GroupOverview<'_>) -> Vec<Reason> {
-    let nodes = group.members.iter().map(|it| survey.address(it.node));
+fn reasons_of(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Vec<Reason> {
+    let nodes = group.members.iter().map(|it| snapshot.address(it.node));
     let nodes: Vec<String> = nodes.collect();
     let is_of_it = |reason: &Reason| match (&reason.group, &reason.node) {
         (Some(number), _) => *number == group.group.number(),
         (None, Some(node)) => nodes.contains(node),
         (None, None) => false,
     };
-    let mut reasons = reasons(survey, std::slice::from_ref(group));
+    let mut reasons = reasons(snapshot, std::slice::from_ref(group));
     reasons.retain(is_of_it);
     reasons
 }
 
 impl Member {
     fn new(
-        survey: &Survey,
+        snapshot: &ClusterSnapshot,
         group: &GroupOverview<'_>,
         member: &MemberOverview<'_>,
         chains: &Chains,
-        kept: &Kept,
+        kept: &KeptReports,
     ) -> Self {
-        let told = member.told;
+        let status = member.status;
         let is_leader = group.leader == Some(member.node);
         // For the leader itself, this is the durable index of its own log.
-        let own = told.filter(|_| is_leader).map(|own| own.durable);
+        let own = status.filter(|_| is_leader).map(|own| own.durable);
         let chain = chains.applied(member.node);
-        let kept = told.and(kept.0.get(&member.node));
+        let kept = status.and(kept.0.get(&member.node));
         Self {
             replica: member.replica.map(|replica| replica.number()),
             node: member.node.number(),
-            address: survey.address(member.node),
-            member_type: member_word(member.member_type),
-            role: match told {
-                Some(told) => role_word(told.role),
-                None if survey.status(member.node).is_some() => "missing",
+            address: snapshot.address(member.node),
+            member_type: member_label(member.member_type),
+            role: match status {
+                Some(status) => role_label(status.role),
+                None if snapshot.status(member.node).is_some() => "missing",
                 None => "down",
             },
-            term: told.map(|told| told.term.number()),
-            commit: told.map(|told| told.commit.number()),
-            applied: told.map(|told| told.applied.number()),
+            term: status.map(|status| status.term.number()),
+            commit: status.map(|status| status.commit.number()),
+            applied: status.map(|status| status.applied.number()),
             lag_entries: member.lag_entries,
-            last: told.map(|told| told.last.number()),
-            durable: told.map(|told| told.durable.number()),
+            last: status.map(|status| status.last.number()),
+            durable: status.map(|status| status.durable.number()),
             match_index: member.match_index.or(own).map(|index| index.number()),
-            checkpoint: told.map(|told| told.checkpoint.number()),
+            checkpoint: status.map(|status| status.checkpoint.number()),
             silent_ms: member.silent_ms,
             chain_index: chain.map(|link| link.index.number()),
             chain: chain.map(|link| hexadecimal(&link.hash)),
-            stopped: told.and_then(|told: &GroupStatus| told.stopped.clone()),
+            stopped: status.and_then(|status: &GroupStatus| status.stopped.clone()),
             rebuilding_at: kept.and_then(|it| it.rebuilding_at),
             lost_entries: kept.map(|it| it.lost.clone()).unwrap_or_default(),
             log_written_bytes: kept.map(|it| it.written_bytes),
@@ -170,7 +175,7 @@ impl Member {
     }
 }
 
-const fn role_word(role: ReplicaRole) -> &'static str {
+const fn role_label(role: ReplicaRole) -> &'static str {
     match role {
         ReplicaRole::Inactive => "inactive",
         ReplicaRole::Passive => "passive",
@@ -206,7 +211,7 @@ fn text(report: &Report) -> String {
         table(&header, report.members.iter().map(row)),
         chains_line(report),
     ];
-    lines.extend(report.live.as_ref().map(Live::text));
+    lines.extend(report.live.as_ref().map(LiveEntries::text));
     for member in &report.members {
         let node = node_at(NodeId::new(member.node), &member.address);
         if let Some(stopped) = &member.stopped {
@@ -248,28 +253,28 @@ fn headline(report: &GroupSummary) -> String {
 }
 
 fn row(member: &Member) -> Vec<String> {
-    fn told<T: ToString>(value: Option<T>) -> String {
-        value.map_or(UNTOLD.to_owned(), |value| value.to_string())
+    fn cell<T: ToString>(value: Option<T>) -> String {
+        value.map_or(UNKNOWN_CELL.to_owned(), |value| value.to_string())
     }
     let chain = member.chain.as_ref().and_then(|hash| hash.get(..8));
     vec![
-        told(member.replica),
+        cell(member.replica),
         member.node.to_string(),
         member.address.clone(),
         member.member_type.to_owned(),
         member.role.to_owned(),
-        told(member.term),
-        told(member.last),
-        told(member.match_index),
-        told(member.commit),
-        told(member.applied),
-        told(member.checkpoint),
-        told(
+        cell(member.term),
+        cell(member.last),
+        cell(member.match_index),
+        cell(member.commit),
+        cell(member.applied),
+        cell(member.checkpoint),
+        cell(
             member
                 .silent_ms
                 .map(|silent| format!("{} ago", time(silent))),
         ),
-        told(
+        cell(
             chain
                 .zip(member.chain_index)
                 .map(|(hash, index)| format!("{hash}.. at {index}")),
@@ -278,12 +283,15 @@ fn row(member: &Member) -> Vec<String> {
 }
 
 fn chains_line(report: &Report) -> String {
-    let told = report
+    let chain_count = report
         .members
         .iter()
         .filter(|it| it.chain.is_some())
         .count();
-    let of = format!("{told} of {}", counted(report.members.len(), "replica"));
+    let of = format!(
+        "{chain_count} of {}",
+        counted(report.members.len(), "replica")
+    );
     match (report.chains_agree, report.chains_index) {
         (Some(true), Some(index)) => format!("effect chains of {of} agree at index {index}"),
         (Some(false), Some(index)) => format!(
@@ -291,7 +299,7 @@ fn chains_line(report: &Report) -> String {
             Code::ReplicaDiverged,
             Code::ReplicaDiverged.title()
         ),
-        _ if told < 2 => format!("effect chains of {of}: nothing to compare"),
+        _ if chain_count < 2 => format!("effect chains of {of}: nothing to compare"),
         _ => format!("effect chains of {of}: no common index at the moment, try again"),
     }
 }

@@ -1,7 +1,7 @@
 //! Tests how a group is shown to people and to programs.
 
 use super::*;
-use crate::cluster::samples::{ONE, Seen, TWO, down, group, keyspace, map, survey, up};
+use crate::cluster::samples::{NodeAnswer, ONE, TWO, down, group, keyspace, map, snapshot, up};
 use margay_engine::codes::Exit;
 use margay_wire::admin::{KeptReport, LiveCommands};
 
@@ -12,14 +12,14 @@ fn leader() -> GroupStatus {
     replica
 }
 
-fn report(other: Seen) -> Report {
-    let mut survey = survey(&[0, 1], up(ONE, vec![leader()]), other);
-    survey.map.keyspaces.push(keyspace("orders", &[1]));
+fn report(other: NodeAnswer) -> Report {
+    let mut snapshot = snapshot(&[0, 1], up(ONE, vec![leader()]), other);
+    snapshot.map.keyspaces.push(keyspace("orders", &[1]));
     Report::new(
-        &survey,
+        &snapshot,
         GroupId::new(1),
         &Chains::default(),
-        &Kept::default(),
+        &KeptReports::default(),
     )
 }
 
@@ -82,7 +82,7 @@ fn what_is_wrong_with_other_groups_is_not_shown() {
 
 #[test]
 fn a_group_that_does_not_exist_is_refused_with_those_that_do() {
-    let failure = demand_known(GroupId::new(99), &map(&[0, 1])).unwrap_err();
+    let failure = require_known_group(GroupId::new(99), &map(&[0, 1])).unwrap_err();
     assert_eq!(failure.exit(), Exit::Refused);
     let text = failure.to_string();
     assert!(text.contains("99") && text.contains("0 to 1"), "{text}");
@@ -110,11 +110,11 @@ fn live_entries_are_those_of_the_furthest_member_and_a_rebuild_is_no_stop() {
     };
     let mut rebuilding = told(6, 1);
     rebuilding.rebuilding_at = Some(Index::new(4));
-    let kept = Kept([(ONE, told(9, 2)), (TWO, rebuilding)].into());
+    let kept = KeptReports([(ONE, told(9, 2)), (TWO, rebuilding)].into());
     let follower = group(1, ReplicaRole::Follower, 7, 6);
-    let survey = survey(&[1], up(ONE, vec![leader()]), up(TWO, vec![follower]));
+    let snapshot = snapshot(&[1], up(ONE, vec![leader()]), up(TWO, vec![follower]));
     let text = text(&Report::new(
-        &survey,
+        &snapshot,
         GroupId::new(1),
         &Chains::default(),
         &kept,

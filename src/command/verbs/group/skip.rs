@@ -1,7 +1,7 @@
 //! `margay group skip`: skips the callback that stops a group's machine on all nodes.
 
-use super::kept::Kept;
-use crate::cluster::{Survey, ask_leader, demand_known, node_name, read_map};
+use super::kept::KeptReports;
+use crate::cluster::{ClusterSnapshot, ask_leader, node_name, read_map, require_known_group};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::operator::PAUSE;
@@ -48,14 +48,14 @@ impl Skip {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = globals.deadline();
         let (map, group) = (read_map(globals)?, GroupId::new(self.group));
-        demand_known(group, &map)?;
+        require_known_group(group, &map)?;
         let ask = |callback, intent| {
-            let asked = GroupSkip {
+            let request = GroupSkip {
                 group,
                 callback,
                 intent,
             };
-            ask_leader(globals, &map, group, &asked, globals.deadline())
+            ask_leader(globals, &map, group, &request, globals.deadline())
         };
         let plan = || self.with_rebuilds(ask((Index::ZERO, 0), Intent::Plan)?, globals);
         let mut state = plan()?;
@@ -103,9 +103,9 @@ impl Skip {
             && unsure.is_empty()
         {
             let (group, deadline) = (GroupId::new(self.group), globals.deadline());
-            let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
-            let told = Kept::of(&survey, group, deadline).0.into_iter();
-            let rebuilt = told.filter(|(_, it)| it.rebuilding_at.is_some() && !it.is_stopped);
+            let snapshot = ClusterSnapshot::of_group(&globals.addresses(), group, deadline)?;
+            let reports = KeptReports::of(&snapshot, group, deadline).0.into_iter();
+            let rebuilt = reports.filter(|(_, it)| it.rebuilding_at.is_some() && !it.is_stopped);
             unsure.extend(rebuilt.map(|(node, _)| node));
         }
         Ok(state)

@@ -43,14 +43,14 @@ impl Transfer {
             true => Intent::Plan,
             false => Intent::Begin,
         };
-        let asked = GroupTransfer::new(group, to.node, intent);
+        let request = GroupTransfer::new(group, to.node, intent);
         let refused = |reason: &str| {
             refused::group(group)
                 .with("node", &name)
                 .because(reason)
                 .remedy(format!("margay group show {group}   lists the voters"))
         };
-        let (state, text) = match ask_leader(globals, map, group, &asked, globals.deadline())? {
+        let (state, text) = match ask_leader(globals, map, group, &request, globals.deadline())? {
             Transferred::Done => ("done", format!("{name} leads group {group}")),
             Transferred::Possible(leader) => {
                 let leader = node_name(map, leader);

@@ -1,9 +1,9 @@
 //! Reads a data directory as it is: the node's manifest, the logs that it lists, and the manifests of the logs.
 
-use super::footprint::Footprint;
+use super::file_states::FileStates;
 use super::read_only_disk::{ReadOnlyDisk, run};
-use super::refusal::{changing, demand_readable, in_use, newer, no_node, one_log, unreadable};
-use crate::local::data_directory::{MANIFEST_FILES, demand_formatted, failed};
+use super::refusal::{changing, in_use, newer, no_node, one_log, require_readable, unreadable};
+use crate::local::data_directory::{MANIFEST_FILES, failed, require_formatted};
 use crate::terminal::Console;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::Disk;
@@ -32,7 +32,7 @@ pub(super) struct DataDirectory {
     /// Ids of logs that exist but are not listed.
     pub(super) unlisted: Vec<u32>,
     /// The state of the files before they were read.
-    footprint: Footprint,
+    file_states: FileStates,
 }
 
 /// A log of the directory.
@@ -56,7 +56,7 @@ pub(super) struct FoundManifest<T> {
     /// The counter of the valid copy; 0 if there is none.
     pub(super) counter: u64,
     /// The content of the valid copy, or why neither can be used.
-    pub(super) said: Result<T, ManifestError>,
+    pub(super) content: Result<T, ManifestError>,
 }
 
 impl DataDirectory {
@@ -65,7 +65,7 @@ impl DataDirectory {
     /// # Errors
     /// When a server uses it, it does not belong to a node, or it cannot be read.
     pub(super) fn open(path: PathBuf, console: &Console) -> Result<Self, Failure> {
-        if let Some(foreign) = demand_node(&path)? {
+        if let Some(foreign) = require_node(&path)? {
             console.note(&foreign);
         }
         let disk = ReadOnlyDisk::default();
@@ -77,21 +77,21 @@ impl DataDirectory {
                 path.display()
             )),
         }
-        let mut footprint = Footprint::default();
-        footprint.add(&disk, &path);
+        let mut file_states = FileStates::default();
+        file_states.add(&disk, &path);
         let node = read_manifest(&disk, &path, ManifestKind::Node, NodeManifest::parse)?;
         let parse = |body: &[u8]| KeptNodes::decode(body).ok_or(ManifestError::Body);
         let has_nodes = NODES_FILE_NAMES.iter().any(|name| path.join(name).exists());
         let nodes = has_nodes
             .then(|| read_manifest(&disk, &path, ManifestKind::Nodes, parse))
             .transpose()?;
-        let there = log_ids(&disk, &path)?;
-        let listed = listed(&node, &there);
+        let existing = log_ids(&disk, &path)?;
+        let listed = listed(&node, &existing);
         let is_unlisted = |id: &u32| listed.iter().all(|(listed, _)| listed != id);
-        let unlisted = there.into_iter().filter(is_unlisted).collect();
+        let unlisted = existing.into_iter().filter(is_unlisted).collect();
         let logs = listed.into_iter().map(|(id, epoch)| {
             let log = log_directory(&path, id);
-            footprint.add(&disk, &log);
+            file_states.add(&disk, &log);
             let manifest = read_manifest(&disk, &log, ManifestKind::Log, LogManifest::parse)?;
             Ok(LogDirectory {
                 id,
@@ -108,7 +108,7 @@ impl DataDirectory {
             nodes,
             logs,
             unlisted,
-            footprint,
+            file_states,
         })
     }
 
@@ -116,11 +116,11 @@ impl DataDirectory {
     ///
     /// # Errors
     /// When a server uses it now, or has changed it.
-    pub(super) fn demand_unused(&self) -> Result<(), Failure> {
+    pub(super) fn require_unused(&self) -> Result<(), Failure> {
         match DirectoryLock::holder_of(&self.path) {
             Ok(Some(process)) => Err(in_use(&self.path, &process)),
             // `open` has already reported that the lock cannot be checked.
-            Ok(None) | Err(_) => match self.footprint.first_change() {
+            Ok(None) | Err(_) => match self.file_states.first_change() {
                 Some(changed) => Err(changing(&self.path, changed)),
                 None => Ok(()),
             },
@@ -130,25 +130,25 @@ impl DataDirectory {
     /// Whether the node belongs to no cluster yet.
     pub(super) fn is_blank(&self) -> bool {
         self.node
-            .said
+            .content
             .as_ref()
             .is_ok_and(|node| node.cluster.is_zero())
     }
 
     /// The node's copy of the table of nodes, if it has a usable one.
     pub(super) fn kept_nodes(&self) -> Option<&KeptNodes> {
-        self.nodes.as_ref()?.said.as_ref().ok()
+        self.nodes.as_ref()?.content.as_ref().ok()
     }
 
     /// Why the node is gone, if it has written that down.
     pub(super) fn end(&self) -> Option<NodeEnd> {
-        let own = self.node.said.as_ref().ok()?;
+        let own = self.node.content.as_ref().ok()?;
         self.kept_nodes()?.end_of(own.incarnation)
     }
 
     /// Whether the node is the only one of its cluster.
     pub(super) fn is_alone(&self) -> bool {
-        self.node.said.as_ref().is_ok_and(|node| {
+        self.node.content.as_ref().is_ok_and(|node| {
             let kept = self.kept_nodes();
             let has_peers = kept.and_then(|kept| kept.has_peers(node.incarnation));
             has_peers.map_or(node.is_sole_founder(), |has_peers| !has_peers)
@@ -157,7 +157,7 @@ impl DataDirectory {
 
     /// The first line of the output: `data/n1   node 2 of cluster prod 9f3c-11d0`.
     pub(super) fn title(&self) -> String {
-        let who = match &self.node.said {
+        let who = match &self.node.content {
             Ok(node) if node.cluster.is_zero() => {
                 format!(
                     "node incarnation {}, not in a cluster yet",
@@ -177,7 +177,7 @@ impl DataDirectory {
 impl DataDirectory {
     /// Notes about missing and unlisted logs.
     pub(super) fn notes(&self) -> Vec<String> {
-        let none = match (&self.node.said, self.logs.is_empty()) {
+        let none = match (&self.node.content, self.logs.is_empty()) {
             (Ok(_), true) => {
                 Some("no log yet: the node was formatted and never started".to_owned())
             }
@@ -187,7 +187,7 @@ impl DataDirectory {
         let unlisted = self.unlisted.iter().map(|id| {
             format!("log {id} exists, but is not listed: an interrupted start left it behind")
         });
-        let nodes = self.nodes.as_ref().and_then(|nodes| match nodes.said {
+        let nodes = self.nodes.as_ref().and_then(|nodes| match nodes.content {
             Ok(_) if nodes.agree => None,
             Ok(_) => Some("nodes.a and nodes.b differ: a start writes the newer one to both"),
             Err(_) => Some("nodes.a and nodes.b are damaged: a running node gets them again"),
@@ -198,8 +198,8 @@ impl DataDirectory {
 }
 
 /// Makes the same checks as a start, with error texts for users who only want to look.
-fn demand_node(path: &Path) -> Result<Option<String>, Failure> {
-    let failure = match demand_formatted(path) {
+fn require_node(path: &Path) -> Result<Option<String>, Failure> {
+    let failure = match require_formatted(path) {
         Err(failure) => failure,
         found => return found,
     };
@@ -223,7 +223,7 @@ fn read_manifest<T>(
     parse: impl Fn(&[u8]) -> Result<T, ManifestError>,
 ) -> Result<FoundManifest<T>, Failure> {
     let copies = run(read_copies(disk, directory, kind));
-    demand_readable(disk)?;
+    require_readable(disk)?;
     let copies = copies.map_err(|error| unreadable(directory, &error))?;
     let [first, second] = &copies;
     let chosen = choose(first.copy.clone(), second.copy.clone());
@@ -235,7 +235,7 @@ fn read_manifest<T>(
         Err(_) => (false, 0),
     };
     Ok(FoundManifest {
-        said: chosen.and_then(|chosen| parse(&chosen.copy.body)),
+        content: chosen.and_then(|chosen| parse(&chosen.copy.body)),
         copies,
         agree,
         counter,
@@ -253,13 +253,13 @@ fn log_ids(disk: &ReadOnlyDisk, path: &Path) -> Result<Vec<u32>, Failure> {
 }
 
 /// The logs to read, each with the placement for which it was created.
-fn listed(node: &FoundManifest<NodeManifest>, there: &[u32]) -> Vec<(u32, Option<u64>)> {
-    match &node.said {
+fn listed(node: &FoundManifest<NodeManifest>, existing: &[u32]) -> Vec<(u32, Option<u64>)> {
+    match &node.content {
         Ok(node) => {
             let logs = node.logs.iter();
             logs.map(|log| (log.id, Some(log.placement_epoch)))
                 .collect()
         }
-        Err(_) => there.iter().map(|id| (*id, None)).collect(),
+        Err(_) => existing.iter().map(|id| (*id, None)).collect(),
     }
 }

@@ -4,11 +4,11 @@
 //! those that a start would cut, are marked in their place. `inspect verify` says whether they matter.
 
 use super::data_directory::{DataDirectory, LogDirectory};
-use super::log_page::{BatchRow, LogHead, Page, RecordRow, Selection};
-use super::manifest_view::{neither, unusable};
-use super::place::Place;
+use super::data_option::DataOption;
+use super::log_printer::{BatchRow, LogHead, LogPrinter, RecordRow, Selection};
+use super::manifest_view::{no_usable_copy_text, unusable};
 use super::read_only_disk::run;
-use super::refusal::{demand_readable, unreadable};
+use super::refusal::{require_readable, unreadable};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Exit, Failure};
@@ -23,7 +23,7 @@ use std::io::{self, BufWriter, Write, stderr, stdout};
 #[derive(Args, Debug)]
 pub(super) struct Log {
     #[command(flatten)]
-    place: Place,
+    data_option: DataOption,
 
     /// Show only the records of this group
     #[arg(long, value_name = "ID")]
@@ -39,20 +39,20 @@ pub(super) struct Log {
 }
 
 /// Why the output ends early.
-enum Broken {
+enum PrintError {
     /// The log could not be read.
     Failure(Failure),
     /// The output could not be written.
     Output(io::Error),
 }
 
-impl From<Failure> for Broken {
+impl From<Failure> for PrintError {
     fn from(failure: Failure) -> Self {
         Self::Failure(failure)
     }
 }
 
-impl From<io::Error> for Broken {
+impl From<io::Error> for PrintError {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
     }
@@ -63,17 +63,17 @@ impl Log {
         if let (Some(from), Some(to)) = (self.from, self.to)
             && from > to
         {
-            return Ok(console.misused(&format!("--from {from} is greater than --to {to}")));
+            return Ok(console.usage_error(&format!("--from {from} is greater than --to {to}")));
         }
-        let found = self.place.open(console, globals)?;
+        let found = self.data_option.open(console, globals)?;
         match self.print(console, &found) {
             Ok(exit) => Ok(exit),
-            Err(Broken::Failure(failure)) => Err(failure),
+            Err(PrintError::Failure(failure)) => Err(failure),
             // A reader that closed the pipe does not want more.
-            Err(Broken::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+            Err(PrintError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 Ok(Exit::Done)
             }
-            Err(Broken::Output(error)) => {
+            Err(PrintError::Output(error)) => {
                 // This is printed even with `--quiet`, because a partial output must not look complete.
                 let _ = writeln!(stderr(), "margay: standard output: {error}");
                 Ok(Exit::Configuration)
@@ -81,28 +81,28 @@ impl Log {
         }
     }
 
-    fn print(&self, console: &Console, found: &DataDirectory) -> Result<Exit, Broken> {
+    fn print(&self, console: &Console, found: &DataDirectory) -> Result<Exit, PrintError> {
         let selection = Selection {
             group: self.group,
             from: self.from,
             to: self.to,
         };
         console.yield_output();
-        let mut page = Page::new(BufWriter::new(stdout().lock()), console.output());
-        page.begin(found, &selection)?;
+        let mut printer = LogPrinter::new(BufWriter::new(stdout().lock()), console.output());
+        printer.begin(found, &selection)?;
         let mut exit = Exit::Done;
         for log in &found.logs {
-            match &log.manifest.said {
-                Ok(manifest) => print_log(found, log, manifest, &selection, &mut page)?,
+            match &log.manifest.content {
+                Ok(manifest) => print_log(found, log, manifest, &selection, &mut printer)?,
                 Err(error) => {
-                    page.unreadable_log(log.id, &neither(*error))?;
-                    console.fail(&unusable(&log.path, Some(log.id), *error));
+                    printer.unreadable_log(log.id, &no_usable_copy_text(*error))?;
+                    console.print_failure(&unusable(&log.path, Some(log.id), *error));
                     exit = Exit::ConditionFalse;
                 }
             }
         }
-        page.end()?;
-        found.demand_unused()?;
+        printer.end()?;
+        found.require_unused()?;
         Ok(exit)
     }
 }
@@ -112,36 +112,36 @@ fn print_log<W: Write>(
     log: &LogDirectory,
     manifest: &LogManifest,
     selection: &Selection,
-    page: &mut Page<W>,
-) -> Result<(), Broken> {
+    printer: &mut LogPrinter<W>,
+) -> Result<(), PrintError> {
     let outline = run(Outline::read(&found.disk, &log.path, manifest));
-    demand_readable(&found.disk)?;
+    require_readable(&found.disk)?;
     let outline = outline.map_err(|error| unreadable(&log.path, &error))?;
-    page.begin_log(&LogHead::new(log, manifest, &outline))?;
+    printer.begin_log(&LogHead::new(log, manifest, &outline))?;
     let mut window = ReadWindow::new(&found.disk, &log.path, manifest);
-    for place in &outline.batches {
-        let read = run(place.read(&mut window));
-        let records = read.as_ref().map(|read| rows(place, read));
+    for slot in &outline.batches {
+        let read = run(slot.read(&mut window));
+        let records = read.as_ref().map(|read| rows(slot, read));
         let mut records = records.unwrap_or_default();
-        records.retain(|record| selection.takes(record));
+        records.retain(|record| selection.includes(record));
         // An unreadable record may belong to any group.
         let may_hide = read.as_ref().is_none_or(|read| !read.directory_is_good);
-        if selection.takes_all() || !records.is_empty() || may_hide {
-            page.batch(&batch(place, read.as_ref()), &records)?;
+        if selection.includes_all() || !records.is_empty() || may_hide {
+            printer.batch(&batch(slot, read.as_ref()), &records)?;
         }
     }
-    page.end_log(outline.next_sequence)?;
+    printer.end_log(outline.next_sequence)?;
     Ok(())
 }
 
-fn batch(place: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
+fn batch(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
     let header = read.and_then(|read| read.header);
     BatchRow {
-        batch: place.sequence,
-        segment: place.extent.map(|extent| extent.segment.number),
-        offset: place.extent.map(|extent| extent.offset),
-        bytes: place.extent.map(|extent| extent.length),
-        state: match (place.outcome, read) {
+        batch: slot.sequence,
+        segment: slot.extent.map(|extent| extent.segment.number),
+        offset: slot.extent.map(|extent| extent.offset),
+        bytes: slot.extent.map(|extent| extent.length),
+        state: match (slot.outcome, read) {
             (BatchOutcome::Kept, _) => "whole",
             (BatchOutcome::Damaged, _) | (BatchOutcome::Lost, Some(_)) => "damaged",
             (BatchOutcome::Lost, None) => "lost",
@@ -149,14 +149,14 @@ fn batch(place: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
         },
         epoch: header.map(|header| header.recovery_epoch),
         durable: header.map(|header| header.durable_sequence),
-        reason: reason(place, read),
+        reason: reason(slot, read),
         witness: read.map(|read| read.witness.into()),
     }
 }
 
 /// What is wrong with the batch itself. Damaged records have their own reasons.
-fn reason(place: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static str> {
-    match (place.outcome, read) {
+fn reason(slot: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static str> {
+    match (slot.outcome, read) {
         (BatchOutcome::Cut, _) => Some("never acknowledged"),
         (_, None) => Some("gone, and its contents are unknown"),
         (_, Some(read)) if read.header.is_none() => {
@@ -168,8 +168,8 @@ fn reason(place: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static
 }
 
 /// The good and bad records, in the order of their positions.
-fn rows(place: &BatchOutline, read: &BatchContents) -> Vec<RecordRow> {
-    let base = place.extent.map_or(0, |extent| extent.offset);
+fn rows(slot: &BatchOutline, read: &BatchContents) -> Vec<RecordRow> {
+    let base = slot.extent.map_or(0, |extent| extent.offset);
     let good = read.records.good.iter();
     let bad = read.records.bad.iter();
     let mut rows: Vec<RecordRow> = good

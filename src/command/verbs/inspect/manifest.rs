@@ -1,10 +1,10 @@
 //! `margay inspect manifest`: the node's identity and the valid files, from the manifests alone. It reads no log.
 
 use super::data_directory::{DataDirectory, LogDirectory};
+use super::data_option::DataOption;
 use super::manifest_view::{
     CopiesView, SegmentView, counted, or_dash, segment_table, size, unusable,
 };
-use super::place::Place;
 use super::table_view::TableView;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
@@ -16,7 +16,7 @@ use serde::Serialize;
 #[derive(Args, Debug)]
 pub(super) struct Manifest {
     #[command(flatten)]
-    place: Place,
+    data_option: DataOption,
 }
 
 /// All manifests of a directory, for programs.
@@ -60,32 +60,32 @@ struct LogView {
 
 impl Manifest {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let found = self.place.open(console, globals)?;
-        found.demand_unused()?;
+        let found = self.data_option.open(console, globals)?;
+        found.require_unused()?;
         let report = Report {
             directory: found.path.display().to_string(),
             manifest: CopiesView::of(&found.node),
-            node: found.node.said.as_ref().ok().map(NodeView::of),
+            node: found.node.content.as_ref().ok().map(NodeView::of),
             nodes: found.nodes.as_ref().map(TableView::of),
             logs: found.logs.iter().map(LogView::of).collect(),
             unlisted_logs: found.unlisted.clone(),
         };
         console.result(&report, |report| text(&found, report));
-        Ok(complain(console, &found))
+        Ok(report_unusable(console, &found))
     }
 }
 
 /// Reports the manifests that cannot be used. A start needs all of them.
-fn complain(console: &Console, found: &DataDirectory) -> Exit {
-    let node = found.node.said.as_ref().err();
+fn report_unusable(console: &Console, found: &DataDirectory) -> Exit {
+    let node = found.node.content.as_ref().err();
     let node = node.map(|error| unusable(&found.path, None, *error));
     let logs = found.logs.iter().filter_map(|log| {
-        let error = log.manifest.said.as_ref().err()?;
+        let error = log.manifest.content.as_ref().err()?;
         Some(unusable(&log.path, Some(log.id), *error))
     });
     let mut exit = Exit::Done;
     for failure in node.into_iter().chain(logs) {
-        console.fail(&failure);
+        console.print_failure(&failure);
         exit = Exit::ConditionFalse;
     }
     exit
@@ -94,7 +94,7 @@ fn complain(console: &Console, found: &DataDirectory) -> Exit {
 impl NodeView {
     fn of(node: &NodeManifest) -> Self {
         let is_member = !node.cluster.is_zero();
-        let life = node.boot_id.number();
+        let boot_id = node.boot_id.number();
         Self {
             incarnation: node.incarnation.to_string(),
             cluster: is_member.then(|| node.cluster.to_string()),
@@ -103,7 +103,7 @@ impl NodeView {
             founders: node.founders,
             shard_count: node.shard_count,
             placement_epoch: node.placement_epoch,
-            process_life: (life > 0).then(|| format!("{life:016x}")),
+            process_life: (boot_id > 0).then(|| format!("{boot_id:016x}")),
             honoured_election_ticks: node.sticky_election_timeout.number(),
             created_up_to: node.created_up_to.number(),
         }
@@ -121,8 +121,8 @@ impl NodeView {
             Some(node) => format!("{node}, formed of {}", counted(founders, "node", "nodes")),
             None => "has no number yet".to_owned(),
         };
-        let life = match &self.process_life {
-            Some(life) => life.clone(),
+        let boot_id = match &self.process_life {
+            Some(boot_id) => boot_id.clone(),
             None => "never started".to_owned(),
         };
         let timeout = match self.honoured_election_ticks {
@@ -137,7 +137,7 @@ impl NodeView {
                 "shards",
                 format!("{}, placement {}", self.shard_count, self.placement_epoch),
             ),
-            ("last process life", life),
+            ("last process life", boot_id),
             ("election timeout", timeout),
             (
                 "groups",
@@ -152,7 +152,7 @@ impl NodeView {
 
 impl LogView {
     fn of(log: &LogDirectory) -> Self {
-        let manifest = log.manifest.said.as_ref().ok();
+        let manifest = log.manifest.content.as_ref().ok();
         let segments = manifest.map(|manifest| &manifest.segments[..]);
         let segments = segments.unwrap_or_default();
         Self {

@@ -127,7 +127,7 @@ impl SegmentView {
     pub(super) fn found(segment: &ScannedSegment, batches: Option<(u64, u64)>) -> Self {
         let listed = Self::listed(&segment.entry);
         Self {
-            state: Some(state_word(segment.condition)),
+            state: Some(state_label(segment.condition)),
             first_batch: batches.map(|(first, _)| first).or(listed.first_batch),
             last_batch: batches.map(|(_, last)| last).or(listed.last_batch),
             ..listed
@@ -135,8 +135,8 @@ impl SegmentView {
     }
 }
 
-const fn state_word(look: SegmentCondition) -> &'static str {
-    match look {
+const fn state_label(state: SegmentCondition) -> &'static str {
+    match state {
         SegmentCondition::Written => "written",
         SegmentCondition::Spare => "spare",
         SegmentCondition::Torn => "torn",
@@ -169,7 +169,7 @@ pub(super) fn segment_table(segments: &[SegmentView]) -> String {
 }
 
 /// The text for a manifest without a usable copy.
-pub(super) fn neither(error: ManifestError) -> String {
+pub(super) fn no_usable_copy_text(error: ManifestError) -> String {
     format!("neither copy of its manifest can be used: {error}")
 }
 
@@ -182,7 +182,7 @@ pub(super) fn unusable(directory: &Path, log: Option<u32>, error: ManifestError)
             .with("log", log),
     };
     failure
-        .with("reason", neither(error))
+        .with("reason", no_usable_copy_text(error))
         .remedy("leave this node down and check the others, which have its data: margay status")
 }
 
@@ -257,7 +257,7 @@ mod tests {
             agree: first.is_ok() && first == second,
             counter: greatest,
             copies: [copy("Cargo.toml", first), copy("no such file", second)],
-            said: Ok(()),
+            content: Ok(()),
         }
     }
 

@@ -14,12 +14,12 @@
 //! sizes of the files are compared as well, because the lock of a server in another container is not visible.
 
 mod data_directory;
-mod footprint;
+mod data_option;
+mod file_states;
 mod log;
-mod log_page;
+mod log_printer;
 mod manifest;
 mod manifest_view;
-mod place;
 mod read_only_disk;
 mod refusal;
 mod replicas;
@@ -31,7 +31,7 @@ use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 
 pub(crate) use replicas::{FoundReplica, StoppedNode};
-pub(crate) use verify::Judge;
+pub(crate) use verify::GroupValidator;
 
 /// Look into the files of a stopped node; never changes them
 #[derive(Args, Debug)]
@@ -52,12 +52,12 @@ impl Inspect {
         &self,
         console: &Console,
         globals: &Globals,
-        judge: &Judge<'_>,
+        validate_group: &GroupValidator<'_>,
     ) -> Outcome {
         match &self.verb {
             Verb::Manifest(manifest) => manifest.execute(console, globals),
             Verb::Log(log) => log.execute(console, globals),
-            Verb::Verify(verify) => verify.execute(console, globals, judge),
+            Verb::Verify(verify) => verify.execute(console, globals, validate_group),
         }
     }
 }

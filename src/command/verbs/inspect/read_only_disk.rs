@@ -23,7 +23,7 @@ use std::time::Duration;
 /// The disk, and the first file that it could not open.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadOnlyDisk {
-    refused: Rc<RefCell<Option<(PathBuf, io::Error)>>>,
+    open_error: Rc<RefCell<Option<(PathBuf, io::Error)>>>,
 }
 
 /// A file that is open for reading.
@@ -43,8 +43,8 @@ pub(super) fn run<F: Future>(future: F) -> F::Output {
 
 impl ReadOnlyDisk {
     /// The first existing file that could not be opened, and the error. Forgets it.
-    pub(super) fn take_refusal(&self) -> Option<(PathBuf, io::Error)> {
-        self.refused.borrow_mut().take()
+    pub(super) fn take_open_error(&self) -> Option<(PathBuf, io::Error)> {
+        self.open_error.borrow_mut().take()
     }
 
     fn open_file(&self, path: &Path) -> io::Result<ReadOnlyFile> {
@@ -63,8 +63,8 @@ impl ReadOnlyDisk {
                 let error = io::Error::from(error);
                 if error.kind() != ErrorKind::NotFound {
                     let again = io::Error::from(error.kind());
-                    let mut refused = self.refused.borrow_mut();
-                    refused.get_or_insert((path.to_owned(), again));
+                    let mut open_error = self.open_error.borrow_mut();
+                    open_error.get_or_insert((path.to_owned(), again));
                 }
                 Err(error)
             }
@@ -254,11 +254,11 @@ mod tests {
         let disk = ReadOnlyDisk::default();
         let missing = directory.path().join("missing");
         assert!(run(disk.open(&missing, OpenMode::Existing)).is_err());
-        assert!(disk.take_refusal().is_none());
+        assert!(disk.take_open_error().is_none());
         fs::write(directory.path().join("file"), "").unwrap();
         let below = directory.path().join("file/below");
         assert!(run(disk.open(&below, OpenMode::Existing)).is_err());
-        let (path, error) = disk.take_refusal().unwrap();
+        let (path, error) = disk.take_open_error().unwrap();
         assert_eq!((path, error.kind()), (below, ErrorKind::NotADirectory));
     }
 }

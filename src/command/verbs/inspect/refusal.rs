@@ -67,8 +67,8 @@ pub(super) fn newer(path: &Path, found: u16, known: u16) -> Failure {
 ///
 /// # Errors
 /// The file, and the error of the operating system.
-pub(super) fn demand_readable(disk: &ReadOnlyDisk) -> Result<(), Failure> {
-    let Some((path, error)) = disk.take_refusal() else {
+pub(super) fn require_readable(disk: &ReadOnlyDisk) -> Result<(), Failure> {
+    let Some((path, error)) = disk.take_open_error() else {
         return Ok(());
     };
     if error.kind() != ErrorKind::PermissionDenied {

@@ -2,7 +2,7 @@
 
 use super::data_directory::DataDirectory;
 use super::read_only_disk::{ReadOnlyDisk, run};
-use super::refusal::{demand_readable, unreadable};
+use super::refusal::{require_readable, unreadable};
 use crate::terminal::Console;
 use margay_engine::codes::Failure;
 use margay_engine::limits::WRITE_UNIT_BYTES;
@@ -42,7 +42,7 @@ impl StoppedNode {
     pub(crate) fn cluster(&self) -> ClusterId {
         self.0
             .node
-            .said
+            .content
             .as_ref()
             .map_or(ClusterId::ZERO, |it| it.cluster)
     }
@@ -54,7 +54,7 @@ impl StoppedNode {
     ) -> Result<Vec<String>, Failure> {
         let (disk, mut unread) = (&self.0.disk, Vec::new());
         for log in &self.0.logs {
-            let Ok(manifest) = &log.manifest.said else {
+            let Ok(manifest) = &log.manifest.content else {
                 unread.push(format!(
                     "all replicas in log {}: its manifest is damaged",
                     log.id
@@ -62,15 +62,15 @@ impl StoppedNode {
                 continue;
             };
             let findings = run(analyze(disk, &log.path, manifest));
-            demand_readable(disk)?;
+            require_readable(disk)?;
             let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
             let window = &mut ReadWindow::new(disk, &log.path, manifest);
             for group in &findings.groups {
                 visit(&mut FoundReplica { group, window })?;
             }
         }
-        demand_readable(disk)?;
-        self.0.demand_unused().map(|()| unread)
+        require_readable(disk)?;
+        self.0.require_unused().map(|()| unread)
     }
 }
 
@@ -82,9 +82,10 @@ impl FoundReplica<'_, '_> {
 
     /// A kept entry, if it is intact.
     pub(crate) fn kept_entry(&mut self, id: EntryId) -> Option<RecordView<'_>> {
-        let (place, group) = (self.group.kept.get(id)?, self.group.group);
+        let (location, group) = (self.group.kept.get(id)?, self.group.group);
         let record =
-            RecordView::parse(self.bytes(place.segment(), place.offset(), place.length())).ok()?;
+            RecordView::parse(self.bytes(location.segment(), location.offset(), location.length()))
+                .ok()?;
         (record.group() == group && EntryId::of(&record) == id).then_some(record)
     }
 

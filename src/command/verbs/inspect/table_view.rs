@@ -27,7 +27,7 @@ struct RowView {
 
 impl TableView {
     pub(super) fn of(found: &FoundManifest<KeptNodes>) -> Self {
-        let mut kept = found.said.clone().unwrap_or_default();
+        let mut kept = found.content.clone().unwrap_or_default();
         for address in &kept.addresses {
             address.apply_to(&mut kept.table.rows);
         }

@@ -78,13 +78,13 @@ pub(super) struct GroupView {
 }
 
 /// The result of creating the group's machine, as a start does.
-pub(super) enum Tried {
+pub(super) enum TrialOutcome {
     /// The machine was created.
     Runs,
     /// This binary cannot create it.
     Refused(String),
     /// The checkpoint's stream differs from what was written.
-    OtherCheckpoint,
+    CheckpointMismatch,
 }
 
 /// A checkpoint of a replica.
@@ -100,12 +100,12 @@ struct CheckpointView {
 /// The segments of an outline, each with the batches in it.
 pub(super) fn segments(outline: &Outline) -> Vec<SegmentView> {
     let mut spans = BTreeMap::new();
-    for place in &outline.batches {
-        if let (Some(extent), true) = (place.extent, place.outcome != BatchOutcome::Cut) {
+    for slot in &outline.batches {
+        if let (Some(extent), true) = (slot.extent, slot.outcome != BatchOutcome::Cut) {
             let span = spans
                 .entry(extent.segment)
-                .or_insert((place.sequence, place.sequence));
-            span.1 = place.sequence;
+                .or_insert((slot.sequence, slot.sequence));
+            span.1 = slot.sequence;
         }
     }
     let live = outline.live.iter();
@@ -142,7 +142,7 @@ impl LogView {
         groups: Vec<GroupView>,
     ) -> Self {
         let cut = outline.with_outcome(BatchOutcome::Cut).count();
-        let manifest = log.manifest.said.as_ref().ok();
+        let manifest = log.manifest.content.as_ref().ok();
         Self {
             log: log.id,
             directory: log.path.display().to_string(),
@@ -150,7 +150,7 @@ impl LogView {
             segment_bytes: manifest.map(|manifest| manifest.segment_bytes),
             segments: segments(outline),
             batches: outline.batches.len() - cut,
-            first_batch: outline.batches.first().map(|place| place.sequence),
+            first_batch: outline.batches.first().map(|slot| slot.sequence),
             cut_batches: cut,
             next_batch: Some(outline.next_sequence),
             unnamed_batches: unnamed.len(),
@@ -162,11 +162,11 @@ impl LogView {
 
     /// Whether the log has everything that was ever acknowledged.
     pub(super) fn is_clean(&self) -> bool {
-        let is_whole = |group: &GroupView| {
+        let is_intact = |group: &GroupView| {
             group.serves && group.has_intact_checkpoint() && group.lacking_entries.is_empty()
         };
         let is_named = self.unnamed_batches == 0 && self.damage.is_empty();
-        self.error.is_none() && is_named && self.groups.iter().all(is_whole)
+        self.error.is_none() && is_named && self.groups.iter().all(is_intact)
     }
 
     /// The log as text, including its tables.
@@ -225,7 +225,7 @@ impl LogView {
 
 impl FlawView {
     fn of(flaw: &Flaw) -> Self {
-        let (what, text) = told(flaw);
+        let (what, text) = describe(flaw);
         let records = match &flaw.kind {
             FlawKind::Records(bad) => Some(bad),
             FlawKind::SegmentMissing
@@ -249,13 +249,13 @@ impl FlawView {
             term: records.map(|bad| bad.term.number()),
             index: records.map(|bad| bad.first.number()),
             last_index: records.map(|bad| bad.last.number()),
-            text: format!("{}: {text}", place_of(flaw)),
+            text: format!("{}: {text}", location_of(flaw)),
         }
     }
 }
 
-fn place_of(flaw: &Flaw) -> String {
-    let place = flaw.at.map(|(segment, offset)| {
+fn location_of(flaw: &Flaw) -> String {
+    let location = flaw.at.map(|(segment, offset)| {
         let name = segment_name(segment.number);
         match flaw.sequence {
             Some(_) => format!("segment {name} offset {offset}"),
@@ -263,12 +263,12 @@ fn place_of(flaw: &Flaw) -> String {
         }
     });
     let batch = flaw.sequence.map(|sequence| format!("batch {sequence}"));
-    let parts = place.into_iter().chain(batch);
+    let parts = location.into_iter().chain(batch);
     parts.collect::<Vec<_>>().join(", ")
 }
 
 /// The damage, for programs and for people.
-fn told(flaw: &Flaw) -> (&'static str, String) {
+fn describe(flaw: &Flaw) -> (&'static str, String) {
     match &flaw.kind {
         FlawKind::SegmentMissing => ("segment_missing", "the file is missing or short".to_owned()),
         FlawKind::SegmentUnreadable => (
@@ -285,7 +285,7 @@ fn told(flaw: &Flaw) -> (&'static str, String) {
             "its header is damaged, but a later batch lists its records".to_owned(),
         ),
         FlawKind::Directory => ("directory", "its directory is damaged".to_owned()),
-        FlawKind::Records(bad) => ("records", told_records(bad)),
+        FlawKind::Records(bad) => ("records", describe_records(bad)),
         FlawKind::Witness => (
             "witness",
             "its witness is damaged, but the batches that it lists are not".to_owned(),
@@ -293,7 +293,7 @@ fn told(flaw: &Flaw) -> (&'static str, String) {
     }
 }
 
-fn told_records(bad: &BadRecords) -> String {
+fn describe_records(bad: &BadRecords) -> String {
     let BadRecords {
         group, first, last, ..
     } = bad;
@@ -312,9 +312,9 @@ fn told_records(bad: &BadRecords) -> String {
 
 impl GroupView {
     /// A replica with its checkpoint, whose stream was read, and the entries that live at it.
-    pub(super) fn new(group: &RecoveredGroup, tried: Tried, live: &[EntryId]) -> Self {
+    pub(super) fn new(group: &RecoveredGroup, trial: TrialOutcome, live: &[EntryId]) -> Self {
         let lacking = live.iter().filter(|id| group.kept.get(**id).is_none());
-        let is_intact = !matches!(tried, Tried::OtherCheckpoint);
+        let is_intact = !matches!(trial, TrialOutcome::CheckpointMismatch);
         let (serves, reason, range) = match &group.status {
             GroupStatus::Serves => (true, None, None),
             GroupStatus::Damaged { range, reason } => {
@@ -340,9 +340,9 @@ impl GroupView {
             checkpoint: checkpoint.map(|found| CheckpointView::new(found, is_intact)),
             serves,
             reason,
-            refused: match tried {
-                Tried::Refused(reason) => Some(reason),
-                Tried::Runs | Tried::OtherCheckpoint => None,
+            refused: match trial {
+                TrialOutcome::Refused(reason) => Some(reason),
+                TrialOutcome::Runs | TrialOutcome::CheckpointMismatch => None,
             },
             damaged_from: range.map(|range| range.start().number()),
             damaged_to: range.map(|range| range.end().number()),

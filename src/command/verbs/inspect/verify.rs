@@ -9,11 +9,11 @@
 //! this binary cannot run is not damaged, but is reported, too. Whether the disk is full is not checked.
 
 use super::data_directory::{DataDirectory, LogDirectory};
-use super::manifest_view::{CopiesView, counted, neither};
-use super::place::Place;
+use super::data_option::DataOption;
+use super::manifest_view::{CopiesView, counted, no_usable_copy_text};
 use super::read_only_disk::run;
-use super::refusal::{demand_readable, unreadable};
-use super::verdict::{GroupView, LogView, Tried};
+use super::refusal::{require_readable, unreadable};
+use super::verdict::{GroupView, LogView, TrialOutcome};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure};
@@ -31,17 +31,17 @@ use serde::Serialize;
 use std::collections::VecDeque;
 
 /// Why this binary refuses an undamaged group, if it does, and the entries that live at its checkpoint.
-type Trial = (Option<String>, Vec<EntryId>);
+type TrialResult = (Option<String>, Vec<EntryId>);
 
 /// Makes the machine of a group, from its creation or the stream of its checkpoint.
-pub(crate) type Judge<'a> =
-    dyn Fn(GroupId, Option<CreatedRecord>, Option<VecDeque<Vec<u8>>>) -> Trial + 'a;
+pub(crate) type GroupValidator<'a> =
+    dyn Fn(GroupId, Option<CreatedRecord>, Option<VecDeque<Vec<u8>>>) -> TrialResult + 'a;
 
 /// Check all files, and say whether the node could start with all of its data
 #[derive(Args, Debug)]
 pub(super) struct Verify {
     #[command(flatten)]
-    place: Place,
+    data_option: DataOption,
 }
 
 /// Everything that was found, for programs.
@@ -84,15 +84,18 @@ impl Verify {
         &self,
         console: &Console,
         globals: &Globals,
-        judge: &Judge<'_>,
+        validate_group: &GroupValidator<'_>,
     ) -> Outcome {
-        let found = self.place.open(console, globals)?;
-        let logs = found.logs.iter().map(|log| verify(&found, log, judge));
+        let found = self.data_option.open(console, globals)?;
+        let logs = found
+            .logs
+            .iter()
+            .map(|log| verify(&found, log, validate_group));
         let logs = logs.collect::<Result<Vec<LogView>, Failure>>()?;
-        found.demand_unused()?;
+        found.require_unused()?;
         let report = Report {
             directory: found.path.display().to_string(),
-            is_clean: found.node.said.is_ok()
+            is_clean: found.node.content.is_ok()
                 && logs.iter().all(LogView::is_clean)
                 && !lacks_group_0(&found, &logs),
             start: StartView::of(&found, &logs),
@@ -112,11 +115,11 @@ impl Verify {
 fn verify(
     found: &DataDirectory,
     log: &LogDirectory,
-    judge: &Judge<'_>,
+    validate_group: &GroupValidator<'_>,
 ) -> Result<LogView, Failure> {
-    match &log.manifest.said {
-        Ok(manifest) => read(found, log, manifest, judge),
-        Err(error) => Ok(LogView::unreadable(log, neither(*error))),
+    match &log.manifest.content {
+        Ok(manifest) => read(found, log, manifest, validate_group),
+        Err(error) => Ok(LogView::unreadable(log, no_usable_copy_text(*error))),
     }
 }
 
@@ -124,11 +127,11 @@ fn read(
     found: &DataDirectory,
     log: &LogDirectory,
     manifest: &LogManifest,
-    judge: &Judge<'_>,
+    validate_group: &GroupValidator<'_>,
 ) -> Result<LogView, Failure> {
     let disk = &found.disk;
     let findings = run(analyze(disk, &log.path, manifest));
-    demand_readable(disk)?;
+    require_readable(disk)?;
     let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
     let outline = Outline::of(&findings.chain, findings.live);
     let mut window = ReadWindow::new(disk, &log.path, manifest);
@@ -137,17 +140,17 @@ fn read(
         let checkpoint = group.checkpoint.as_ref();
         let stream = checkpoint.map(|checkpoint| run(streams::read(checkpoint, &mut window)));
         let mut live = Vec::new();
-        let tried = match (&group.status, stream) {
-            (_, Some(None)) => Tried::OtherCheckpoint,
-            (GroupStatus::Damaged { .. }, _) => Tried::Runs,
+        let trial = match (&group.status, stream) {
+            (_, Some(None)) => TrialOutcome::CheckpointMismatch,
+            (GroupStatus::Damaged { .. }, _) => TrialOutcome::Runs,
             (GroupStatus::Serves, stream) => {
                 let created = group.created.as_ref().map(|(created, _)| created.clone());
                 let refusal;
-                (refusal, live) = judge(group.group, created, stream.flatten());
-                refusal.map_or(Tried::Runs, Tried::Refused)
+                (refusal, live) = validate_group(group.group, created, stream.flatten());
+                refusal.map_or(TrialOutcome::Runs, TrialOutcome::Refused)
             }
         };
-        GroupView::new(group, tried, &live)
+        GroupView::new(group, trial, &live)
     });
     let groups = groups.collect();
     Ok(LogView::new(
@@ -281,8 +284,8 @@ fn refused_remedy(found: &DataDirectory) -> &'static str {
 
 fn reasons(found: &DataDirectory, logs: &[LogView], without: &[u32]) -> Vec<String> {
     let mut reasons = Vec::new();
-    match &found.node.said {
-        Err(error) => reasons.push(format!("the node: {}", neither(*error))),
+    match &found.node.content {
+        Err(error) => reasons.push(format!("the node: {}", no_usable_copy_text(*error))),
         Ok(_) if found.is_alone() && !without.is_empty() => {
             reasons.push("the cluster has only this node, so there is no other copy".to_owned())
         }
@@ -290,8 +293,8 @@ fn reasons(found: &DataDirectory, logs: &[LogView], without: &[u32]) -> Vec<Stri
     }
     reasons.extend(found.end().map(|end| format!("{end} ({})", Code::NodeGone)));
     for log in &found.logs {
-        if let Err(error) = &log.manifest.said {
-            reasons.push(format!("log {}: {}", log.id, neither(*error)));
+        if let Err(error) = &log.manifest.content {
+            reasons.push(format!("log {}: {}", log.id, no_usable_copy_text(*error)));
         }
     }
     let groups = logs.iter().flat_map(|log| log.groups.iter());

@@ -1,7 +1,7 @@
 //! `margay keyspace alter`: gives the groups of a keyspace other options, or more or fewer replicas.
 
-use super::altering::Altering;
-use crate::cluster::changes::{Errand, Pace};
+use super::options_update::OptionsUpdate;
+use crate::cluster::changes::{ChangeJob, ChangeOptions};
 use crate::cluster::{keyspaces, read_map};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted};
 use clap::{ArgGroup, Args};
@@ -41,7 +41,7 @@ pub(super) struct Alter {
     options: Vec<OsString>,
 
     #[command(flatten)]
-    pace: Pace,
+    change_options: ChangeOptions,
 }
 
 /// A change of options, for programs.
@@ -66,22 +66,22 @@ impl Alter {
         let voters = self.replicas.map(|it| counted(it.into(), "voter"));
         let passive = self.passive.map(|it| counted(it.into(), "passive replica"));
         let counts: Vec<String> = voters.into_iter().chain(passive).collect();
-        let errand = Errand {
+        let job = ChangeJob {
             order: Order::Alter {
                 keyspace: self.name.clone(),
                 replicas: self.replicas,
                 passive: self.passive,
             },
             cause: Cause::Alter(self.name.clone()),
-            done: format!("each group of {} has {}", self.name, counts.join(" and ")),
+            done_text: format!("each group of {} has {}", self.name, counts.join(" and ")),
             advice: None,
         };
-        errand.carry_out(console, globals, self.pace)
+        job.run(console, globals, self.change_options)
     }
 
     fn alter_options(&self, console: &Console, globals: &Globals, catalog: &Catalog) -> Outcome {
         let map = &read_map(globals)?;
-        let altering = Altering {
+        let update = OptionsUpdate {
             console,
             globals,
             catalog,
@@ -89,11 +89,11 @@ impl Alter {
             keyspace: keyspaces::named(&map.keyspaces, &self.name)?,
             typed: &self.options,
         };
-        let dry_run = self.pace.dry_run;
+        let dry_run = self.change_options.dry_run;
         let report = Report {
             keyspace: self.name.clone(),
             dry_run,
-            changed_groups: altering.run(dry_run)?,
+            changed_groups: update.run(dry_run)?,
         };
         console.result(&report, |it| match (it.changed_groups, dry_run) {
             (0, _) => format!("keyspace {} has these options already", it.keyspace),

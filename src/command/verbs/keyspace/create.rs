@@ -2,9 +2,9 @@
 
 use super::options;
 use super::report::ReportKeyspace;
+use crate::cluster::{CapacityNeeds, Usage};
 use crate::cluster::{MachineOffers, endpoint_failure, read_map};
-use crate::cluster::{Needs, Usage};
-use crate::cluster::{flawed, flaws_of};
+use crate::cluster::{flaws_failure, flaws_of};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator::{keyspace_create, keyspace_create_spread, slot_map};
@@ -100,7 +100,7 @@ impl Create {
             replicas: self.replicas.unwrap_or(0),
         };
         options.check(console, request.machine_version)?;
-        self.demand_room(&map)?;
+        self.require_capacity(&map)?;
         let answer = self.ask(&request, globals)?;
         let (keyspace, existed) = match answer {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
@@ -139,7 +139,12 @@ impl Create {
             note.iter().for_each(|it| console.note(it));
         }
         if !existed && let Ok(map) = read_map(globals) {
-            super::altering::note_room(console, &map, &keyspace, &request.options);
+            super::options_update::note_capacity_shortage(
+                console,
+                &map,
+                &keyspace,
+                &request.options,
+            );
         }
         let report = CreateReport {
             existed,
@@ -163,15 +168,15 @@ impl Create {
     }
 
     /// Group 0 is exempt from the marks of memory, so the nodes themselves would take any number of groups.
-    fn demand_room(&self, map: &Map) -> Result<(), Failure> {
+    fn require_capacity(&self, map: &Map) -> Result<(), Failure> {
         if self.groups < GROUPS_UNCHECKED_MAX || map.keyspaces.iter().any(|it| it.name == self.name)
         {
             return Ok(());
         }
-        let (usage, mut needs) = (Usage::of_map(map), Needs::default());
+        let (usage, mut needs) = (Usage::of_map(map), CapacityNeeds::default());
         let replicas = self.replicas.unwrap_or(REPLICAS_DEFAULT).into();
         (0..self.groups).for_each(|_| needs.add_group(&usage, map, EMPTY_GROUP_BYTES, replicas));
-        needs.demand_room(&usage, map)
+        needs.require_capacity(&usage, map)
     }
 
     fn ask(&self, request: &KeyspaceCreate, globals: &Globals) -> Result<KeyspaceCreated, Failure> {
@@ -187,9 +192,13 @@ impl Create {
 
     /// The first setting in which the keyspace of this name differs, if a node tells.
     fn difference(&self, globals: &Globals) -> Option<String> {
-        let told = slot_map(&globals.addresses(), globals.timeout()).ok()?;
-        let known = told.map.keyspaces.iter().find(|it| it.name == self.name)?;
-        let is_spread = told.slots.iter().any(|it| it.keyspace == self.name);
+        let layout = slot_map(&globals.addresses(), globals.timeout()).ok()?;
+        let known = layout
+            .map
+            .keyspaces
+            .iter()
+            .find(|it| it.name == self.name)?;
+        let is_spread = layout.slots.iter().any(|it| it.keyspace == self.name);
         Some(if known.machine != self.machine {
             format!("machine {}, not {}", known.machine, self.machine)
         } else if known.groups.len() != self.groups as usize {
@@ -261,7 +270,7 @@ impl Create {
             KeyspaceRefusal::UnknownMachine => {
                 match &flaws_of(&globals.addresses(), &self.machine)[..] {
                     [] => self.unknown_machine(offers),
-                    flaws => flawed(&self.machine, flaws).with("changed", "nothing"),
+                    flaws => flaws_failure(&self.machine, flaws).with("changed", "nothing"),
                 }
             }
             KeyspaceRefusal::BadOptions => {

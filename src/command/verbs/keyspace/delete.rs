@@ -1,7 +1,7 @@
 //! `margay keyspace delete`: deletes a keyspace with everything in it. Repeating it is safe.
 
 use super::report::ReportKeyspace;
-use crate::cluster::{Survey, at_once, attempts, endpoint_failure, node_at};
+use crate::cluster::{ClusterSnapshot, attempts, endpoint_failure, in_parallel, node_at};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator::{self, Deadline, PAUSE, ask};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long the nodes that answer have to remove their replicas before they are named.
-const REMOVAL_TIME: Duration = Duration::from_secs(2);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delete a keyspace with everything in it; this cannot be undone
 #[derive(Args, Debug)]
@@ -67,9 +67,9 @@ impl Delete {
             name: keyspace.name.clone(),
             created: keyspace.created,
         };
-        let survey = Survey::of(&endpoints, deadline.share(2))?;
+        let snapshot = ClusterSnapshot::of(&endpoints, deadline.share(2))?;
         let groups = keyspace.groups.clone();
-        let mut report = Report::of(keyspace, &survey);
+        let mut report = Report::of(keyspace, &snapshot);
         if !self.yes {
             console.result(&report, text);
             let then = "only a backup can bring its data back";
@@ -78,7 +78,8 @@ impl Delete {
         match operator::keyspace_delete(&endpoints, &request, left()).map_err(endpoint_failure)? {
             KeyspaceDeleted::Deleted(_) => {
                 report.deleted = true;
-                report.pending_nodes = pending(&survey, &groups, deadline.at_most(REMOVAL_TIME));
+                report.pending_nodes =
+                    pending(&snapshot, &groups, deadline.at_most(REMOVAL_TIMEOUT));
                 console.result(&report, text);
             }
             // Somebody else deleted it in between, or an answer was lost.
@@ -101,12 +102,12 @@ impl Delete {
 }
 
 /// Waits until the members of these groups have removed their replicas. Returns those that have not, or do not answer.
-fn pending(survey: &Survey, groups: &[GroupId], deadline: Deadline) -> Vec<PendingNode> {
-    let known = groups.iter().filter_map(|group| survey.map.group(*group));
+fn pending(snapshot: &ClusterSnapshot, groups: &[GroupId], deadline: Deadline) -> Vec<PendingNode> {
+    let known = groups.iter().filter_map(|group| snapshot.map.group(*group));
     let members: BTreeSet<NodeId> = known.flat_map(|it| it.members.iter().copied()).collect();
     let members: Vec<&MapNode> = members
         .iter()
-        .filter_map(|it| survey.map.node(*it))
+        .filter_map(|it| snapshot.map.node(*it))
         .collect();
     // The groups of a keyspace have consecutive numbers, so the first replica from there on tells.
     let request = StatusRequest {
@@ -114,9 +115,9 @@ fn pending(survey: &Survey, groups: &[GroupId], deadline: Deadline) -> Vec<Pendi
         groups_max: 1,
     };
     let await_removal = |node: &&MapNode| {
-        let is_up = survey.status(node.node).is_some();
+        let is_up = snapshot.status(node.node).is_some();
         for () in attempts(deadline, PAUSE).take_while(|()| is_up) {
-            let status = ask(survey.reach(node), &request, deadline);
+            let status = ask(snapshot.contact_address(node), &request, deadline);
             if status.is_ok_and(|it| !it.groups.iter().any(|it| groups.contains(&it.group))) {
                 return None;
             }
@@ -126,7 +127,7 @@ fn pending(survey: &Survey, groups: &[GroupId], deadline: Deadline) -> Vec<Pendi
             address: node.address.clone(),
         })
     };
-    let pending = at_once(&members, await_removal);
+    let pending = in_parallel(&members, await_removal);
     pending.into_iter().flatten().collect()
 }
 
@@ -142,8 +143,8 @@ impl Report {
         }
     }
 
-    fn of(keyspace: Keyspace, survey: &Survey) -> Self {
-        let statuses = survey.up().flat_map(|(_, status)| &status.groups);
+    fn of(keyspace: Keyspace, snapshot: &ClusterSnapshot) -> Self {
+        let statuses = snapshot.up().flat_map(|(_, status)| &status.groups);
         let mut furthest: BTreeMap<GroupId, &GroupStatus> = BTreeMap::new();
         for status in statuses.filter(|status| keyspace.groups.contains(&status.group)) {
             let known = furthest.entry(status.group).or_insert(status);

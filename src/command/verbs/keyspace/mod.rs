@@ -1,13 +1,13 @@
 //! `margay keyspace`: keyspaces, which are named sets of groups.
 
 mod alter;
-mod altering;
 mod cores;
 mod create;
 mod delete;
-mod described;
+mod described_options;
 mod list;
 mod options;
+mod options_update;
 mod report;
 mod show;
 
@@ -16,8 +16,8 @@ use clap::{Args, Subcommand};
 use margay_json::Catalog;
 
 #[cfg(feature = "etcd")]
-pub(super) use altering::alter_options;
-pub(super) use altering::{alter_restored, check_options};
+pub(super) use options_update::alter_options;
+pub(super) use options_update::{alter_restored, check_options};
 
 /// Create, list, show, alter and delete keyspaces, where programs keep their data
 #[derive(Args, Debug)]

@@ -1,6 +1,6 @@
 //! The options of a machine on the command line: by name, or as a file.
 
-use super::described;
+use super::described_options;
 use crate::terminal::{Console, exact_size, refused, text_of};
 use margay_client::input::size;
 use margay_engine::codes::{Code, Failure};
@@ -12,7 +12,7 @@ use std::path::Path;
 
 /// The options that the user has given, as their machine encodes them.
 #[derive(Debug, Default)]
-pub(super) struct Encoded {
+pub(super) struct EncodedOptions {
     /// Empty without options.
     pub(super) bytes: Vec<u8>,
     /// The version of the author's machine for which this binary has encoded them, if it has.
@@ -20,7 +20,7 @@ pub(super) struct Encoded {
     warning: Option<String>,
 }
 
-impl Encoded {
+impl EncodedOptions {
     /// Checks them against the version that the keyspace begins with, which might read the bytes as something else.
     pub(super) fn check(&self, console: &Console, version: u32) -> Result<(), Failure> {
         self.warning.iter().for_each(|it| console.warn(it));
@@ -44,10 +44,10 @@ pub(super) fn read(
     machine: &str,
     base: &[u8],
     typed: &[OsString],
-) -> Result<Encoded, Failure> {
+) -> Result<EncodedOptions, Failure> {
     let named: Option<Vec<(&str, &str)>> = typed.iter().map(|it| name_and_value(it)).collect();
     match (typed, named) {
-        ([], _) => Ok(Encoded::default()),
+        ([], _) => Ok(EncodedOptions::default()),
         // The name of a file may look like an option with its value.
         ([file], Some(_)) if Path::new(file).is_file() => of_file(catalog, machine, file),
         (_, Some(named)) => of_pairs(catalog, machine, base, &named).map_err(|failure| match named
@@ -67,7 +67,7 @@ pub(super) fn read(
     }
 }
 
-fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<Encoded, Failure> {
+fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOptions, Failure> {
     let bytes = fs::read(file).map_err(|error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", file.to_string_lossy());
         match file.as_encoded_bytes().starts_with(b"{") {
@@ -78,10 +78,10 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<Encoded, Fa
     })?;
     let description = catalog.get(machine);
     if let Some(description) = &description
-        && let Some(bytes) = described::of_file(description, Path::new(file), &bytes)?
+        && let Some(bytes) = described_options::of_file(description, Path::new(file), &bytes)?
     {
         let version = catalog.is_own(machine).then_some(description.version());
-        return Ok(Encoded {
+        return Ok(EncodedOptions {
             bytes,
             version,
             warning: None,
@@ -102,7 +102,7 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<Encoded, Fa
         "warning: {} looks like text, but is taken as encoded bytes: {why}",
         file.display()
     );
-    Ok(Encoded {
+    Ok(EncodedOptions {
         bytes,
         version: None,
         warning: is_doubtful.then_some(warning),
@@ -114,7 +114,7 @@ fn of_pairs(
     machine: &str,
     base: &[u8],
     typed: &[(&str, &str)],
-) -> Result<Encoded, Failure> {
+) -> Result<EncodedOptions, Failure> {
     for (at, (name, _)) in typed.iter().enumerate() {
         if typed[..at].iter().any(|(before, _)| before == name) {
             return Err(refused(name, "it is given twice".to_owned()));
@@ -124,7 +124,10 @@ fn of_pairs(
     let ready = named_options(machine, base).filter(|_| !is_own);
     let (bytes, version) = match (ready, catalog.get(machine)) {
         (Some(options), _) => (of_ready(machine, options, typed)?, None),
-        (None, Some(it)) => (described::of_pairs(&it, base, typed)?, Some(it.version())),
+        (None, Some(it)) => (
+            described_options::of_pairs(&it, base, typed)?,
+            Some(it.version()),
+        ),
         (None, None) => {
             let reason = format!("this binary has no description of the machine `{machine}`");
             return Err(refused(typed[0].0, reason)
@@ -132,7 +135,7 @@ fn of_pairs(
                 .remedy("--options FILE   takes the options as the machine's own codec encodes them"));
         }
     };
-    Ok(Encoded {
+    Ok(EncodedOptions {
         bytes,
         version,
         warning: None,
@@ -152,7 +155,7 @@ fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
         short if short != name => (short, value.trim_start()),
         _ => (name, value),
     };
-    let is_name = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
+    let is_name = |character: char| character.is_ascii_alphanumeric() || "_-".contains(character);
     name.chars().all(is_name).then_some((name, value))
 }
 

@@ -3,10 +3,10 @@
 //! The options are those in force in its first group, or those of its creation if that does not answer. Those of
 //! described machines are shown by name. Of others, only their own codec can read them.
 
-use super::described;
+use super::described_options;
 use super::options::shown;
-use crate::cluster::{GroupOverview, Survey, endpoint_failure, keyspaces, leader_cell};
-use crate::cluster::{NodeUsage, UNTOLD, Usage, ask_leader, size_text};
+use crate::cluster::{ClusterSnapshot, GroupOverview, endpoint_failure, keyspaces, leader_cell};
+use crate::cluster::{NodeUsage, UNKNOWN_CELL, Usage, ask_leader, size_text};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, table};
 use clap::Args;
 use margay_client::Options;
@@ -88,8 +88,8 @@ impl Show {
         let keyspace = keyspaces::named(&list.keyspaces, &self.name)?;
         let details = self.details(&endpoints, deadline);
         let details = details.map_err(endpoint_failure)?;
-        let survey = Survey::of(&endpoints, deadline)?;
-        let in_force = in_force(globals, &survey, keyspace, deadline.share(4));
+        let snapshot = ClusterSnapshot::of(&endpoints, deadline)?;
+        let in_force = in_force(globals, &snapshot, keyspace, deadline.share(4));
         let options = in_force
             .as_deref()
             .or(details.as_ref().map(|details| details.options.as_slice()));
@@ -98,8 +98,8 @@ impl Show {
         let (named, lines) = named.unzip();
         let slots = slot_map(&endpoints, left()).map_err(endpoint_failure)?;
         let slots = slots.slots_of(&self.name);
-        let usage = survey.usage();
-        let groups = report_groups(&keyspace.groups, slots.as_ref(), &survey, &usage);
+        let usage = snapshot.usage();
+        let groups = report_groups(&keyspace.groups, slots.as_ref(), &snapshot, &usage);
         let mut usage = usage.nodes();
         usage.retain(|node| groups.iter().any(|it| it.replicas.contains(&node.node())));
         let report = Report {
@@ -135,7 +135,7 @@ impl Show {
         let name = self.name.clone();
         match ask_cluster(endpoints, &KeyspaceDetailsRequest { name }, deadline) {
             Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
-            told => told,
+            answer => answer,
         }
     }
 }
@@ -143,18 +143,18 @@ impl Show {
 /// The options that the leader of the first group has, if it has a leader and is not too old to tell.
 fn in_force(
     globals: &Globals,
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
     keyspace: &Keyspace,
     deadline: Deadline,
 ) -> Option<Vec<u8>> {
     let first = *keyspace.groups.first()?;
-    GroupOverview::all(survey)
+    GroupOverview::all(snapshot)
         .iter()
         .find(|it| it.group == first)?
         .leader?;
     let answer = ask_leader(
         globals,
-        &survey.map,
+        &snapshot.map,
         first,
         &OptionsRequest::new(first, None),
         deadline,
@@ -184,21 +184,21 @@ fn by_name(
     let options = description
         .options_json(keyspace.machine_version, bytes)
         .ok()?;
-    let lines = described::lines(&description, &options);
+    let lines = described_options::lines(&description, &options);
     Some((options, lines))
 }
 
 fn report_groups(
     groups: &[GroupId],
     slots: Option<&Slots>,
-    survey: &Survey,
+    snapshot: &ClusterSnapshot,
     usage: &Usage,
 ) -> Vec<ReportGroup> {
     let first_hash = groups
         .first()
         .and_then(|it| usage.group(*it))
         .map(|it| it.options_hash);
-    let seen = GroupOverview::all(survey);
+    let seen = GroupOverview::all(snapshot);
     let of = |group: &GroupId| {
         let ranges = slots.into_iter().flat_map(Slots::ranges);
         let own = ranges.filter(|(_, owner)| owner == group);
@@ -223,9 +223,9 @@ fn report_groups(
             group: group.number(),
             slot_count: count.sum(),
             slot_ranges: own,
-            state: overview.map_or("unknown", |known| known.state.word()),
+            state: overview.map_or("unknown", |known| known.state.label()),
             leader: leader.map(|node| node.number()),
-            leader_address: leader.map(|node| survey.address(node)),
+            leader_address: leader.map(|node| snapshot.address(node)),
             replicas: members.map(|it| it.node.number()).collect(),
         }
     };
@@ -254,9 +254,9 @@ fn text(report: &Report, options: Option<Vec<String>>) -> String {
             group.state.to_owned(),
             leader_cell(group.leader, group.leader_address.as_deref()),
             nodes.join(" "),
-            group
-                .state_bytes
-                .map_or(UNTOLD.to_owned(), |it| size_text(it, group.full_percent)),
+            group.state_bytes.map_or(UNKNOWN_CELL.to_owned(), |it| {
+                size_text(it, group.full_percent)
+            }),
         ]
     });
     lines.push(table(

@@ -29,7 +29,7 @@ impl Compact {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let store = Store::open(console, globals, &self.keyspace)?;
         let Handle::Kv(kv) = store.handle() else {
-            return Err(store.lacks("compact"));
+            return Err(store.needs_kv_failure("compact"));
         };
         let report = Report {
             keyspace: &self.keyspace,

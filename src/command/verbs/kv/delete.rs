@@ -61,7 +61,7 @@ struct Report {
 }
 
 /// The number of deleted keys with the version of the key, and the token.
-type Deleted = ((u64, Option<u64>), Option<String>);
+type DeleteResult = ((u64, Option<u64>), Option<String>);
 
 /// How far the deletion of a prefix has come.
 #[derive(Default)]
@@ -89,11 +89,11 @@ impl Delete {
             ),
             false => self.delete(&mut store, &key)?,
         };
-        let (told, deleted) = (self.key.writing.told(&key), deleted_count > 0);
+        let (json, deleted) = (self.key.byte_format.json(&key), deleted_count > 0);
         let report = Report {
             keyspace: self.key.keyspace.clone(),
-            key: told.text,
-            key_hex: told.hex,
+            key: json.text,
+            key_hex: json.hex,
             deleted,
             version,
             deleted_count,
@@ -109,7 +109,7 @@ impl Delete {
         })
     }
 
-    fn delete(&self, store: &mut Store, key: &[u8]) -> Result<Deleted, Failure> {
+    fn delete(&self, store: &mut Store, key: &[u8]) -> Result<DeleteResult, Failure> {
         let group = match store.handle() {
             Handle::Map(map) => map.of(key),
             Handle::Kv(kv) => {

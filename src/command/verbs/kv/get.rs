@@ -1,7 +1,7 @@
 //! `margay kv get`: prints the value of a key unchanged, so that it can be piped or stored in a file.
 
 use super::key::Key;
-use super::reading::Reading;
+use super::read_options::ReadOptions;
 use super::store::{Handle, Store};
 use crate::terminal::{Console, Globals, Outcome, Output};
 use clap::Args;
@@ -17,7 +17,7 @@ pub(super) struct Get {
     key: Key,
 
     #[command(flatten)]
-    reading: Reading,
+    read_options: ReadOptions,
 }
 
 /// The value of a key, for programs. Without a value, all fields are null.
@@ -33,14 +33,14 @@ struct Report {
 
 impl Get {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        if let Some(why) = self.reading.source.conflict() {
-            return Ok(console.misused(why));
+        if let Some(why) = self.read_options.source.conflict() {
+            return Ok(console.usage_error(why));
         }
-        let tokens = self.reading.tokens()?;
+        let tokens = self.read_options.tokens()?;
         let key = self.key.bytes()?;
         let mut store = Store::open(console, globals, &self.key.keyspace)?;
         let group = store.group_of(&key);
-        let level = self.reading.direct(&mut store, &[group], &tokens)?;
+        let level = self.read_options.apply_to(&mut store, &[group], &tokens)?;
         let found = match store.handle() {
             Handle::Map(map) => {
                 store.ask(&map.of(&key), level, &map::Get { key: &key }, |found| {
@@ -49,8 +49,8 @@ impl Get {
             }
             Handle::Kv(kv) => {
                 let mut range = Range::new(Keys::One(&key));
-                range.at = self.reading.at();
-                let found = kv.list(range, level, u32::MAX)?.known.pop();
+                range.at = self.read_options.at();
+                let found = kv.list(range, level, u32::MAX)?.entries.pop();
                 found.map(|found| (found.version, found.value))
             }
         };
@@ -60,12 +60,12 @@ impl Get {
             }
             (Output::Table, Some((version, value))) => {
                 console.detail(&format!("version {version}"));
-                console.whole(&self.key.writing.whole(value));
+                console.print_bytes(&self.key.byte_format.output_bytes(value));
             }
             (Output::Table, None) => console.note(&format!(
                 "no value: {} has no key {}",
                 self.key.keyspace,
-                self.key.writing.line(&key)
+                self.key.byte_format.line(&key)
             )),
         }
         Ok(match found {
@@ -75,9 +75,9 @@ impl Get {
     }
 
     fn report(&self, key: &[u8], found: Option<&(u64, Vec<u8>)>) -> Report {
-        let key = self.key.writing.told(key);
-        let value = found.map(|(_, value)| self.key.writing.told(value));
-        let (value, value_hex) = value.map_or((None, None), |told| (told.text, told.hex));
+        let key = self.key.byte_format.json(key);
+        let value = found.map(|(_, value)| self.key.byte_format.json(value));
+        let (value, value_hex) = value.map_or((None, None), |json| (json.text, json.hex));
         Report {
             keyspace: self.key.keyspace.clone(),
             key: key.text,

@@ -1,6 +1,6 @@
 //! One key of a keyspace, as `get` and `delete` take it.
 
-use crate::terminal::Writing;
+use crate::terminal::ByteFormat;
 use clap::Args;
 use margay_engine::codes::Failure;
 use std::ffi::OsString;
@@ -15,7 +15,7 @@ pub(super) struct Key {
     key: OsString,
 
     #[command(flatten)]
-    pub(super) writing: Writing,
+    pub(super) byte_format: ByteFormat,
 }
 
 impl Key {
@@ -24,6 +24,6 @@ impl Key {
     /// # Errors
     /// If they are not written as the options say.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, Failure> {
-        self.writing.read("key", &self.key)
+        self.byte_format.read("key", &self.key)
     }
 }

@@ -3,10 +3,10 @@
 //! Each group returns its keys in pages. The list is not a snapshot: a key that is written in the meantime may be
 //! missing. With the machine `kv` it is one.
 
-use super::reading::Reading;
-use super::revisions::{Known, Revisions};
+use super::kv_group::{KeyEntry, KvGroup};
+use super::read_options::ReadOptions;
 use super::store::{Handle, Store};
-use crate::terminal::{Console, Globals, Outcome, Output, Writing, table};
+use crate::terminal::{ByteFormat, Console, Globals, Outcome, Output, table};
 use clap::Args;
 use margay_client::QueryLevel;
 use margay_client::sync::{Keyspace, Session};
@@ -20,11 +20,11 @@ use std::ffi::OsString;
 const PAGE_KEYS: u32 = 1_000;
 
 /// Number of characters of a value that fit in the table. A character has up to four bytes.
-const SHOWN_LETTERS: usize = 40;
+const SHOWN_CHARACTERS: usize = 40;
 /// Number of bytes to request for that many characters.
 const SHOWN_BYTES: u32 = 160;
 
-const _: () = assert!(SHOWN_BYTES as usize >= 4 * SHOWN_LETTERS);
+const _: () = assert!(SHOWN_BYTES as usize >= 4 * SHOWN_CHARACTERS);
 
 /// List keys in order, with their versions and values
 #[derive(Args, Debug)]
@@ -54,10 +54,10 @@ pub(super) struct List {
     keys_only: bool,
 
     #[command(flatten)]
-    writing: Writing,
+    byte_format: ByteFormat,
 
     #[command(flatten)]
-    reading: Reading,
+    read_options: ReadOptions,
 }
 
 /// The keys, for programs.
@@ -81,7 +81,7 @@ struct ReportKey {
 }
 
 /// The keys to list, and how much of their values.
-struct Wanted {
+struct ListRequest {
     prefix: Vec<u8>,
     after: Option<Vec<u8>>,
     limit: usize,
@@ -90,40 +90,40 @@ struct Wanted {
 
 impl List {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        if let Some(why) = self.reading.source.conflict() {
-            return Ok(console.misused(why));
+        if let Some(why) = self.read_options.source.conflict() {
+            return Ok(console.usage_error(why));
         }
-        let tokens = self.reading.tokens()?;
-        let wanted = self.wanted(console.output())?;
+        let tokens = self.read_options.tokens()?;
+        let request = self.request(console.output())?;
         let mut store = Store::open(console, globals, &self.keyspace)?;
         let groups = store.groups();
-        let level = self.reading.direct(&mut store, &groups, &tokens)?;
-        let (known, has_more) = match store.handle() {
-            Handle::Map(map) => wanted.all(&mut store, &map, level)?,
-            Handle::Kv(kv) => wanted.at(&kv, self.reading.at(), level)?,
+        let level = self.read_options.apply_to(&mut store, &groups, &tokens)?;
+        let (entries, has_more) = match store.handle() {
+            Handle::Map(map) => request.all(&mut store, &map, level)?,
+            Handle::Kv(kv) => request.at(&kv, self.read_options.at(), level)?,
         };
-        let last = known.last().filter(|_| has_more);
+        let last = entries.last().filter(|_| has_more);
         let report = Report {
             keyspace: self.keyspace.clone(),
             keys: match console.output() {
-                Output::Json => known.iter().map(|known| self.row(known)).collect(),
+                Output::Json => entries.iter().map(|entry| self.row(entry)).collect(),
                 Output::Table => Vec::new(),
             },
             has_more,
         };
-        console.result(&report, |_| self.text(&known));
+        console.result(&report, |_| self.text(&entries));
         if let Some(last) = last {
-            let next = self.writing.option("--after", &last.key);
+            let next = self.byte_format.option("--after", &last.key);
             console.note(&format!("there are more keys: go on with {next}"));
         }
         Ok(Exit::Done)
     }
 
-    fn wanted(&self, output: Output) -> Result<Wanted, Failure> {
+    fn request(&self, output: Output) -> Result<ListRequest, Failure> {
         let after = self.after.as_ref();
-        let after = after.map(|after| self.writing.read("--after", after));
-        Ok(Wanted {
-            prefix: self.writing.read("--prefix", &self.prefix)?,
+        let after = after.map(|after| self.byte_format.read("--after", after));
+        Ok(ListRequest {
+            prefix: self.byte_format.read("--prefix", &self.prefix)?,
             after: after.transpose()?,
             limit: self.limit.map_or(usize::MAX, |limit| {
                 usize::try_from(limit).unwrap_or(usize::MAX)
@@ -136,29 +136,29 @@ impl List {
         })
     }
 
-    fn row(&self, known: &Known) -> ReportKey {
-        let key = self.writing.told(&known.key);
-        let value = (!self.keys_only).then(|| self.writing.told(&known.value));
-        let (value, value_hex) = value.map_or((None, None), |told| (told.text, told.hex));
+    fn row(&self, entry: &KeyEntry) -> ReportKey {
+        let key = self.byte_format.json(&entry.key);
+        let value = (!self.keys_only).then(|| self.byte_format.json(&entry.value));
+        let (value, value_hex) = value.map_or((None, None), |json| (json.text, json.hex));
         ReportKey {
             key: key.text,
             key_hex: key.hex,
-            version: known.version,
-            value_bytes: known.value_bytes,
+            version: entry.version,
+            value_bytes: entry.value_bytes,
             value,
             value_hex,
         }
     }
 
-    fn text(&self, known: &[Known]) -> String {
+    fn text(&self, entries: &[KeyEntry]) -> String {
         let header = ["KEY", "VERSION", "BYTES", "VALUE"];
         let shown = header.len() - usize::from(self.keys_only);
-        let rows = known.iter().map(|known| {
+        let rows = entries.iter().map(|entry| {
             let mut row = vec![
-                self.writing.cell(&known.key),
-                known.version.to_string(),
-                known.value_bytes.to_string(),
-                self.beginning(known),
+                self.byte_format.cell(&entry.key),
+                entry.version.to_string(),
+                entry.value_bytes.to_string(),
+                self.beginning(entry),
             ];
             row.truncate(shown);
             row
@@ -167,13 +167,13 @@ impl List {
     }
 
     /// The beginning of a value, as far as it fits on a line. No whole value is printed with the mark at its end.
-    fn beginning(&self, known: &Known) -> String {
-        let mut shown = known.value.as_slice();
+    fn beginning(&self, entry: &KeyEntry) -> String {
+        let mut shown = entry.value.as_slice();
         loop {
-            let cell = self.writing.cell(shown);
-            let excess = cell.chars().count().saturating_sub(SHOWN_LETTERS);
+            let cell = self.byte_format.cell(shown);
+            let excess = cell.chars().count().saturating_sub(SHOWN_CHARACTERS);
             match excess {
-                0 if shown.len() as u64 == known.value_bytes => return cell,
+                0 if shown.len() as u64 == entry.value_bytes => return cell,
                 0 => return format!("{cell}\\.."),
                 // A byte is printed as four characters at most.
                 _ => shown = &shown[..shown.len() - excess.div_ceil(4)],
@@ -182,15 +182,20 @@ impl List {
     }
 }
 
-impl Wanted {
+impl ListRequest {
     /// The keys of one state, and whether there are more than requested.
-    fn at(&self, kv: &Revisions, at: At, level: QueryLevel) -> Result<(Vec<Known>, bool), Failure> {
+    fn at(
+        &self,
+        kv: &KvGroup,
+        at: At,
+        level: QueryLevel,
+    ) -> Result<(Vec<KeyEntry>, bool), Failure> {
         let from = self.after.as_ref().map(|after| [after, &[0][..]].concat());
         let mut range = Range::new(Keys::Prefix(&self.prefix));
         (range.at, range.pairs_max) = (at, self.limit as u64);
         range.from = from.as_deref().unwrap_or_default();
         let listing = kv.list(range, level, self.value_bytes_max)?;
-        Ok((listing.known, listing.has_more))
+        Ok((listing.entries, listing.has_more))
     }
 
     /// The keys of all groups, and whether there are more than requested.
@@ -199,11 +204,11 @@ impl Wanted {
         store: &mut Store,
         map: &Keyspace<Map>,
         level: QueryLevel,
-    ) -> Result<(Vec<Known>, bool), Failure> {
+    ) -> Result<(Vec<KeyEntry>, bool), Failure> {
         let (mut all, mut has_more) = (Vec::new(), false);
         for group in map.sessions() {
-            let (known, more) = self.of_group(store, &group, level)?;
-            all.extend(known);
+            let (entries, more) = self.of_group(store, &group, level)?;
+            all.extend(entries);
             has_more |= more;
         }
         all.sort_by(|one, other| one.key.cmp(&other.key));
@@ -217,11 +222,11 @@ impl Wanted {
         store: &mut Store,
         group: &Session<Map>,
         level: QueryLevel,
-    ) -> Result<(Vec<Known>, bool), Failure> {
-        let mut known: Vec<Known> = Vec::new();
+    ) -> Result<(Vec<KeyEntry>, bool), Failure> {
+        let mut entries: Vec<KeyEntry> = Vec::new();
         loop {
-            let last = known.last().map(|last| last.key.as_slice());
-            let left = u32::try_from(self.limit - known.len()).unwrap_or(u32::MAX);
+            let last = entries.last().map(|last| last.key.as_slice());
+            let left = u32::try_from(self.limit - entries.len()).unwrap_or(u32::MAX);
             let ask = Ask {
                 prefix: &self.prefix,
                 after: last.or(self.after.as_deref()),
@@ -229,20 +234,20 @@ impl Wanted {
                 value_bytes_max: self.value_bytes_max,
             };
             let (page, has_more) = store.ask(group, level, &ask, |page| {
-                let keys: Vec<Known> = page.entries.iter().map(Known::new).collect();
+                let keys: Vec<KeyEntry> = page.entries.iter().map(KeyEntry::new).collect();
                 (keys, page.has_more)
             })?;
             // Each page gets the full timeout, so a long list continues as long as answers arrive.
             store.renew();
-            known.extend(page);
-            if !has_more || known.len() >= self.limit {
-                return Ok((known, has_more));
+            entries.extend(page);
+            if !has_more || entries.len() >= self.limit {
+                return Ok((entries, has_more));
             }
         }
     }
 }
 
-impl Known {
+impl KeyEntry {
     fn new(listed: &Listed<'_>) -> Self {
         Self {
             key: listed.key.to_vec(),

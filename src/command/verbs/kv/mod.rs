@@ -10,10 +10,10 @@ mod compact;
 mod delete;
 mod get;
 mod key;
+mod kv_group;
 mod list;
 mod put;
-mod reading;
-mod revisions;
+mod read_options;
 mod store;
 mod watch;
 

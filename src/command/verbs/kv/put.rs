@@ -1,7 +1,7 @@
 //! `margay kv put`: sets the value of a key, optionally only if the key has a certain version.
 
-use super::store::{Handle, PrintToken, Store, is_full, text_or_token};
-use crate::terminal::{Console, Globals, Outcome, Writing, argument_value, refused};
+use super::store::{Handle, PrintToken, Store, full_failure, text_or_token};
+use crate::terminal::{ByteFormat, Console, Globals, Outcome, argument_value, refused};
 use clap::Args;
 use margay_client::sync::Session;
 use margay_engine::codes::{Exit, Failure, program};
@@ -46,7 +46,7 @@ pub(super) struct Put {
     ttl: Option<Duration>,
 
     #[command(flatten)]
-    writing: Writing,
+    byte_format: ByteFormat,
 
     #[command(flatten)]
     token: PrintToken,
@@ -79,14 +79,14 @@ impl Put {
         if self.value.as_ref().is_some_and(|it| it == "-") && !globals.has_separator {
             let why =
                 "the value `-` is ambiguous: `--file -` reads standard input, `-- -` stores a dash";
-            return Ok(console.misused(why));
+            return Ok(console.usage_error(why));
         }
-        let key = self.writing.read("key", &self.key)?;
+        let key = self.byte_format.read("key", &self.key)?;
         let bytes_max = self.bytes_max(&key);
         let value = self.value()?.filter(|it| key.len() + it.len() <= bytes_max);
         let value = value.ok_or_else(|| too_large(bytes_max))?;
         let mut store = Store::open(console, globals, &self.keyspace)?;
-        store.allow("--ttl", self.ttl.is_some())?;
+        store.require_kv_for("--ttl", self.ttl.is_some())?;
         let ttl_min = Duration::from_secs(kv::TTL_SECONDS_MIN);
         if self.ttl.is_some_and(|ttl| ttl < ttl_min) {
             console.note(&format!(
@@ -110,11 +110,11 @@ impl Put {
             Effect::Written(written) => (true, Some(written.version), written.replaced),
             Effect::Differs(version) => (false, *version, None),
         };
-        let told = self.writing.told(&key);
+        let json = self.byte_format.json(&key);
         let report = Report {
             keyspace: self.keyspace.clone(),
-            key: told.text,
-            key_hex: told.hex,
+            key: json.text,
+            key_hex: json.hex,
             written,
             version,
             replaced,
@@ -137,7 +137,7 @@ impl Put {
         key: &[u8],
         value: &[u8],
     ) -> Result<(Effect, Option<String>), Failure> {
-        let full = |full| is_full(&self.keyspace, full);
+        let full = |full| full_failure(&self.keyspace, full);
         let Some(expected) = self.if_version else {
             let (written, token) = store.run(group, &Set { key, value }, self.token)?;
             return Ok((Effect::Written(written.map_err(full)?), token));
@@ -183,8 +183,8 @@ impl Put {
     /// The value; `None` if it is in a file that is too large to be read.
     fn value(&self) -> Result<Option<Vec<u8>>, Failure> {
         match (&self.value, &self.file) {
-            (Some(value), _) => self.writing.read("value", value).map(Some),
-            (None, Some(file)) => self.writing.read_path(file),
+            (Some(value), _) => self.byte_format.read("value", value).map(Some),
+            (None, Some(file)) => self.byte_format.read_path(file),
             (None, None) => unreachable!("the parser demands one of them"),
         }
     }

@@ -1,6 +1,6 @@
 //! Finds the keys of a keyspace, in whichever groups they are.
 
-use super::revisions::Revisions;
+use super::kv_group::KvGroup;
 use crate::cluster::keyspaces;
 use crate::terminal::{Console, Globals, refused};
 use clap::Args;
@@ -18,13 +18,13 @@ use std::time::Duration;
 const MACHINES: &[&str] = &["map", "kv"];
 
 /// How long to wait until the session is closed. After that, it ends by its timeout.
-const CLOSE_TIME: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A keyspace by its machine, with the whole timeout for each call.
 #[derive(Clone)]
 pub(super) enum Handle {
     Map(Keyspace<Map>),
-    Kv(Revisions),
+    Kv(KvGroup),
 }
 
 /// A keyspace with keys and values, and a client for it.
@@ -51,7 +51,7 @@ impl Store {
         let endpoints = globals.addresses();
         let handle = match machine {
             "map" => Handle::Map(keyspaces::typed(&client, &endpoints, name, deadline)?),
-            _ => Handle::Kv(Revisions {
+            _ => Handle::Kv(KvGroup {
                 takes_callers: std::cell::OnceCell::new(),
                 session: keyspaces::typed::<Kv>(&client, &endpoints, name, deadline)?.of(b""),
                 client: client.clone(),
@@ -100,15 +100,15 @@ impl Store {
     ///
     /// # Errors
     /// It is given, and the keyspace is a `map`.
-    pub(super) fn allow(&self, option: &str, is_given: bool) -> Result<(), Failure> {
+    pub(super) fn require_kv_for(&self, option: &str, is_given: bool) -> Result<(), Failure> {
         if !is_given || matches!(self.handle, Handle::Kv(_)) {
             return Ok(());
         }
-        Err(self.lacks(option))
+        Err(self.needs_kv_failure(option))
     }
 
     /// Why a `map` refuses what only the machine `kv` has.
-    pub(super) fn lacks(&self, option: &str) -> Failure {
+    pub(super) fn needs_kv_failure(&self, option: &str) -> Failure {
         refused::keyspace(&self.name)
             .because(format!(
                 "{option} needs the machine `kv`, and this is a `map`"
@@ -211,7 +211,7 @@ impl Store {
 impl Drop for Store {
     fn drop(&mut self) {
         // A session that is not closed ends by its timeout.
-        let _ = self.client.within(CLOSE_TIME).close();
+        let _ = self.client.within(CLOSE_TIMEOUT).close();
     }
 }
 
@@ -235,7 +235,7 @@ pub(super) fn text_or_token(console: &Console, text: String, token: Option<&str>
 }
 
 /// The error when a group is full, and accepts nothing that would grow it.
-pub(super) fn is_full(keyspace: &str, full: Full) -> Failure {
+pub(super) fn full_failure(keyspace: &str, full: Full) -> Failure {
     refused::keyspace(keyspace)
         .because("the group of this key is full")
         .with(

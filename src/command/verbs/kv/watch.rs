@@ -1,8 +1,8 @@
 //! `margay kv watch`: prints the changes of a key or a prefix as they happen, one in each line.
 
 use super::key::Key;
-use super::reading::Source;
-use super::revisions::Revisions;
+use super::kv_group::KvGroup;
+use super::read_options::ReadSource;
 use super::store::{Handle, Store};
 use crate::terminal::{Console, Globals, Outcome, has_reader, refused};
 use clap::Args;
@@ -15,10 +15,10 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// The pause between two looks whether anybody reads the output.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// With the machine `kv`, a watch asks after this many looks without an event, which is a second.
-const LOOKS_MAX: usize = 5;
+const POLLS_MAX: usize = 5;
 
 /// Print the changes of a key as they happen
 #[derive(Args, Debug)]
@@ -50,7 +50,7 @@ pub(super) struct Watch {
     count: Option<u64>,
 
     #[command(flatten)]
-    source: Source,
+    source: ReadSource,
 }
 
 /// A change, for programs.
@@ -68,11 +68,11 @@ struct Line {
 impl Watch {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         if let Some(why) = self.source.conflict() {
-            return Ok(console.misused(why));
+            return Ok(console.usage_error(why));
         }
         let key = self.key.bytes()?;
         let mut store = Store::open(console, globals, &self.key.keyspace)?;
-        store.allow("--revision", self.revision.is_some())?;
+        store.require_kv_for("--revision", self.revision.is_some())?;
         let (mut options, groups) = match self.prefix {
             true => (WatchOptions::prefix(&key), store.groups()),
             false => (WatchOptions::key(&key), vec![store.group_of(&key)]),
@@ -83,14 +83,14 @@ impl Watch {
         if let Some(level) = self.source.level() {
             options = options.level(level);
         }
-        self.source.direct(&mut store, &groups)?;
+        self.source.apply_to(&mut store, &groups)?;
         let map = match store.handle() {
             Handle::Map(map) => map,
             Handle::Kv(kv) => return self.follow(console, &kv, &key).map(|()| Exit::Done),
         };
         let mut watcher = match map.watch(options) {
             Err(why @ WatchError::SeveralGroups) => {
-                return Ok(console.misused(&format!("{why}: use --after 0")));
+                return Ok(console.usage_error(&format!("{why}: use --after 0")));
             }
             begun => begun.map_err(|error| failure(&store, error))?,
         };
@@ -113,7 +113,7 @@ impl Watch {
     ) -> Result<(), Failure> {
         let (mut left, mut is_interrupted) = (self.count.unwrap_or(u64::MAX), false);
         while left > 0 && has_reader() {
-            let next = watcher.next_within(LOOK);
+            let next = watcher.next_within(POLL_PAUSE);
             let (version, key, value) = match next.map_err(|error| failure(store, error))? {
                 Some(Update::Put {
                     key,
@@ -122,34 +122,34 @@ impl Watch {
                 }) => (version, key, Some(value)),
                 Some(Update::Deleted { key, version }) => (version, key, None),
                 Some(Update::Reset(why)) => return Err(cannot_go_on(why)),
-                Some(news) => {
-                    self.tell(console, &news, &mut is_interrupted);
+                Some(notice) => {
+                    self.print_notice(console, &notice, &mut is_interrupted);
                     continue;
                 }
                 None => continue,
             };
             self.print(console, version, &key, value.as_deref());
-            console.demand_printed()?;
+            console.require_printed()?;
             left -= 1;
         }
         Ok(())
     }
 
     /// Prints news that have no line among the results.
-    fn tell(&self, console: &Console, news: &Update, is_interrupted: &mut bool) {
-        let writing = self.key.writing;
-        if let Update::Interrupted(why) = news {
+    fn print_notice(&self, console: &Console, notice: &Update, is_interrupted: &mut bool) {
+        let byte_format = self.key.byte_format;
+        if let Update::Interrupted(why) = notice {
             *is_interrupted = true;
             console.note(&format!("interrupted, and will catch up: {why}"));
-        } else if *news == Update::CaughtUp && std::mem::take(is_interrupted) {
+        } else if *notice == Update::CaughtUp && std::mem::take(is_interrupted) {
             console.note("caught up");
-        } else if let Update::Superseded { key, version } = news {
-            let key = writing.line(key);
+        } else if let Update::Superseded { key, version } = notice {
+            let key = byte_format.line(key);
             console.warn(&format!(
                 "left out: version {version} of {key}, a large value that is gone already"
             ));
-        } else if let Update::DeletedLongKey { beginning, version } = news {
-            let key = writing.line(beginning);
+        } else if let Update::DeletedLongKey { beginning, version } = notice {
+            let key = byte_format.line(beginning);
             console.warn(&format!(
                 "left out: version {version} deleted a very long key that began with {key}"
             ));
@@ -157,23 +157,23 @@ impl Watch {
     }
 
     fn print(&self, console: &Console, version: u64, key: &[u8], value: Option<&[u8]>) {
-        let writing = self.key.writing;
+        let byte_format = self.key.byte_format;
         let change = if value.is_some() { "put" } else { "delete" };
-        let (told_key, told) = (writing.told(key), value.map(|it| writing.told(it)));
-        let (text, value_hex) = told.map_or((None, None), |told| (told.text, told.hex));
+        let (json_key, json) = (byte_format.json(key), value.map(|it| byte_format.json(it)));
+        let (text, value_hex) = json.map_or((None, None), |json| (json.text, json.hex));
         let line = Line {
             version,
             change,
-            key: told_key.text,
-            key_hex: told_key.hex,
+            key: json_key.text,
+            key_hex: json_key.hex,
             value: text,
             value_hex,
         };
         console.result(&line, |_| {
-            let value = value.map(|it| format!("\t{}", writing.line(it)));
+            let value = value.map(|it| format!("\t{}", byte_format.line(it)));
             format!(
                 "{version}\t{change}\t{}{}",
-                writing.line(key),
+                byte_format.line(key),
                 value.unwrap_or_default()
             )
         });
@@ -182,7 +182,7 @@ impl Watch {
 
 /// The watch of the machine `kv`. Events only say when to ask, so it loses nothing with them or with its session.
 impl Watch {
-    fn follow(&self, console: &Console, kv: &Revisions, key: &[u8]) -> Result<(), Failure> {
+    fn follow(&self, console: &Console, kv: &KvGroup, key: &[u8]) -> Result<(), Failure> {
         let keys = if self.prefix {
             Keys::Prefix(key)
         } else {
@@ -190,12 +190,12 @@ impl Watch {
         };
         let mut left = self.count.unwrap_or(u64::MAX);
         let mut changes = Changes::new(keys, self.begin(console, kv, keys, &mut left)?);
-        let (mut bell, mut is_interrupted) = (None, false);
+        let (mut wakeups, mut is_interrupted) = (None, false);
         while left > 0 && has_reader() {
-            bell = bell.or_else(|| kv.listen());
+            wakeups = wakeups.or_else(|| kv.listen());
             match self.pull(console, kv, &mut changes, &mut left) {
                 Ok(false) => continue,
-                Ok(true) => self.tell(console, &Update::CaughtUp, &mut is_interrupted),
+                Ok(true) => self.print_notice(console, &Update::CaughtUp, &mut is_interrupted),
                 Err(failure) if !is_outage(&failure) => return Err(failure),
                 Err(_) if is_interrupted => {}
                 Err(failure) => {
@@ -205,7 +205,7 @@ impl Watch {
                 }
             }
             if left > 0 {
-                wait(&mut bell);
+                wait(&mut wakeups);
             }
         }
         Ok(())
@@ -219,21 +219,21 @@ impl Watch {
     fn begin(
         &self,
         console: &Console,
-        kv: &Revisions,
+        kv: &KvGroup,
         keys: Keys<'_>,
         left: &mut u64,
     ) -> Result<Position, Failure> {
         if self.after == Some(0) {
             let mut present = kv.list(Range::new(keys), self.level(), u32::MAX)?;
-            present.known.sort_by_key(|it| it.version);
+            present.entries.sort_by_key(|it| it.version);
             console.note("watching after version 0");
-            for known in present
-                .known
+            for entry in present
+                .entries
                 .iter()
                 .take(usize::try_from(*left).unwrap_or(usize::MAX))
             {
-                self.print(console, known.version, &known.key, Some(&known.value));
-                console.demand_printed()?;
+                self.print(console, entry.version, &entry.key, Some(&entry.value));
+                console.require_printed()?;
                 *left -= 1;
             }
             return Ok(present.before);
@@ -255,7 +255,7 @@ impl Watch {
     fn pull(
         &self,
         console: &Console,
-        kv: &Revisions,
+        kv: &KvGroup,
         changes: &mut Changes<'_>,
         left: &mut u64,
     ) -> Result<bool, Failure> {
@@ -272,10 +272,10 @@ impl Watch {
                 .take(usize::try_from(*left).unwrap_or(usize::MAX))
             {
                 let (pair, position) = (&change.pair, change.pair.position);
-                let known = kv.known(pair, self.level(), u32::MAX)?;
-                let value = (pair.version > 0).then_some(known.value.as_slice());
-                self.print(console, known.version, &known.key, value);
-                console.demand_printed()?;
+                let entry = kv.fetch_entry(pair, self.level(), u32::MAX)?;
+                let value = (pair.version > 0).then_some(entry.value.as_slice());
+                self.print(console, entry.version, &entry.key, value);
+                console.require_printed()?;
                 changes.from = Position::new(position.revision, position.change + 1);
                 *left -= 1;
             }
@@ -290,13 +290,13 @@ fn is_outage(failure: &Failure) -> bool {
 }
 
 /// Waits until the store has moved, for a second at most. Drops a bell whose session has ended.
-fn wait(bell: &mut Option<Events<Moved>>) {
-    for _ in (0..LOOKS_MAX).take_while(|_| has_reader()) {
-        let Some(events) = bell else {
-            std::thread::sleep(LOOK);
+fn wait(wakeups: &mut Option<Events<Moved>>) {
+    for _ in (0..POLLS_MAX).take_while(|_| has_reader()) {
+        let Some(events) = wakeups else {
+            std::thread::sleep(POLL_PAUSE);
             continue;
         };
-        let mut next = events.next_within(LOOK);
+        let mut next = events.next_within(POLL_PAUSE);
         if matches!(next, Err(EventError::TimedOut)) {
             continue;
         }
@@ -305,7 +305,7 @@ fn wait(bell: &mut Option<Events<Moved>>) {
             next = events.next_within(Duration::ZERO);
         }
         if matches!(next, Err(EventError::SessionEnded(_))) {
-            *bell = None;
+            *wakeups = None;
         }
         return;
     }

@@ -12,9 +12,9 @@
 //!               <── ENDED ──────────
 //! ```
 
-use super::family::{self, Family, Process};
-use super::helper::{Heard, Line};
+use super::process_tree::{self, Process, ProcessTree};
 use super::signals::Signals;
+use super::subprocess::{Channel, ReceiveResult};
 use margay_client::clock::now_ns;
 use rustix::io::Errno;
 use rustix::process::{
@@ -40,28 +40,28 @@ pub(super) const EXPIRED: u8 = 5;
 pub(super) const ENDED: u8 = 6;
 
 /// The longest pause between two looks at the clock, which also runs while the machine is suspended.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// The pause between two attempts to kill processes that are out of reach.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the guard's process does.
 pub(super) fn run(words: &[OsString]) -> io::Result<()> {
     // Signals are for the command. The end of a child cuts a pause short.
     let signals = Signals::catch();
     set_child_subreaper(Some(getpid()))?;
-    let (line, id) = (Line::inherited()?, Process::this()?.id);
-    line.say(READY, id, None);
+    let (channel, id) = (Channel::inherited()?, Process::this()?.id);
+    channel.send(READY, id, None);
     let (until_ns, input) = loop {
-        match line.hear(Duration::MAX) {
-            Heard::Message { number, file, .. } => break (number, file),
-            Heard::Nothing => {}
-            Heard::Closed => return Ok(()),
+        match channel.receive(Duration::MAX) {
+            ReceiveResult::Message { number, file, .. } => break (number, file),
+            ReceiveResult::Nothing => {}
+            ReceiveResult::Closed => return Ok(()),
         }
     };
     let input = input.ok_or(Errno::BADF)?;
     if now_ns() >= until_ns {
-        line.say(EXPIRED, 0, None);
+        channel.send(EXPIRED, 0, None);
         return Ok(());
     }
     // The witness has seen these, so `margay lock` believes that the command has got them.
@@ -70,7 +70,7 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
         Ok(command) => command,
         Err(error) => {
             let number = Errno::from_io_error(&error).unwrap_or(Errno::INVAL);
-            line.say(FAILED, number.raw_os_error().unsigned_abs().into(), None);
+            channel.send(FAILED, number.raw_os_error().unsigned_abs().into(), None);
             return Ok(());
         }
     };
@@ -80,11 +80,11 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
         let _ = kill_process(command, signal);
     }
     let number = command.as_raw_nonzero().get().unsigned_abs();
-    line.say(STARTED, number.into(), None);
-    let guard = Guard { line, command };
-    if guard.outlives(until_ns) {
-        guard.line.say(EXPIRED, 0, None);
-        guard.kill(&Family::below(id));
+    channel.send(STARTED, number.into(), None);
+    let guard = Guard { channel, command };
+    if guard.wait_until_expired(until_ns) {
+        guard.channel.send(EXPIRED, 0, None);
+        guard.kill(&ProcessTree::below(id));
     }
     Ok(())
 }
@@ -104,39 +104,39 @@ fn spawn(words: &[OsString], input: OwnedFd) -> io::Result<Pid> {
 }
 
 struct Guard {
-    line: Line,
+    channel: Channel,
     command: Pid,
 }
 
 impl Guard {
     /// Waits until the command and all that it has started have ended, or must end. Returns whether they must.
-    fn outlives(&self, mut until_ns: u64) -> bool {
+    fn wait_until_expired(&self, mut until_ns: u64) -> bool {
         loop {
             let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
-            match self.line.hear(left.min(LOOK)) {
-                Heard::Message { number, .. } => until_ns = number,
-                Heard::Nothing if now_ns() < until_ns => {
+            match self.channel.receive(left.min(POLL_PAUSE)) {
+                ReceiveResult::Message { number, .. } => until_ns = number,
+                ReceiveResult::Nothing if now_ns() < until_ns => {
                     if !self.reap() {
                         return false;
                     }
                 }
-                Heard::Nothing | Heard::Closed => return true,
+                ReceiveResult::Nothing | ReceiveResult::Closed => return true,
             }
         }
     }
 
-    fn kill(&self, family: &Family) {
+    fn kill(&self, tree: &ProcessTree) {
         let mut has_warned = false;
         while self.reap() {
-            let members = family.members();
-            let refusing = family::send(Signal::KILL, &members);
+            let members = tree.members();
+            let refusing = process_tree::send(Signal::KILL, &members);
             let is_stuck = refusing.len() == members.len() && !refusing.is_empty();
             if is_stuck && !std::mem::replace(&mut has_warned, true) {
-                let why = family::out_of_reach(&refusing);
+                let why = process_tree::out_of_reach(&refusing);
                 let text = format!("the command runs on without its lock or lease: {why}");
                 let _ = writeln!(io::stderr(), "{text}");
             }
-            std::thread::sleep(if is_stuck { RETRY } else { LOOK });
+            std::thread::sleep(if is_stuck { RETRY_PAUSE } else { POLL_PAUSE });
         }
     }
 
@@ -145,8 +145,8 @@ impl Guard {
         loop {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((child, status))) if child == self.command => {
-                    self.line
-                        .say(ENDED, status.as_raw().unsigned_abs().into(), None);
+                    self.channel
+                        .send(ENDED, status.as_raw().unsigned_abs().into(), None);
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return true,

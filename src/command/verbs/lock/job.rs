@@ -8,10 +8,10 @@
 //!                 └── witness
 //! ```
 
-use super::family::{self, Family, Process};
 use super::guard::{ALLOW, ENDED, EXPIRED, FAILED, READY, STARTED};
-use super::helper::{Heard, Helper, Role};
+use super::process_tree::{self, Process, ProcessTree};
 use super::signals::Signals;
+use super::subprocess::{ReceiveResult, Role, Subprocess};
 use super::witness::{Witness, is_witness};
 use crate::terminal::Console;
 use margay_client::clock::now_ns;
@@ -28,10 +28,10 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 /// The pause between two looks at the command, the signals and the lock.
-pub(crate) const LOOK: Duration = Duration::from_millis(10);
+pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(10);
 
 /// How long a process may take to die of SIGKILL. One that waits for a disk takes longer.
-const DYING_TIME: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What shells end with if a command is not found, or cannot be run.
 const NOT_FOUND: i32 = 127;
@@ -39,14 +39,14 @@ const NOT_RUNNABLE: i32 = 126;
 
 /// A command and its guard. Dropping it ends the guard, and leaves the command alone.
 pub(crate) struct Job {
-    guard: Helper,
-    guarding: Guarding,
+    guard: Subprocess,
+    guard_state: GuardState,
     witness: Witness,
     this: Process,
     /// The descendants of the guard; `None` before it is ready.
-    guarded: Option<Family>,
+    guarded: Option<ProcessTree>,
     /// Where they are if the guard is killed.
-    adopted: Family,
+    adopted: ProcessTree,
     /// Takes the place of the standard input of this process.
     input: Option<OwnedFd>,
     until_ns: u64,
@@ -69,7 +69,7 @@ pub(crate) enum Stage {
 
 /// What has become of the guard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Guarding {
+pub(crate) struct GuardState {
     /// It has seen the deadline pass, and kills.
     pub(crate) has_expired: bool,
     /// How it has ended. It ends well when no process of the command is left.
@@ -82,10 +82,10 @@ impl Job {
     pub(crate) fn prepare(words: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
         let (this, witness) = (Process::this()?, Witness::start()?);
-        let adopted = Family::below(this.id).without_present();
+        let adopted = ProcessTree::below(this.id).without_present();
         Ok(Self {
-            guard: Helper::start(Role::Guard, words, variables)?,
-            guarding: Guarding::default(),
+            guard: Subprocess::start(Role::Guard, words, variables)?,
+            guard_state: GuardState::default(),
             witness,
             this,
             guarded: None,
@@ -97,7 +97,7 @@ impl Job {
     }
 
     /// The command gets this file as its standard input.
-    pub(crate) fn reading(mut self, input: OwnedFd) -> Self {
+    pub(crate) fn with_input(mut self, input: OwnedFd) -> Self {
         self.input = Some(input);
         self
     }
@@ -106,8 +106,8 @@ impl Job {
         self.stage
     }
 
-    pub(crate) const fn guarding(&self) -> Guarding {
-        self.guarding
+    pub(crate) const fn guard_state(&self) -> GuardState {
+        self.guard_state
     }
 
     /// Whether the command may have been started.
@@ -121,23 +121,23 @@ impl Job {
             let own = io::stdin();
             let input = self.input.as_ref().map_or(own.as_fd(), AsFd::as_fd);
             let input = (!self.was_allowed()).then_some(input);
-            self.guard.line.say(ALLOW, until_ns, input);
+            self.guard.channel.send(ALLOW, until_ns, input);
             self.until_ns = until_ns;
         }
     }
 
     /// Waits a moment for the guard, and takes in all that it has said.
     pub(crate) fn poll_guard(&mut self) {
-        if self.guarding.end.is_some() {
-            return std::thread::sleep(LOOK);
+        if self.guard_state.end.is_some() {
+            return std::thread::sleep(POLL_PAUSE);
         }
-        let mut patience = LOOK;
+        let mut timeout = POLL_PAUSE;
         loop {
-            match self.guard.line.hear(std::mem::take(&mut patience)) {
-                Heard::Message { kind, number, .. } => self.on_report(kind, number),
-                Heard::Nothing => return self.wake_guard(),
-                Heard::Closed => {
-                    self.guarding.end = self.guard.process.wait().ok();
+            match self.guard.channel.receive(std::mem::take(&mut timeout)) {
+                ReceiveResult::Message { kind, number, .. } => self.on_report(kind, number),
+                ReceiveResult::Nothing => return self.wake_guard(),
+                ReceiveResult::Closed => {
+                    self.guard_state.end = self.guard.process.wait().ok();
                     return;
                 }
             }
@@ -161,7 +161,7 @@ impl Job {
     /// The same for the command alone. What it has started gets only what a terminal sends to all.
     pub(crate) fn pass_on_to_command(&mut self, signals: &[Signal], caught: &Signals) {
         let (seen, mut command) = (self.witness.take_seen(caught), self.members());
-        command.retain(|it| Some(it.id) == self.guarding.command);
+        command.retain(|it| Some(it.id) == self.guard_state.command);
         for &signal in signals.iter().filter(|it| !seen.has(**it)) {
             wake_with(signal, &command);
         }
@@ -174,7 +174,7 @@ impl Job {
 
     /// Its processes, except daemons: those that it has put into sessions of their own.
     pub(crate) fn attached(&self) -> Vec<Process> {
-        let sessions = [Some(self.this.session), self.guarding.command];
+        let sessions = [Some(self.this.session), self.guard_state.command];
         let mut members = self.members();
         members.retain(|it| sessions.contains(&Some(it.session)));
         members
@@ -185,16 +185,16 @@ impl Job {
     /// # Errors
     /// Why some are left.
     pub(crate) fn kill(&mut self) -> Result<(), String> {
-        let deadline = Deadline::after(DYING_TIME);
+        let deadline = Deadline::after(KILL_TIMEOUT);
         loop {
-            let (end, members) = (self.guarding.end, self.members());
+            let (end, members) = (self.guard_state.end, self.members());
             // The guard knows for certain, also of processes that `/proc` hides.
             if end.is_some_and(|it| it.success() || members.is_empty()) {
                 return Ok(());
             }
-            let refusing = family::send(Signal::KILL, &members);
+            let refusing = process_tree::send(Signal::KILL, &members);
             if refusing.len() == members.len() && !refusing.is_empty() {
-                return Err(family::out_of_reach(&refusing));
+                return Err(process_tree::out_of_reach(&refusing));
             }
             if deadline.left().is_none() {
                 return Err("SIGKILL has not ended it".to_owned());
@@ -205,7 +205,7 @@ impl Job {
 
     /// All its processes.
     pub(crate) fn members(&self) -> Vec<Process> {
-        match (self.guarding.end, &self.guarded) {
+        match (self.guard_state.end, &self.guarded) {
             (None, Some(guarded)) => guarded.members(),
             (Some(end), _) if !end.success() => self.adopted.members(),
             (None | Some(_), _) => Vec::new(),
@@ -215,14 +215,14 @@ impl Job {
     fn on_report(&mut self, kind: u8, number: u64) {
         let small = i32::try_from(number).unwrap_or_default();
         match kind {
-            READY => self.guarded = Some(Family::below(number)),
-            STARTED => (self.stage, self.guarding.command) = (Stage::Running, Some(number)),
+            READY => self.guarded = Some(ProcessTree::below(number)),
+            STARTED => (self.stage, self.guard_state.command) = (Stage::Running, Some(number)),
             FAILED => self.stage = Stage::Failed(small),
-            EXPIRED => self.guarding.has_expired = true,
+            EXPIRED => self.guard_state.has_expired = true,
             ENDED => {
                 self.stage = Stage::Ended {
                     status: ExitStatus::from_raw(small),
-                    is_in_time: !self.guarding.has_expired,
+                    is_in_time: !self.guard_state.has_expired,
                 };
             }
             _ => {}
@@ -245,7 +245,7 @@ impl Job {
 /// Prints why a command cannot be started, and returns the exit code for that.
 pub(crate) fn not_started(console: &Console, words: &[OsString], error: &io::Error) -> i32 {
     let failure = Failure::new(Code::NotStarted).with("command", words[0].display());
-    console.fail(&failure.with("reason", error));
+    console.print_failure(&failure.with("reason", error));
     match error.kind() == io::ErrorKind::NotFound {
         true => NOT_FOUND,
         false => NOT_RUNNABLE,
@@ -254,7 +254,7 @@ pub(crate) fn not_started(console: &Console, words: &[OsString], error: &io::Err
 
 /// Sends a signal, and wakes those that are stopped. Returns who is out of reach.
 fn wake_with(signal: Signal, processes: &[Process]) -> Vec<u64> {
-    let refusing = family::send(signal, processes);
-    family::send(Signal::CONT, processes);
+    let refusing = process_tree::send(signal, processes);
+    process_tree::send(Signal::CONT, processes);
     refusing
 }

@@ -1,6 +1,6 @@
 //! `margay lock --list`: who holds which lock.
 
-use crate::terminal::{Console, Writing, table, time};
+use crate::terminal::{ByteFormat, Console, table, time};
 use margay_client::sync::Keyspace;
 use margay_client::{ClientError, QueryLevel};
 use margay_resources::lock::{ListLocks, Locks};
@@ -60,7 +60,7 @@ fn text(locks: &[Row]) -> String {
     }
     let rows = locks.iter().map(|it| {
         vec![
-            Writing::default().cell(it.name.as_bytes()),
+            ByteFormat::default().cell(it.name.as_bytes()),
             it.session.clone(),
             it.fence.to_string(),
             it.age_ms.map_or_else(|| "-".to_owned(), time),

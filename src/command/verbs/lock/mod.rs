@@ -1,24 +1,23 @@
 //! `margay lock`: runs a command while it holds a lock.
 //!
 //! ```text
-//!   acquire ──> wait ──> job runs: `holding` ──> job ends ──> hold ──> session closes: the lock is free
+//!   acquire ──> wait ──> job runs: `locked_job` ──> job ends ──> hold ──> session closes: the lock is free
 //! ```
 
-mod family;
 mod guard;
-mod helper;
-mod holding;
 pub(super) mod job;
 mod list;
+mod locked_job;
+mod process_tree;
 pub(super) mod signals;
+mod subprocess;
 mod witness;
 
 use crate::cluster::{call_failure, client_failure, keyspaces};
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use clap::Args;
-use helper::Role;
-use holding::{End, Holding, NOT_STARTED};
-use job::{Job, LOOK, not_started};
+use job::{Job, POLL_PAUSE, not_started};
+use locked_job::{JobOutcome, LockedJob, NOT_STARTED};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, LockGuard};
 use margay_client::{ClientError, LockError, Options, Refusal};
@@ -32,15 +31,16 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::os::unix::process::ExitStatusExt;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
+use subprocess::Role;
 
 /// How long to wait until the lock is released. After that, it ends with its session's timeout.
-const RELEASE_TIME: Duration = Duration::from_secs(2);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The same for a lock that is not held. It is short, because it adds to the time of `--wait`.
-const WITHDRAWAL_TIME: Duration = Duration::from_millis(500);
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Shells report the end by a signal as this number plus that of the signal.
-const BY_SIGNAL: i32 = 128;
+const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Run a command while holding a lock, or list the holders
 #[derive(Args, Debug)]
@@ -99,7 +99,7 @@ fn ttl_ms(text: &str) -> Result<u32, String> {
 }
 
 /// One run of the verb.
-struct Run<'a> {
+struct LockRun<'a> {
     lock: &'a Lock,
     console: &'a Console,
     globals: &'a Globals,
@@ -115,13 +115,13 @@ impl Lock {
 
     pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         if let Some(role) = self.helper {
-            return self.help(role);
+            return self.run_subprocess(role);
         }
         let deadline = globals.deadline();
         let (client, locks) = self.connect(console, globals, deadline)?;
         if self.list {
             let listed = list::print(console, &locks, self.name());
-            let _ = client.within(WITHDRAWAL_TIME).close();
+            let _ = client.within(WITHDRAWAL_TIMEOUT).close();
             return listed.map(|()| Exit::Done).map_err(|error| {
                 match error == ClientError::Refused(Refusal::BadOperation) {
                     true => {
@@ -131,7 +131,7 @@ impl Lock {
                 }
             });
         }
-        let run = Run {
+        let run = LockRun {
             lock: self,
             console,
             globals,
@@ -140,11 +140,11 @@ impl Lock {
         };
         let acquired = run.acquire(locks, deadline);
         if !matches!(acquired, Ok(Continue(_))) {
-            run.close(WITHDRAWAL_TIME);
+            run.close(WITHDRAWAL_TIMEOUT);
         }
         let (end, interruption) = match acquired? {
             Continue(lock) => run.hold(lock),
-            Break(Some(signal)) => (End::Interrupted(signal), Some(signal)),
+            Break(Some(signal)) => (JobOutcome::Interrupted(signal), Some(signal)),
             Break(None) => {
                 let name = self.name().escape_debug();
                 console.note(&format!(
@@ -160,7 +160,7 @@ impl Lock {
         self.name.as_deref().unwrap_or_default()
     }
 
-    fn help(&self, role: Role) -> Outcome {
+    fn run_subprocess(&self, role: Role) -> Outcome {
         let done = match role {
             Role::Guard => guard::run(&self.command),
             Role::Witness => witness::run(),
@@ -193,20 +193,22 @@ impl Lock {
     }
 
     /// Ends this process as the command has ended.
-    fn exit(&self, console: &Console, end: End, interruption: Option<Signal>) -> Outcome {
+    fn exit(&self, console: &Console, end: JobOutcome, interruption: Option<Signal>) -> Outcome {
         let (code, signal) = match end {
-            End::Ran(status) => (status.code(), status.signal()),
-            End::Interrupted(signal) => (None, Some(signal.as_raw())),
-            End::NotRunnable(error) => (Some(not_started(console, &self.command, &error)), None),
-            End::Lost { why, command } | End::Escaped { why, command } => {
+            JobOutcome::Ran(status) => (status.code(), status.signal()),
+            JobOutcome::Interrupted(signal) => (None, Some(signal.as_raw())),
+            JobOutcome::NotRunnable(error) => {
+                (Some(not_started(console, &self.command, &error)), None)
+            }
+            JobOutcome::Lost { why, command } | JobOutcome::Escaped { why, command } => {
                 return Err(self.lost(&why, &command));
             }
         };
-        let code = code.unwrap_or(BY_SIGNAL + signal.unwrap_or_default());
+        let code = code.unwrap_or(SIGNAL_EXIT_BASE + signal.unwrap_or_default());
         let interrupt = Signal::INT.as_raw();
         let was_interrupted = signal == Some(interrupt) || interruption == Some(Signal::INT);
         // A shell ends its script or loop only if its child has died of this signal. Process 1 cannot.
-        if code == BY_SIGNAL + interrupt && was_interrupted && !getpid().is_init() {
+        if code == SIGNAL_EXIT_BASE + interrupt && was_interrupted && !getpid().is_init() {
             let _ = signal_hook::low_level::emulate_default_handler(interrupt);
         }
         // The code is the command's, and none of ours.
@@ -221,7 +223,7 @@ impl Lock {
     }
 }
 
-impl Run<'_> {
+impl LockRun<'_> {
     /// Waits for the lock. Breaks with the signal that has ended the wait, or without one if the lock is taken.
     /// `deadline` is that for the cluster's first answer.
     fn acquire(
@@ -235,7 +237,7 @@ impl Run<'_> {
             .then_some(Duration::ZERO)
             .or(self.lock.wait);
         let wait = wait.map(|wait| wait.saturating_sub(deadline.elapsed()));
-        let (name, (sender, news)) = (self.lock.name().to_owned(), channel());
+        let (name, (sender, receiver)) = (self.lock.name().to_owned(), channel());
         // A call of the client does not end for a signal.
         std::thread::spawn(move || {
             let locks = locks.within(deadline.left().unwrap_or_default());
@@ -251,7 +253,7 @@ impl Run<'_> {
             if let Some(signal) = self.signals.take() {
                 return Ok(Break(Some(signal)));
             }
-            match news.recv_timeout(LOOK) {
+            match receiver.recv_timeout(POLL_PAUSE) {
                 Ok(Some(Ok(lock))) => return Ok(Continue(lock)),
                 Ok(Some(Err(error))) => break error,
                 Ok(None) => {
@@ -260,14 +262,14 @@ impl Run<'_> {
                     if self.globals.timeout.is_some() && self.lock.wait.is_none() {
                         text += "\nnote: --timeout does not limit this wait; --wait does";
                     }
-                    self.console.note_in_passing(text);
+                    self.console.note_with_timeout(text);
                 }
                 Err(error) => assert_eq!(error, RecvTimeoutError::Timeout, "the thread answers"),
             }
         };
         match error {
             LockError::Taken => Ok(Break(None)),
-            LockError::Lost(loss) => Err(self.lock.lost(&holding::reason(loss), NOT_STARTED)),
+            LockError::Lost(loss) => Err(self.lock.lost(&locked_job::reason(loss), NOT_STARTED)),
             LockError::Call(error) => Err(call_failure(
                 self.client.driver(),
                 &self.globals.addresses(),
@@ -278,29 +280,31 @@ impl Run<'_> {
     }
 
     /// Runs the command, and releases the lock. Returns also the signal that has asked for the command's end.
-    fn hold(&self, lock: LockGuard) -> (End, Option<Signal>) {
+    fn hold(&self, lock: LockGuard) -> (JobOutcome, Option<Signal>) {
         let held = Deadline::after(self.lock.hold.unwrap_or_default());
         let variables = [
             ("MARGAY_LOCK", self.lock.name()),
             ("MARGAY_FENCE", &lock.fence().to_string()),
         ];
         let (end, interruption) = match Job::prepare(&self.lock.command, &variables) {
-            Ok(job) => Holding::new(self.console, &lock, job).run(&self.signals),
+            Ok(job) => LockedJob::new(self.console, &lock, job).run(&self.signals),
             Err(error) => {
                 let why = format!("its guard cannot be started: {error}");
-                (End::NotRunnable(std::io::Error::other(why)), None)
+                (JobOutcome::NotRunnable(std::io::Error::other(why)), None)
             }
         };
         match end {
             // Whoever ends the command by a signal does not want to wait.
-            End::Ran(_) if interruption.is_none() => {
+            JobOutcome::Ran(_) if interruption.is_none() => {
                 self.linger(&lock, held);
-                self.close(RELEASE_TIME);
+                self.close(RELEASE_TIMEOUT);
             }
-            End::Ran(_) | End::Interrupted(_) | End::NotRunnable(_) => self.close(RELEASE_TIME),
-            End::Lost { .. } => self.close(WITHDRAWAL_TIME),
+            JobOutcome::Ran(_) | JobOutcome::Interrupted(_) | JobOutcome::NotRunnable(_) => {
+                self.close(RELEASE_TIMEOUT)
+            }
+            JobOutcome::Lost { .. } => self.close(WITHDRAWAL_TIMEOUT),
             // What is left of the lock keeps the next command away a little longer.
-            End::Escaped { .. } => std::mem::forget(lock),
+            JobOutcome::Escaped { .. } => std::mem::forget(lock),
         }
         (end, interruption)
     }
@@ -308,11 +312,11 @@ impl Run<'_> {
     /// Keeps the lock until this time, or until a signal comes.
     fn linger(&self, lock: &LockGuard, held: Deadline) {
         while let Some(left) = held.left().filter(|_| self.signals.take().is_none()) {
-            if let Some(loss) = lock.lost(left.min(LOOK)) {
-                let why = holding::reason(loss);
+            if let Some(loss) = lock.lost(left.min(POLL_PAUSE)) {
+                let why = locked_job::reason(loss);
                 let text =
                     format!("the command is done, but the lock was lost during --hold: {why}");
-                return self.console.note_in_passing(text);
+                return self.console.note_with_timeout(text);
             }
         }
     }

@@ -20,38 +20,38 @@ impl Signals {
         let all = ENDING.into_iter().chain([Signal::USR1, Signal::USR2]);
         let wanted = all.filter(|signal| !interruption::is_ignored(signal.as_raw()));
         let caught = wanted.map(|signal| {
-            let has_come = Arc::default();
-            signal_hook::flag::register(signal.as_raw(), Arc::clone(&has_come))
+            let is_pending = Arc::default();
+            signal_hook::flag::register(signal.as_raw(), Arc::clone(&is_pending))
                 .expect("these signals can be caught");
-            (signal, has_come)
+            (signal, is_pending)
         });
         let caught = caught.collect();
-        interruption::take_over();
+        interruption::disable_default_exit();
         Self(caught)
     }
 
     pub(crate) fn take(&self) -> Option<Signal> {
-        let come = self
+        let received = self
             .0
             .iter()
-            .find(|(_, has_come)| has_come.swap(false, Ordering::Relaxed));
-        come.map(|(signal, _)| *signal)
+            .find(|(_, is_pending)| is_pending.swap(false, Ordering::Relaxed));
+        received.map(|(signal, _)| *signal)
     }
 
     /// Those that have come and were not taken yet.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Signal> {
-        let come = self
+        let received = self
             .0
             .iter()
-            .filter(|(_, has_come)| has_come.load(Ordering::Relaxed));
-        come.map(|(signal, _)| *signal)
+            .filter(|(_, is_pending)| is_pending.load(Ordering::Relaxed));
+        received.map(|(signal, _)| *signal)
     }
 
     pub(crate) fn take_all(&self) -> Vec<Signal> {
-        let come = self
+        let received = self
             .0
             .iter()
-            .filter(|(_, has_come)| has_come.swap(false, Ordering::Relaxed));
-        come.map(|(signal, _)| *signal).collect()
+            .filter(|(_, is_pending)| is_pending.swap(false, Ordering::Relaxed));
+        received.map(|(signal, _)| *signal).collect()
     }
 }

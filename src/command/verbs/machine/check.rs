@@ -1,6 +1,6 @@
 //! `margay machine check`: tells before a roll-out whether the types of this binary fit the data.
 
-use crate::cluster::{NodeTypes, endpoint_failure, flawed, unfit_replicas};
+use crate::cluster::{NodeTypes, endpoint_failure, flaws_failure, incompatible_replicas};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::operator::{ask_cluster, locate};
@@ -28,7 +28,7 @@ pub(super) struct Check {
 
 /// The types of one machine, as a file has them.
 #[derive(Serialize, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
-struct Saved {
+struct SavedTypes {
     machine: String,
     version: u32,
     /// In hexadecimal digits.
@@ -74,7 +74,7 @@ impl Check {
         breaks.extend(gone.map(|it| format!("{}: this binary does not have it", it.machine)));
         let own = || registry.names().filter(|it| registry.types(it).is_some());
         let machines = own()
-            .map(|name| judge(registry, name, &older, &mut breaks))
+            .map(|name| compare_types(registry, name, &older, &mut breaks))
             .collect();
         if !breaks.is_empty() {
             let failure = breaks
@@ -89,13 +89,13 @@ impl Check {
         for (name, types) in own().filter_map(|it| Some((it, registry.types(it)?))) {
             let flaws: Vec<String> = types.flaws().iter().map(ToString::to_string).collect();
             if !flaws.is_empty() {
-                return Err(flawed(name, &flaws));
+                return Err(flaws_failure(name, &flaws));
             }
         }
         if let Some(path) = &self.save {
-            let saved: Vec<Saved> = own()
+            let saved: Vec<SavedTypes> = own()
                 .filter_map(|name| {
-                    Some(Saved::new(
+                    Some(SavedTypes::new(
                         name,
                         registry.version(name).ok()?,
                         registry.types(name)?.shape(),
@@ -112,7 +112,7 @@ impl Check {
     }
 }
 
-impl Saved {
+impl SavedTypes {
     fn new(machine: &str, version: u32, shape: &[u8], options: &[u8]) -> Self {
         let digits = |bytes: &[u8]| bytes.iter().map(|it| format!("{it:02x}")).collect();
         Self {
@@ -134,10 +134,10 @@ fn bytes_of(digits: &str) -> Vec<u8> {
         .unwrap_or_default()
 }
 
-fn judge(
+fn compare_types(
     registry: &Registry,
     name: &'static str,
-    older: &BTreeSet<Saved>,
+    older: &BTreeSet<SavedTypes>,
     breaks: &mut BTreeSet<String>,
 ) -> Verdict {
     let types = registry.types(name).expect("it was inspected");
@@ -147,7 +147,7 @@ fn judge(
         is_compared: false,
         additions: BTreeSet::new(),
     };
-    for Saved { version, .. } in older
+    for SavedTypes { version, .. } in older
         .iter()
         .filter(|it| it.machine == name && !(oldest..=newest).contains(&it.version))
     {
@@ -170,7 +170,7 @@ fn judge(
     verdict
 }
 
-fn read(path: &Path) -> Result<BTreeSet<Saved>, Failure> {
+fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
     let refusal = |reason: String| refused::about("file", path.display()).because(reason);
     let bytes = std::fs::read(path).map_err(|it| refusal(it.to_string()))?;
     serde_json::from_slice(&bytes)
@@ -183,19 +183,19 @@ fn ask(
     globals: &Globals,
     registry: &Registry,
     breaks: &mut BTreeSet<String>,
-) -> Result<BTreeSet<Saved>, Failure> {
+) -> Result<BTreeSet<SavedTypes>, Failure> {
     let (endpoints, deadline) = (globals.addresses(), globals.deadline());
     let map = ask_cluster(&endpoints, &MapRequest, deadline).map_err(endpoint_failure)?;
     let addresses = locate(&endpoints, &map.nodes, deadline);
-    let told = NodeTypes::ask(
+    let node_types = NodeTypes::ask(
         addresses
             .iter()
             .map(|(node, address)| (*node, address.as_str())),
         deadline.share(2),
     );
-    for (node, machine, text) in unfit_replicas(&endpoints, &map, deadline.share(2)) {
+    for (node, machine, text) in incompatible_replicas(&endpoints, &map, deadline.share(2)) {
         let own = registry.types(&machine).map(|it| it.shape());
-        if told
+        if node_types
             .of(&machine)
             .any(|it| it.0 == node && Some(&*it.1.shape) == own)
         {
@@ -205,10 +205,10 @@ fn ask(
     let used = map
         .keyspaces
         .iter()
-        .flat_map(|it| told.of(&it.machine))
+        .flat_map(|it| node_types.of(&it.machine))
         .filter(|it| !it.1.shape.is_empty());
     Ok(used
-        .map(|(_, it)| Saved::new(&it.name, it.version, &it.shape, &it.options))
+        .map(|(_, it)| SavedTypes::new(&it.name, it.version, &it.shape, &it.options))
         .collect())
 }
 

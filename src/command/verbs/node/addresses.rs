@@ -7,11 +7,12 @@
 //!
 //! Then `move_counts` shuts out the directories that the nodes were copied from.
 
-use super::change::{self, demand_original, find, info_of};
-use super::move_counts::{confirm, demand_whole_copies};
+use super::change::{self, find, info_of, require_original};
+use super::move_counts::{confirm, require_intact_copies};
 use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
 use crate::cluster::{
-    LossPolicy, Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
+    AddressSource, LossPolicy, NamedNode, in_parallel, operator_failure, reject_wildcard_address,
+    require_expected_cluster,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
@@ -52,18 +53,18 @@ pub(super) struct Move {
 #[derive(Debug, Serialize)]
 struct Report {
     dry_run: bool,
-    nodes: Vec<Moved>,
+    nodes: Vec<AddressChange>,
 }
 
 #[derive(Debug, Serialize)]
-struct Moved {
+struct AddressChange {
     node: u16,
     old_address: String,
     new_address: String,
 }
 
 /// A row, and the address at which its node answers.
-type Found = (NodeRow, String);
+type LocatedNode = (NodeRow, String);
 
 impl Move {
     /// Does it go by the endpoints? With `--all` they are outdated.
@@ -73,14 +74,14 @@ impl Move {
 
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let mut named = self.address.iter().chain(&self.all);
-        named.try_for_each(demand_one_machine)?;
+        named.try_for_each(reject_wildcard_address)?;
         let found = match (&self.node, &self.address) {
             (Some(node), Some(address)) => {
                 vec![self.move_one(console, globals, node, address.to_string())?]
             }
             _ => self.move_all(console, globals)?,
         };
-        let moved = |(row, new_address): Found| Moved {
+        let moved = |(row, new_address): LocatedNode| AddressChange {
             node: row.node.number(),
             old_address: row.address,
             new_address,
@@ -106,19 +107,19 @@ impl Move {
         console: &Console,
         globals: &Globals,
         endpoints: &[String],
-        found: &[Found],
+        found: &[LocatedNode],
     ) -> Result<(), Failure> {
-        let is_judged = |(row, address): &&Found| match self.dry_run {
+        let needs_check = |(row, address): &&LocatedNode| match self.dry_run {
             true => row.address != *address || row.move_count > 0,
             false => row.address != *address && !self.lose_writes,
         };
-        let moved = |(row, address): &Found| {
+        let moved = |(row, address): &LocatedNode| {
             let mut row = row.clone();
             row.address.clone_from(address);
             row
         };
-        let copies: Vec<NodeRow> = found.iter().filter(is_judged).map(moved).collect();
-        demand_whole_copies(self.policy(console), globals, endpoints, &copies)
+        let copies: Vec<NodeRow> = found.iter().filter(needs_check).map(moved).collect();
+        require_intact_copies(self.policy(console), globals, endpoints, &copies)
     }
 
     fn move_one(
@@ -127,7 +128,7 @@ impl Move {
         globals: &Globals,
         named: &NamedNode,
         address: String,
-    ) -> Result<Found, Failure> {
+    ) -> Result<LocatedNode, Failure> {
         let info = info_of(globals, &address)?;
         let known = identify(globals, &address)?;
         // The node may lead group 0, and the others know only its old address.
@@ -144,7 +145,7 @@ impl Move {
             (found, ..) => found?,
         };
         if row.incarnation == known.incarnation {
-            demand_original(&row, &address, &info)?;
+            require_original(&row, &address, &info)?;
         }
         if row.incarnation != known.incarnation || !is_member {
             let there = there.filter(|_| is_member);
@@ -170,24 +171,26 @@ impl Move {
         Ok(found)
     }
 
-    fn move_all(&self, console: &Console, globals: &Globals) -> Result<Vec<Found>, Failure> {
+    fn move_all(&self, console: &Console, globals: &Globals) -> Result<Vec<LocatedNode>, Failure> {
         let all: Vec<String> = self.all.iter().map(Endpoint::to_string).collect();
-        let known = at_once(&all, |address| {
-            demand_named(globals, address, &info_of(globals, address)?)?;
+        let known = in_parallel(&all, |address| {
+            require_expected_cluster(globals, address, &info_of(globals, address)?)?;
             identify(globals, address)
         });
         let known: Vec<KnownNodes> = known.into_iter().collect::<Result<_, _>>()?;
         let table = newest_table(&known);
         let found = match_rows(&table, &all, &known)?;
-        let judge = |(row, at): &Found| demand_original(row, at, &info_of(globals, at)?);
-        at_once(&found, judge).into_iter().try_for_each(|it| it)?;
+        let check = |(row, at): &LocatedNode| require_original(row, at, &info_of(globals, at)?);
+        in_parallel(&found, check)
+            .into_iter()
+            .try_for_each(|it| it)?;
         let mut unlisted = unlisted(&table, &found);
         for (row, address) in &unlisted {
-            let fate = match row.address == *address {
+            let outcome = match row.address == *address {
                 true => "keeps its address".to_owned(),
                 false => format!("another node runs at its address, so it gets the free {address}"),
             };
-            console.note(&format!("{} is not listed, and {fate}", row_name(row)));
+            console.note(&format!("{} is not listed, and {outcome}", row_name(row)));
         }
         // An earlier run may have given one a free address, and told only some nodes.
         unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
@@ -197,10 +200,11 @@ impl Move {
         }
         let set = AddressesSet([addresses(&found), addresses(&unlisted)].concat());
         let deadline = globals.deadline();
-        let tell = |address: &String| ask_cluster(std::slice::from_ref(address), &set, deadline);
-        for told in at_once(&all, tell) {
-            let told = told.map_err(|error| operator_failure(error, Named::Plainly))?;
-            told.map_err(|refusal| node_refused(&refusal))?;
+        let send = |address: &String| ask_cluster(std::slice::from_ref(address), &set, deadline);
+        for answer in in_parallel(&all, send) {
+            let answer =
+                answer.map_err(|error| operator_failure(error, AddressSource::Positional))?;
+            answer.map_err(|refusal| node_refused(&refusal))?;
         }
         match change::ask(&all, globals, NodeChange::Move(set.0), false) {
             Ok(changed) => {
@@ -232,8 +236,8 @@ fn match_rows(
     table: &NodeTable,
     all: &[String],
     known: &[KnownNodes],
-) -> Result<Vec<Found>, Failure> {
-    let mut found: Vec<Found> = Vec::new();
+) -> Result<Vec<LocatedNode>, Failure> {
+    let mut found: Vec<LocatedNode> = Vec::new();
     for (address, node) in all.iter().zip(known) {
         let refused = |reason: String| {
             let failure = refused::node(address).because(reason);
@@ -266,7 +270,7 @@ fn match_rows(
 
 /// The members that are not listed, each with its address. No two may share one, so a member whose address is taken
 /// gets one that a listed node has left. There are as many of these as of new ones.
-fn unlisted(table: &NodeTable, found: &[Found]) -> Vec<Found> {
+fn unlisted(table: &NodeTable, found: &[LocatedNode]) -> Vec<LocatedNode> {
     let is_taken = |address: &String| found.iter().any(|(_, new)| new == address);
     let left = found.iter().map(|(row, _)| &row.address);
     let mut free = left.filter(|address| !is_taken(address));
@@ -280,8 +284,8 @@ fn unlisted(table: &NodeTable, found: &[Found]) -> Vec<Found> {
 }
 
 /// An address that a row has already is named all the same: a node or group 0 may still lack it.
-fn addresses(found: &[Found]) -> Vec<NodeAddress> {
-    let address = |(row, address): &Found| match row.address == *address {
+fn addresses(found: &[LocatedNode]) -> Vec<NodeAddress> {
+    let address = |(row, address): &LocatedNode| match row.address == *address {
         true => NodeAddress::of(row),
         false => NodeAddress::next(row, address.clone()),
     };
@@ -290,7 +294,7 @@ fn addresses(found: &[Found]) -> Vec<NodeAddress> {
 
 fn text(report: &Report) -> String {
     let verb = if report.dry_run { "would be" } else { "is" };
-    let line = |it: &Moved| match it.old_address == it.new_address {
+    let line = |it: &AddressChange| match it.old_address == it.new_address {
         true => format!("node {} is at {}, as before", it.node, it.new_address),
         false => format!(
             "node {} {verb} at {} instead of {}",

@@ -2,11 +2,11 @@
 
 use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{
-    LOOK_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
+    POLL_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
 };
 use crate::cluster::{
-    GroupOverview, LossPolicy, Named, NamedNode, Outage, Survey, attempts, node_name,
-    operator_failure, outage, retry,
+    AddressSource, ClusterSnapshot, GroupOverview, LossPolicy, NamedNode, Outage, attempts,
+    node_name, operator_failure, outage, retry,
 };
 use crate::terminal::{Globals, counted, refused};
 use clap::Args;
@@ -22,7 +22,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 /// How long a node has to prove that it runs.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node that a verb is about.
 #[derive(Args, Debug)]
@@ -85,14 +85,14 @@ impl Target {
         Ok((row_of(&changed.table, node)?, changed))
     }
 
-    /// See [`says`].
-    pub(super) fn says(&self, row: &NodeRow, what: impl Display) -> String {
-        says(row, self.dry_run, what)
+    /// See [`state_text`].
+    pub(super) fn state_text(&self, row: &NodeRow, what: impl Display) -> String {
+        state_text(row, self.dry_run, what)
     }
 }
 
 /// `node 2 (10.0.0.2:7400) is draining`, or that it would be.
-pub(super) fn says(row: &NodeRow, dry_run: bool, what: impl Display) -> String {
+pub(super) fn state_text(row: &NodeRow, dry_run: bool, what: impl Display) -> String {
     let verb = if dry_run { "would be" } else { "is" };
     format!("{} {verb} {what}", row_name(row))
 }
@@ -101,21 +101,21 @@ pub(super) fn says(row: &NodeRow, dry_run: bool, what: impl Display) -> String {
 pub(super) fn wait_for_row(
     globals: &Globals,
     row: &NodeRow,
-    passing: NodeState,
+    transient: NodeState,
 ) -> Result<NodeRow, Failure> {
-    for () in attempts(globals.deadline(), LOOK_PAUSE) {
+    for () in attempts(globals.deadline(), POLL_PAUSE) {
         let now = row_of(&table(&globals.addresses(), globals)?, row.incarnation)?;
-        if now.state != passing {
+        if now.state != transient {
             return Ok(now);
         }
     }
-    let reason = match fetch_table(&row.address, Deadline::after(SIGN_OF_LIFE)) {
-        Err(_) => format!("it is still {passing}, and does not answer"),
+    let reason = match fetch_table(&row.address, Deadline::after(PROBE_TIMEOUT)) {
+        Err(_) => format!("it is still {transient}, and does not answer"),
         Ok(known) => match known.and_then(|known| known.held_count) {
             Some(count @ 1..) => {
                 format!("it still holds {}", counted(count as usize, "replica"))
             }
-            Some(0) | None => format!("it is still {passing}"),
+            Some(0) | None => format!("it is still {transient}"),
         },
     };
     Err(Failure::new(Code::NodeNotDone)
@@ -157,7 +157,8 @@ pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Fail
             let address = address.to_string();
             let spelled_so = table.rows.iter().filter(|row| row.address == address);
             let spelled_so = spelled_so.max_by_key(|row| (!row.is_gone(), row.has_number()));
-            spelled_so.or_else(|| table.row_of(node_info(&address, SIGN_OF_LIFE).ok()?.incarnation))
+            spelled_so
+                .or_else(|| table.row_of(node_info(&address, PROBE_TIMEOUT).ok()?.incarnation))
         }
     };
     found.cloned().ok_or_else(|| {
@@ -172,11 +173,11 @@ pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Fail
 
 /// Does the data directory of a node answer at its address?
 pub(super) fn is_running(node: &MapNode) -> bool {
-    node_info(&node.address, SIGN_OF_LIFE).is_ok_and(|info| info.incarnation == node.incarnation)
+    node_info(&node.address, PROBE_TIMEOUT).is_ok_and(|info| info.incarnation == node.incarnation)
 }
 
 /// Checks that what answers at an address, with the incarnation of a row, is that node and not a copy of its directory.
-pub(super) fn demand_original(
+pub(super) fn require_original(
     row: &NodeRow,
     address: &str,
     info: &NodeInfo,
@@ -191,12 +192,12 @@ pub(super) fn demand_original(
             .remedy("to use that machine as another node, format a new directory there"));
     }
     // Under two names of one address, the same process answers.
-    let is_twin = |there: NodeInfo| {
+    let is_duplicate = |there: NodeInfo| {
         there.incarnation == info.incarnation
             && there.life != info.life
             && there.formation != Formation::Blank
     };
-    if row.address != address && node_info(&row.address, SIGN_OF_LIFE).is_ok_and(is_twin) {
+    if row.address != address && node_info(&row.address, PROBE_TIMEOUT).is_ok_and(is_duplicate) {
         let reason = format!("it runs there, and a copy of its data directory runs at {address}");
         return Err(failure
             .because(reason)
@@ -209,21 +210,26 @@ pub(super) fn demand_original(
 ///
 /// # Errors
 /// If no endpoint answers, or the node may have the only copy of acknowledged writes.
-pub(super) fn demand_no_loss(
+pub(super) fn require_no_loss(
     globals: &Globals,
     node: NodeId,
     policy: LossPolicy<'_>,
 ) -> Result<Vec<Outage>, Failure> {
-    let survey = Survey::ask(globals)?;
-    let mut outages = outage(&survey, &GroupOverview::all(&survey), &[node], |_, _| true);
+    let snapshot = ClusterSnapshot::ask(globals)?;
+    let mut outages = outage(
+        &snapshot,
+        &GroupOverview::all(&snapshot),
+        &[node],
+        |_, _| true,
+    );
     outages.retain(|it| it.needs_recovery);
     let at_risk = outages.iter().filter(|it| it.may_lose_writes);
     policy
-        .judge(
-            &node_name(&survey.map, node),
+        .check(
+            &node_name(&snapshot.map, node),
             at_risk.map(|it| (it.group, it.keyspace.as_str())),
         )
-        .map_err(|it| match survey.is_heard(node) {
+        .map_err(|it| match snapshot.is_heard(node) {
             true => it.with(
                 "but",
                 "other nodes hear it: it runs, or has failed only just now",
@@ -238,8 +244,8 @@ pub(super) fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Fail
     let (deadline, addresses) = (globals.deadline(), [address.to_owned()]);
     let attempt = || operator::ask_cluster(&addresses, &NodeInfoRequest, deadline);
     // The name of a new host or pod may come after its node has started.
-    let info = retry(deadline, LOOK_PAUSE, attempt, |it| {
+    let info = retry(deadline, POLL_PAUSE, attempt, |it| {
         matches!(it, Err(OperatorError::NameNotResolved { .. }))
     });
-    info.map_err(|error| operator_failure(error, Named::Plainly))
+    info.map_err(|error| operator_failure(error, AddressSource::Positional))
 }

@@ -1,8 +1,8 @@
 //! `margay node drain` and `margay node undrain`: a node leads nothing for a while, for example before a reboot.
 
 use super::change::{Report, Target};
-use crate::cluster::node_tables::{LOOK_PAUSE, row_name};
-use crate::cluster::{Survey, attempts, with_members};
+use crate::cluster::node_tables::{POLL_PAUSE, row_name};
+use crate::cluster::{ClusterSnapshot, attempts, with_members};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure};
@@ -33,7 +33,7 @@ impl Drain {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let globals = &with_members(globals)?;
         let (row, changed) = self.target.change(globals, NodeChange::Drain)?;
-        let mut text = self.target.says(&row, row.state);
+        let mut text = self.target.state_text(&row, row.state);
         if !self.target.dry_run && !self.no_wait {
             text += &match wait(globals, &changed.table, &row)? {
                 0 => ", and leads no group".to_owned(),
@@ -51,19 +51,19 @@ impl Drain {
 /// Waits until a node has handed over what it can. Returns the number of groups that it still leads.
 fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
     let mut left = 0;
-    for () in attempts(globals.deadline(), LOOK_PAUSE) {
-        let survey = Survey::ask(globals)?;
+    for () in attempts(globals.deadline(), POLL_PAUSE) {
+        let snapshot = ClusterSnapshot::ask(globals)?;
         let may_lead = |node: NodeId| {
             let state = table.node(node).map(|row| row.state);
-            state == Some(NodeState::Active) && survey.status(node).is_some()
+            state == Some(NodeState::Active) && snapshot.status(node).is_some()
         };
-        let has_heir = |group: &&GroupStatus| {
+        let has_successor = |group: &&GroupStatus| {
             let mut members = group.members.iter();
             members.any(|it| it.member_type == MemberType::Active && may_lead(it.node))
         };
-        let groups = survey.status(row.node).map_or(&[][..], |it| &it.groups);
+        let groups = snapshot.status(row.node).map_or(&[][..], |it| &it.groups);
         let led = groups.iter().filter(|it| it.role == ReplicaRole::Leader);
-        left = led.clone().filter(has_heir).count();
+        left = led.clone().filter(has_successor).count();
         if left == 0 {
             return Ok(led.count());
         }
@@ -79,7 +79,7 @@ impl Undrain {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let (row, _) = self.target.change(globals, NodeChange::Undrain)?;
         let report = Report::new(&row, self.target.dry_run);
-        console.result(&report, |_| self.target.says(&row, row.state));
+        console.result(&report, |_| self.target.state_text(&row, row.state));
         Ok(Exit::Done)
     }
 }

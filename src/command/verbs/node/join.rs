@@ -7,10 +7,11 @@
 //! ```
 
 use super::change::{self, Report, wait_for_row};
-use crate::cluster::changes::{self, Pace};
+use crate::cluster::changes::{self, ChangeOptions};
 use crate::cluster::node_tables::{fetch_table, row_name};
 use crate::cluster::{
-    Named, Warning, demand_one_machine, endpoint_failure, operator_failure, read_map, with_members,
+    AddressSource, Warning, endpoint_failure, operator_failure, read_map, reject_wildcard_address,
+    with_members,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
@@ -35,21 +36,21 @@ pub(super) struct Join {
     zone: Option<String>,
 
     #[command(flatten)]
-    pace: Pace,
+    change_options: ChangeOptions,
 }
 
 impl Join {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        demand_one_machine(&self.address)?;
+        reject_wildcard_address(&self.address)?;
         let globals = &with_members(globals)?;
         let (endpoints, address) = (globals.addresses(), self.address.to_string());
         let (map, table) = (read_map(globals)?, change::table(&endpoints, globals)?);
         let new = change::info_of(globals, &address)?;
-        self.demand_new(&map, &table, &new)?;
+        self.require_blank_or_repeat(&map, &table, &new)?;
         if let Some(row) = table.row_of(new.incarnation) {
-            change::demand_original(row, &address, &new)?;
+            change::require_original(row, &address, &new)?;
         }
-        demand_fit_binary(globals, &map, &address)?;
+        require_compatible_binary(globals, &map, &address)?;
         let known_zone = table.row_of(new.incarnation).map(|row| row.zone.clone());
         let join = NodeChange::Join {
             incarnation: new.incarnation,
@@ -57,9 +58,9 @@ impl Join {
             shards: new.shards,
             zone: self.zone.clone().or(known_zone).unwrap_or_default(),
         };
-        let changed = change::ask(&endpoints, globals, join, self.pace.dry_run)?;
+        let changed = change::ask(&endpoints, globals, join, self.change_options.dry_run)?;
         let mut row = change::row_of(&changed.table, new.incarnation)?;
-        if let Some(welcome) = changed.welcome.filter(|_| !self.pace.dry_run)
+        if let Some(welcome) = changed.welcome.filter(|_| !self.change_options.dry_run)
             && self.ask(globals, &NodeReplace::Join(welcome))? != NodeReplaced::Joined
         {
             return Err(Failure::new(Code::NodeNotBlank)
@@ -67,22 +68,22 @@ impl Join {
                 .with("reason", "another cluster has taken it meanwhile")
                 .remedy(format!("margay node remove {} --yes", row.node)));
         }
-        if !self.pace.dry_run && !self.pace.no_wait {
+        if !self.change_options.dry_run && !self.change_options.no_wait {
             changes::wait(console, globals, &[Cause::Join(row.node), Cause::Refill])?;
             row = wait_for_row(globals, &row, NodeState::Joining)?;
         }
-        console.result(&Report::new(&row, self.pace.dry_run), |_| {
-            let said = change::says(&row, self.pace.dry_run, row.state);
+        console.result(&Report::new(&row, self.change_options.dry_run), |_| {
+            let text = change::state_text(&row, self.change_options.dry_run, row.state);
             match row.state {
-                NodeState::Active => said + "\nTo move replicas to it: margay group rebalance",
+                NodeState::Active => text + "\nTo move replicas to it: margay group rebalance",
                 NodeState::Joining
                 | NodeState::Draining
                 | NodeState::Leaving
                 | NodeState::Gone
-                | _ => said,
+                | _ => text,
             }
         });
-        if !self.pace.dry_run {
+        if !self.change_options.dry_run {
             Warning::print_shortages(console, globals);
         }
         Ok(Exit::Done)
@@ -90,11 +91,16 @@ impl Join {
 
     fn ask<Q: Question>(&self, globals: &Globals, question: &Q) -> Result<Q::Answer, Failure> {
         ask_cluster(&[self.address.to_string()], question, globals.deadline())
-            .map_err(|error| operator_failure(error, Named::Plainly))
+            .map_err(|error| operator_failure(error, AddressSource::Positional))
     }
 
     /// Checks that the node is blank, or that this is a repeat.
-    fn demand_new(&self, map: &Map, table: &NodeTable, new: &NodeInfo) -> Result<(), Failure> {
+    fn require_blank_or_repeat(
+        &self,
+        map: &Map,
+        table: &NodeTable,
+        new: &NodeInfo,
+    ) -> Result<(), Failure> {
         let Formation::Member {
             cluster,
             name,
@@ -122,14 +128,15 @@ impl Join {
 }
 
 /// Checks that the binary of a new node knows the rules in force, and has the machine of every keyspace.
-pub(super) fn demand_fit_binary(
+pub(super) fn require_compatible_binary(
     globals: &Globals,
     map: &Map,
     address: &str,
 ) -> Result<(), Failure> {
     let deadline = globals.deadline();
-    let asked = UpgradeRequest { raise: None };
-    let cluster = ask_cluster(&globals.addresses(), &asked, deadline).map_err(endpoint_failure)?;
+    let request = UpgradeRequest { raise: None };
+    let cluster =
+        ask_cluster(&globals.addresses(), &request, deadline).map_err(endpoint_failure)?;
     let new = fetch_table(address, deadline)?;
     let lack = match new.filter(|new| new.rules_newest >= cluster.rules_in_force) {
         Some(new) => lacking_machine(map, &cluster, &new.machines),

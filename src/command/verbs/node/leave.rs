@@ -1,10 +1,10 @@
 //! `margay node leave` for a node that runs, and `margay node remove` for a dead one.
 
-use super::change::{self, Report, Target, demand_no_loss, is_running, wait_for_row};
+use super::change::{self, Report, Target, is_running, require_no_loss, wait_for_row};
 use crate::cluster::changes::{self, moves_text};
 use crate::cluster::node_tables::row_name;
 use crate::cluster::services::{last_child_warning, last_serving_children};
-use crate::cluster::{LossPolicy, Survey, read_map, with_members};
+use crate::cluster::{ClusterSnapshot, LossPolicy, read_map, with_members};
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 
@@ -14,7 +14,7 @@ use margay_wire::admin::{Cause, NodeChange, NodeRow, NodeState};
 use std::time::Duration;
 
 /// A leave spends at most this long on finding out whether its node has the last door or gateway.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Move all replicas off a node, and take it out of the cluster; its process then ends
 #[derive(Args, Debug)]
@@ -49,12 +49,12 @@ impl Leave {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let globals = &with_members(globals)?;
         // The node is asked first, because its process may end as soon as it leaves.
-        let survey = Survey::of(
+        let snapshot = ClusterSnapshot::of(
             &globals.addresses(),
-            globals.deadline().at_most(SURVEY_TIMEOUT),
+            globals.deadline().at_most(SNAPSHOT_TIMEOUT),
         );
         let (mut row, changed) = self.target.change(globals, NodeChange::Leave)?;
-        for verb in survey
+        for verb in snapshot
             .iter()
             .flat_map(|it| last_serving_children(it, &[row.node], &[]))
         {
@@ -71,11 +71,11 @@ impl Leave {
         }
         let report = Report::new(&row, self.target.dry_run).with_moves(&changed.moves);
         console.result(&report, |_| match changed.moves.as_slice() {
-            [] => self.target.says(&row, row.state),
+            [] => self.target.state_text(&row, row.state),
             moves => format!(
                 "{}\n{}",
                 moves_text(moves),
-                self.target.says(&row, row.state)
+                self.target.state_text(&row, row.state)
             ),
         });
         Ok(Exit::Done)
@@ -87,7 +87,7 @@ impl Remove {
         let globals = &with_members(globals)?;
         let (row, dry_run) = (self.target.row(globals)?, self.target.dry_run);
         if !row.is_gone() {
-            self.demand_dispensable(console, globals, &row)?;
+            self.require_removable(console, globals, &row)?;
             if dry_run || !self.yes {
                 let groups = read_map(globals)?.groups.into_iter();
                 let groups = counted(
@@ -110,13 +110,13 @@ impl Remove {
         }
         let row = change::row_of(&changed.table, row.incarnation)?;
         console.result(&Report::new(&row, dry_run), |_| {
-            self.target.says(&row, row.state)
+            self.target.state_text(&row, row.state)
         });
         Ok(Exit::Done)
     }
 
     /// Checks that a node is dead, and that no group waits for it to come back.
-    fn demand_dispensable(
+    fn require_removable(
         &self,
         console: &Console,
         globals: &Globals,
@@ -130,7 +130,7 @@ impl Remove {
                 .remedy(format!("margay node leave {}", row.node)));
         }
         let is_accepted = self.lose_writes;
-        let waiting = demand_no_loss(
+        let waiting = require_no_loss(
             globals,
             row.node,
             LossPolicy {

@@ -12,7 +12,7 @@ mod set;
 mod stop_check;
 
 use crate::cluster::node_tables::fetch_table;
-use crate::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD, at_once};
+use crate::cluster::{ClusterSnapshot, NodeOverview, Overview, Reason, UNKNOWN_CELL, in_parallel};
 use crate::terminal::{Console, Globals, Outcome, table, time};
 use clap::{Args, Subcommand};
 use margay_engine::admin::recovery::newest_table;
@@ -96,13 +96,16 @@ impl List {
         reason = "a verb without options is a verb all the same"
     )]
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let survey = Survey::ask(globals)?;
-        let up: Vec<&str> = survey.up().map(|(node, _)| survey.reach(node)).collect();
+        let snapshot = ClusterSnapshot::ask(globals)?;
+        let up: Vec<&str> = snapshot
+            .up()
+            .map(|(node, _)| snapshot.contact_address(node))
+            .collect();
         let deadline = globals.deadline();
-        let known = at_once(&up, |address| fetch_table(address, deadline));
+        let known = in_parallel(&up, |address| fetch_table(address, deadline));
         let known: Vec<_> = known.into_iter().flatten().flatten().collect();
         console.result(
-            &Report::new(Overview::new(&survey), &newest_table(&known)),
+            &Report::new(Overview::new(&snapshot), &newest_table(&known)),
             text,
         );
         Ok(Exit::Done)
@@ -156,14 +159,14 @@ fn row(listed: &ReportNode) -> Vec<String> {
         node.node.to_string(),
         node.address.clone(),
         node.state.clone(),
-        node.told(node.shards),
-        node.told(node.replicas),
-        node.told(node.leads),
-        node.told(&node.space),
-        node.told(time(node.up_ms)),
-        node.told(&node.version),
+        node.cell(node.shards),
+        node.cell(node.replicas),
+        node.cell(node.leads),
+        node.cell(&node.space),
+        node.cell(time(node.up_ms)),
+        node.cell(&node.version),
         if listed.zone.is_empty() {
-            UNTOLD
+            UNKNOWN_CELL
         } else {
             &listed.zone
         }
@@ -181,7 +184,7 @@ fn reasons(reasons: &[Reason]) -> String {
     let mut codes: Vec<String> = reasons.iter().map(|it| format!("M{}", it.code)).collect();
     codes.dedup();
     if codes.is_empty() {
-        return UNTOLD.to_owned();
+        return UNKNOWN_CELL.to_owned();
     }
     codes.join(" ")
 }
@@ -189,14 +192,14 @@ fn reasons(reasons: &[Reason]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::samples::{ONE, down, group, survey, up};
+    use crate::cluster::samples::{ONE, down, group, snapshot, up};
     use margay_wire::admin::ReplicaRole;
 
     #[test]
     fn a_node_that_does_not_answer_has_a_reason_and_no_numbers() {
         let leader = up(ONE, vec![group(0, ReplicaRole::Leader, 5, 5)]);
         let report = Report::new(
-            Overview::new(&survey(&[0], leader, down())),
+            Overview::new(&snapshot(&[0], leader, down())),
             &NodeTable::default(),
         );
         let text = text(&report);

@@ -4,8 +4,8 @@
 
 use super::change::info_of;
 use crate::cluster::{
-    GroupOverview, LossPolicy, Named, Survey, at_once, lost_with_original, node_names,
-    operator_failure, retry,
+    AddressSource, ClusterSnapshot, GroupOverview, LossPolicy, copy_data_loss, in_parallel,
+    node_names, operator_failure, retry,
 };
 use crate::terminal::{Globals, counted};
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster};
@@ -17,10 +17,10 @@ use std::slice::from_ref;
 use std::time::Duration;
 
 /// How long a node that did not move may take to learn the counts. It may be down.
-const TELLING_TIME: Duration = Duration::from_secs(3);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the other shards of a moved node may take to ask their members, once group 0 has.
-const PROOF_TIME: Duration = Duration::from_millis(500);
+const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
 /// Has the moves that `table` has for these nodes confirmed.
 ///
@@ -36,25 +36,25 @@ pub(super) fn confirm(
         .iter()
         .filter_map(|(row, _)| table.row_of(row.incarnation));
     let moved: Vec<NodeRow> = rows.filter(|it| it.move_count > 0).cloned().collect();
-    at_once(&moved, |row| await_proof(&row.address));
-    demand_whole_copies(policy, globals, &addresses(&moved), &moved).map_err(|it| {
+    in_parallel(&moved, |row| await_rollback_check(&row.address));
+    require_intact_copies(policy, globals, &addresses(&moved), &moved).map_err(|it| {
         it.with(
             "done",
             "the cluster has the new address; the old directory is not shut out",
         )
         .remedy("to go back: stop the copy, start the old directory, and move the node there")
     })?;
-    let own = at_once(&moved, |row| confirm_own(globals, row)).into_iter();
+    let own = in_parallel(&moved, |row| confirm_own(globals, row)).into_iter();
     let Some(confirmed) = own.collect::<Result<Option<Vec<_>>, _>>()? else {
         policy
             .console
             .warn("the rules in force do not count moves: never start an old data directory again");
         return Ok(());
     };
-    let (all, asked) = (table.members().collect::<Vec<_>>(), MovesConfirm(confirmed));
-    let deadline = globals.deadline().at_most(TELLING_TIME);
-    let untold = at_once(&all, |row| {
-        let counts = ask_cluster(from_ref(&row.address), &asked, deadline)
+    let (all, request) = (table.members().collect::<Vec<_>>(), MovesConfirm(confirmed));
+    let deadline = globals.deadline().at_most(NOTIFY_TIMEOUT);
+    let unnotified = in_parallel(&all, |row| {
+        let counts = ask_cluster(from_ref(&row.address), &request, deadline)
             .ok()
             .flatten();
         let knows = |it: &ConfirmedMove| {
@@ -62,12 +62,12 @@ pub(super) fn confirm(
                 .as_ref()
                 .is_some_and(|known| known.of(it.incarnation) >= it.count)
         };
-        (!asked.0.iter().all(knows)).then_some(row.node)
+        (!request.0.iter().all(knows)).then_some(row.node)
     });
-    let untold: Vec<NodeId> = untold.into_iter().flatten().collect();
-    match untold.is_empty() {
+    let unnotified: Vec<NodeId> = unnotified.into_iter().flatten().collect();
+    match unnotified.is_empty() {
         true => Ok(()),
-        false => demand_no_quorum(globals, &moved, &untold),
+        false => require_no_stale_quorum(globals, &moved, &unnotified),
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) fn confirm(
 ///
 /// # Errors
 /// Lists the groups that do.
-pub(super) fn demand_whole_copies(
+pub(super) fn require_intact_copies(
     policy: LossPolicy<'_>,
     globals: &Globals,
     endpoints: &[String],
@@ -84,23 +84,23 @@ pub(super) fn demand_whole_copies(
     if copies.is_empty() {
         return Ok(());
     }
-    let mut survey = Survey::of(endpoints, globals.deadline())?;
+    let mut snapshot = ClusterSnapshot::of(endpoints, globals.deadline())?;
     for row in copies {
-        survey.see_at(row.node, &row.address, globals.deadline())?;
+        snapshot.refresh_node_at(row.node, &row.address, globals.deadline())?;
     }
-    let groups = GroupOverview::all(&survey);
+    let groups = GroupOverview::all(&snapshot);
     copies.iter().try_for_each(|row| {
         let (lost, what) = (
-            lost_with_original(&survey, &groups, row.node),
+            copy_data_loss(&snapshot, &groups, row.node),
             format!("the old directory of node {}", row.node),
         );
-        policy.judge(&what, lost.known.into_iter())?;
+        policy.check(&what, lost.known.into_iter())?;
         // Every move of a node that is alone in a group looks like this, so it cannot be refused.
         let warning = LossPolicy {
             is_accepted: true,
             ..policy
         };
-        warning.judge(
+        warning.check(
             &format!("{what}, if that has run since it was copied"),
             lost.possible.into_iter(),
         )
@@ -108,19 +108,19 @@ pub(super) fn demand_whole_copies(
 }
 
 /// A copy learns that it is older than its node as soon as it meets the others.
-fn await_proof(address: &str) {
-    let asked = StatusRequest {
+fn await_rollback_check(address: &str) {
+    let request = StatusRequest {
         from_group: GroupId::SYSTEM,
         groups_max: 1,
     };
     let is_led = || {
-        let status = ask(address, &asked, Deadline::after(TELLING_TIME));
+        let status = ask(address, &request, Deadline::after(NOTIFY_TIMEOUT));
         status.is_ok_and(|it| it.groups.iter().any(|it| it.leader.is_some()))
     };
-    retry(Deadline::after(TELLING_TIME), PAUSE, is_led, |is_led| {
+    retry(Deadline::after(NOTIFY_TIMEOUT), PAUSE, is_led, |is_led| {
         !is_led
     });
-    std::thread::sleep(PROOF_TIME);
+    std::thread::sleep(ROLLBACK_CHECK_DELAY);
 }
 
 /// `None` if the node cannot count moves.
@@ -130,8 +130,8 @@ fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
         info_of(globals, &row.address)?.life,
         row.move_count,
     );
-    let asked = MovesConfirm(vec![confirmed]);
-    let failure = match ask_cluster(from_ref(&row.address), &asked, globals.deadline()) {
+    let request = MovesConfirm(vec![confirmed]);
+    let failure = match ask_cluster(from_ref(&row.address), &request, globals.deadline()) {
         Ok(Some(counts)) if counts.of(row.incarnation) >= row.move_count => {
             return Ok(Some(confirmed));
         }
@@ -139,7 +139,7 @@ fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
             .with("node", &row.address)
             .with("reason", "it was restarted meanwhile"),
         Err(error) if error.refusal() != Some(&Refusal::BadRequest) => {
-            operator_failure(error, Named::Plainly)
+            operator_failure(error, AddressSource::Positional)
         }
         Ok(None) | Err(_) => return Ok(None),
     };
@@ -148,23 +148,23 @@ fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
         .remedy("repeat this command before an old data directory can start"))
 }
 
-fn demand_no_quorum(
+fn require_no_stale_quorum(
     globals: &Globals,
     moved: &[NodeRow],
-    untold: &[NodeId],
+    unnotified: &[NodeId],
 ) -> Result<(), Failure> {
-    let survey = Survey::of(&addresses(moved), globals.deadline())?;
+    let snapshot = ClusterSnapshot::of(&addresses(moved), globals.deadline())?;
     let could_split = |group: &GroupOverview<'_>| {
-        let untold = group
+        let unnotified = group
             .voters()
-            .filter(|it| untold.contains(&it.node))
+            .filter(|it| unnotified.contains(&it.node))
             .count();
         let has_moved = group
             .voters()
             .any(|voter| moved.iter().any(|it| it.node == voter.node));
-        has_moved && untold > 0 && untold + 1 >= group.quorum()
+        has_moved && unnotified > 0 && unnotified + 1 >= group.quorum()
     };
-    let count = GroupOverview::all(&survey)
+    let count = GroupOverview::all(&snapshot)
         .iter()
         .filter(|it| could_split(it))
         .count();
@@ -172,7 +172,7 @@ fn demand_no_quorum(
         return Ok(());
     }
     let (nodes, groups) = (
-        node_names(&survey.map, untold.iter().copied()),
+        node_names(&snapshot.map, unnotified.iter().copied()),
         counted(count, "group"),
     );
     Err(Failure::new(Code::NodeNotDone)

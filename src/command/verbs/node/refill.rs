@@ -4,7 +4,8 @@
 //! or stuck holds up no other, and is named at the end. One that is deleted meanwhile is passed over.
 
 use crate::cluster::{
-    Named, Patience, ReplicaPlace, Unanswered, ask_on_line, node_name, operator_failure, read_map,
+    AddressSource, LeaderError, ReplaceTarget, ReplaceTimeouts, ask_pooled, node_name,
+    operator_failure, read_map,
 };
 use crate::terminal::{Console, Globals, counted};
 use margay_client::operator::{Deadline, ask_cluster};
@@ -21,13 +22,13 @@ use std::time::Duration;
 const GROUPS_AT_ONCE_MAX: usize = 16;
 
 /// How long a group may wait for the birth of its new replica before it makes room for the next.
-const BIRTH_TIME: Duration = Duration::from_mins(1);
+const CREATION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The same for group 0, whose replica waits behind no other.
-const SYSTEM_BIRTH_TIME: Duration = Duration::from_secs(20);
+const SYSTEM_CREATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Most groups in trouble that are named with their reason. The others are only counted.
-const TROUBLES_NAMED_MAX: usize = 8;
+const FAILURES_NAMED_MAX: usize = 8;
 
 /// The groups of a node, and which of them still need a new replica.
 pub(super) struct Refill<'a> {
@@ -45,9 +46,9 @@ pub(super) struct Refill<'a> {
 }
 
 /// What the work on one group reports.
-enum News<T> {
+enum GroupEvent<T> {
     Step(String),
-    End(GroupId, Result<T, Unanswered>),
+    End(GroupId, Result<T, LeaderError>),
 }
 
 impl<'a> Refill<'a> {
@@ -89,14 +90,14 @@ impl<'a> Refill<'a> {
     /// # Errors
     /// Why group 0 got no new replica.
     pub(super) fn run(&mut self, console: &Console) -> Result<(), Failure> {
-        let patience = Patience {
-            whole: Deadline::after(self.globals.timeout.unwrap_or(Duration::MAX)),
-            birth: self.globals.timeout.unwrap_or(BIRTH_TIME),
+        let timeouts = ReplaceTimeouts {
+            overall: Deadline::after(self.globals.timeout.unwrap_or(Duration::MAX)),
+            creation: self.globals.timeout.unwrap_or(CREATION_TIMEOUT),
         };
         // Groups may be created or deleted meanwhile, and the new node may lose power.
         while !self.left.is_empty() {
             self.map = read_map(self.globals)?;
-            self.failed.extend(self.fill(console, patience)?);
+            self.failed.extend(self.fill(console, timeouts)?);
             self.map = read_map(self.globals)?;
             self.find_lost()?;
         }
@@ -107,19 +108,19 @@ impl<'a> Refill<'a> {
     ///
     /// # Errors
     /// The groups that do, each with its reason.
-    pub(super) fn demand_no_trouble(&self, is_dry_run: bool) -> Result<(), Failure> {
-        let troubles: BTreeMap<_, _> = self.unfit.iter().chain(&self.failed).collect();
-        if troubles.is_empty() {
+    pub(super) fn require_no_failures(&self, is_dry_run: bool) -> Result<(), Failure> {
+        let failures: BTreeMap<_, _> = self.unfit.iter().chain(&self.failed).collect();
+        if failures.is_empty() {
             return Ok(());
         }
         let is_open = |it: &&Failure| it.exit() == Exit::OutcomeUnknown;
-        let code = match troubles.values().any(is_open) {
+        let code = match failures.values().any(is_open) {
             true => Code::OutcomeUnknown,
             false => Code::Refused,
         };
         let groups = format!(
             "{} of {}",
-            troubles.len(),
+            failures.len(),
             counted(self.group_count(), "group")
         );
         let reason = match is_dry_run {
@@ -129,8 +130,8 @@ impl<'a> Refill<'a> {
         let mut failure = Failure::new(code)
             .with("node", node_name(&self.map, self.node))
             .with("reason", reason);
-        for trouble in troubles.values().take(TROUBLES_NAMED_MAX) {
-            failure = failure.with("lacks", trouble.facts_line());
+        for cause in failures.values().take(FAILURES_NAMED_MAX) {
+            failure = failure.with("lacks", cause.facts_line());
         }
         Err(failure
             .remedy("margay health   shows what these groups wait for")
@@ -144,8 +145,8 @@ impl<'a> Refill<'a> {
         groups.map(|group| group.group)
     }
 
-    fn place(&self, group: GroupId) -> ReplicaPlace<'_> {
-        ReplicaPlace {
+    fn target(&self, group: GroupId) -> ReplaceTarget<'_> {
+        ReplaceTarget {
             globals: self.globals,
             map: &self.map,
             group,
@@ -159,10 +160,10 @@ impl<'a> Refill<'a> {
         let groups: Vec<(GroupId, ())> = groups.map(|group| (group, ())).collect();
         let (mut left, mut unfit) = (Vec::new(), BTreeMap::new());
         let lost = |group, (): &(), _: &dyn Fn(&str)| self.lost_replica(group);
-        each_group(&groups, lost, |news| match news {
-            News::End(group, Ok(Some(old))) => left.push((group, old)),
-            News::End(_, Ok(None) | Err(Unanswered::Gone(_))) | News::Step(_) => {}
-            News::End(group, Err(why)) => drop(unfit.insert(group, why.into())),
+        each_group(&groups, lost, |event| match event {
+            GroupEvent::End(group, Ok(Some(old))) => left.push((group, old)),
+            GroupEvent::End(_, Ok(None) | Err(LeaderError::Gone(_))) | GroupEvent::Step(_) => {}
+            GroupEvent::End(group, Err(why)) => drop(unfit.insert(group, why.into())),
         });
         if let Some(failure) = unfit.remove(&GroupId::SYSTEM) {
             return Err(failure);
@@ -173,14 +174,14 @@ impl<'a> Refill<'a> {
     }
 
     /// The replica of a group that the new node should have, and has not.
-    fn lost_replica(&self, group: GroupId) -> Result<Option<ReplicaNumber>, Unanswered> {
-        let place = self.place(group);
+    fn lost_replica(&self, group: GroupId) -> Result<Option<ReplicaNumber>, LeaderError> {
+        let target = self.target(group);
         // No replica has the number 0, so this only asks which one votes.
-        let mut seen = place.plan(Some(ReplicaNumber::default()))?;
+        let mut seen = target.plan(Some(ReplicaNumber::default()))?;
         if let Replacement::Done { replica } = seen
-            && !self.has(group, replica).map_err(Unanswered::Failed)?
+            && !self.has(group, replica).map_err(LeaderError::Failed)?
         {
-            seen = place.plan(Some(replica))?;
+            seen = target.plan(Some(replica))?;
         }
         Ok(match seen {
             Replacement::Possible { old, .. } | Replacement::UnderWay { old, .. } => Some(old),
@@ -190,15 +191,15 @@ impl<'a> Refill<'a> {
 
     /// Does the new node have this replica of a group?
     fn has(&self, group: GroupId, replica: ReplicaNumber) -> Result<bool, Failure> {
-        let asked = StatusRequest {
+        let request = StatusRequest {
             from_group: group,
             groups_max: 1,
         };
         let deadline = self.globals.deadline();
-        let told = ask_on_line(self.address, &asked, deadline)
-            .or_else(|_| ask_cluster(&[self.address.to_owned()], &asked, deadline));
-        let told = told.map_err(|error| operator_failure(error, Named::Plainly))?;
-        let mut groups = told.groups.iter();
+        let status = ask_pooled(self.address, &request, deadline)
+            .or_else(|_| ask_cluster(&[self.address.to_owned()], &request, deadline));
+        let status = status.map_err(|error| operator_failure(error, AddressSource::Positional))?;
+        let mut groups = status.groups.iter();
         Ok(groups.any(|known| (known.group, known.replica) == (group, replica)))
     }
 
@@ -206,33 +207,39 @@ impl<'a> Refill<'a> {
     fn fill(
         &self,
         console: &Console,
-        patience: Patience,
+        timeouts: ReplaceTimeouts,
     ) -> Result<BTreeMap<GroupId, Failure>, Failure> {
-        let replace = |group, old: &ReplicaNumber, tell: &dyn Fn(&str)| {
-            if patience.whole.left().is_none() {
+        let replace = |group, old: &ReplicaNumber, on_step: &dyn Fn(&str)| {
+            if timeouts.overall.left().is_none() {
                 let failure = Failure::new(Code::OutcomeUnknown).with("group", group);
                 let failure = failure.with("reason", "the time was over before its turn");
-                return Err(Unanswered::Failed(failure));
+                return Err(LeaderError::Failed(failure));
             }
-            let birth = match group {
-                GroupId::SYSTEM => self.globals.timeout.unwrap_or(SYSTEM_BIRTH_TIME),
-                _ => patience.birth,
+            let creation = match group {
+                GroupId::SYSTEM => self.globals.timeout.unwrap_or(SYSTEM_CREATION_TIMEOUT),
+                _ => timeouts.creation,
             };
-            self.place(group)
-                .replace(*old, Patience { birth, ..patience }, tell)
+            self.target(group).replace(
+                *old,
+                ReplaceTimeouts {
+                    creation,
+                    ..timeouts
+                },
+                on_step,
+            )
         };
         let (all, mut done) = (counted(self.left.len(), "group"), 0);
         let mut failed = BTreeMap::new();
         let system_count = self.left.partition_point(|it| it.0 == GroupId::SYSTEM);
         let (system, others) = self.left.split_at(system_count);
         for groups in [system, others] {
-            each_group(groups, replace, |news| match news {
-                News::Step(step) => console.note(&step),
-                News::End(_, Ok(_) | Err(Unanswered::Gone(_))) => {
+            each_group(groups, replace, |event| match event {
+                GroupEvent::Step(step) => console.note(&step),
+                GroupEvent::End(_, Ok(_) | Err(LeaderError::Gone(_))) => {
                     done += 1;
                     console.note(&format!("{done} of {all} done"));
                 }
-                News::End(group, Err(why)) => drop(failed.insert(group, why.into())),
+                GroupEvent::End(group, Err(why)) => drop(failed.insert(group, why.into())),
             });
             if let Some(failure) = failed.remove(&GroupId::SYSTEM) {
                 return Err(failure);
@@ -242,11 +249,11 @@ impl<'a> Refill<'a> {
     }
 }
 
-/// Works on some groups at a time until all have had their turn. `hear` runs on this thread.
+/// Works on some groups at a time until all have had their turn. `on_event` runs on this thread.
 fn each_group<W: Sync, T: Send>(
     groups: &[(GroupId, W)],
-    work: impl Fn(GroupId, &W, &dyn Fn(&str)) -> Result<T, Unanswered> + Sync,
-    hear: impl FnMut(News<T>),
+    work: impl Fn(GroupId, &W, &dyn Fn(&str)) -> Result<T, LeaderError> + Sync,
+    on_event: impl FnMut(GroupEvent<T>),
 ) {
     let (next, work) = (&AtomicUsize::new(0), &work);
     thread::scope(|scope| {
@@ -255,13 +262,13 @@ fn each_group<W: Sync, T: Send>(
             let sender = sender.clone();
             scope.spawn(move || {
                 // The receiver outlives all senders.
-                let tell = |step: &str| drop(sender.send(News::Step(step.to_owned())));
+                let on_step = |step: &str| drop(sender.send(GroupEvent::Step(step.to_owned())));
                 while let Some((group, with)) = groups.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let _ = sender.send(News::End(*group, work(*group, with, &tell)));
+                    let _ = sender.send(GroupEvent::End(*group, work(*group, with, &on_step)));
                 }
             });
         }
         drop(sender);
-        receiver.into_iter().for_each(hear);
+        receiver.into_iter().for_each(on_event);
     });
 }

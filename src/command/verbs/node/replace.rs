@@ -9,14 +9,14 @@
 //!
 //! Each step can be repeated, so the command continues where it ended.
 
-use super::change::{demand_no_loss, demand_original, info_of, is_running};
-use super::join::demand_fit_binary;
+use super::change::{info_of, is_running, require_no_loss, require_original};
+use super::join::require_compatible_binary;
 use super::refill::Refill;
-use crate::cluster::changes::{self, Pace};
+use crate::cluster::changes::{self, ChangeOptions};
 use crate::cluster::node_tables::{fetch_table, node_refused};
 use crate::cluster::{
-    Cluster, LossPolicy, Named, NamedNode, Survey, demand_one_machine, node_at, operator_failure,
-    read_map, retry, with_members,
+    AddressSource, Cluster, ClusterSnapshot, LossPolicy, NamedNode, node_at, operator_failure,
+    read_map, reject_wildcard_address, retry, with_members,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
@@ -32,7 +32,7 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// The pause before asking again whether the cluster has noticed that the node is lost.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Put a blank node in the place of one whose data is lost
 #[derive(Args, Debug)]
@@ -53,7 +53,7 @@ pub(super) struct Replace {
     lose_writes: bool,
 
     #[command(flatten)]
-    pace: Pace,
+    change_options: ChangeOptions,
 }
 
 /// The replacement, for programs.
@@ -70,28 +70,28 @@ struct Report {
 
 impl Replace {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        demand_one_machine(&self.new)?;
+        reject_wildcard_address(&self.new)?;
         let (address, globals) = (self.new.to_string(), &with_members(globals)?);
         let map = read_map(globals)?;
         let table = any_table(globals, &map);
         let numbered = with_given_up(map.clone(), table.as_ref());
         let new = info_of(globals, &address)?;
         let old = self.lost_node(&numbered, &new)?;
-        self.demand_fit(&map, old, &new)?;
-        self.demand_no_move(table.as_ref(), old, &new)?;
+        self.require_replaceable(&map, old, &new)?;
+        self.reject_moved_node(table.as_ref(), old, &new)?;
         let mut refill = Refill::plan(globals, &map, old.node, &address)?;
         let is_driven = changes::list(globals).is_ok();
         if is_driven {
-            demand_fit_binary(globals, &map, &address)?;
+            require_compatible_binary(globals, &map, &address)?;
         }
         // The old node may only be away, and have what these groups need.
         let is_member = map.node(old.node).is_some() && old.incarnation != new.incarnation;
-        if is_member && self.pace.dry_run {
-            self.demand_unheard(globals, old)?;
+        if is_member && self.change_options.dry_run {
+            self.require_disconnected(globals, old)?;
         }
         if is_member {
             let is_accepted = self.lose_writes;
-            demand_no_loss(
+            require_no_loss(
                 globals,
                 old.node,
                 LossPolicy {
@@ -101,16 +101,17 @@ impl Replace {
             )?;
         }
         if is_member && !self.yes && !self.lose_writes {
-            refill.demand_no_trouble(true).map_err(|failure| {
+            refill.require_no_failures(true).map_err(|failure| {
                 failure.remedy("if the data of this node is lost for good, add --yes")
             })?;
         }
-        if !self.pace.dry_run {
+        if !self.change_options.dry_run {
             self.change(globals, old, &new)?;
         }
-        let is_waited_for = !(self.pace.dry_run || is_driven && self.pace.no_wait);
+        let is_waited_for =
+            !(self.change_options.dry_run || is_driven && self.change_options.no_wait);
         // A change with a group that is lost never ends, so then the groups are watched one by one.
-        if is_waited_for && is_driven && refill.demand_no_trouble(false).is_ok() {
+        if is_waited_for && is_driven && refill.require_no_failures(false).is_ok() {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
             refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
         }
@@ -119,7 +120,7 @@ impl Replace {
                 .run(console)
                 .map_err(|it| with_obstacle(globals, old, it))?;
         }
-        refill.demand_no_trouble(self.pace.dry_run)?;
+        refill.require_no_failures(self.change_options.dry_run)?;
         let report = Report {
             node: old.node.number(),
             old_address: old.address.clone(),
@@ -127,7 +128,7 @@ impl Replace {
             groups: refill.group_count(),
             left: refill.left_count(),
         };
-        console.result(&report, |report| text(report, self.pace.dry_run));
+        console.result(&report, |report| text(report, self.change_options.dry_run));
         Ok(Exit::Done)
     }
 
@@ -140,7 +141,7 @@ impl Replace {
     }
 
     /// Checks that the lost node does not run, and that the new one is blank or has its place already.
-    fn demand_fit(&self, map: &Map, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
+    fn require_replaceable(&self, map: &Map, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
         let is_placed = old.incarnation == new.incarnation;
         match &new.formation {
             Formation::Member {
@@ -168,7 +169,7 @@ impl Replace {
     }
 
     /// Checks that the new node is not the old one at another address. Only the address of a successor is corrected.
-    fn demand_no_move(
+    fn reject_moved_node(
         &self,
         table: Option<&NodeTable>,
         old: &MapNode,
@@ -180,7 +181,7 @@ impl Replace {
         }
         let is_successor = row.is_some_and(|row| row.since > Index::ZERO);
         if let Some(row) = row.filter(|_| is_successor) {
-            demand_original(row, &self.new.to_string(), new)?;
+            require_original(row, &self.new.to_string(), new)?;
         }
         if old.incarnation != new.incarnation || is_successor || is_running(old) {
             return Ok(());
@@ -191,9 +192,11 @@ impl Replace {
     }
 
     /// Checks for a preview what the cluster checks for the change: the old node may be silent only to this host.
-    fn demand_unheard(&self, globals: &Globals, old: &MapNode) -> Result<(), Failure> {
-        let look = || Survey::ask(globals).map(|it| it.is_heard(old.node));
-        match retry(globals.deadline(), LOOK, look, |it| matches!(it, Ok(true)))? {
+    fn require_disconnected(&self, globals: &Globals, old: &MapNode) -> Result<(), Failure> {
+        let poll = || ClusterSnapshot::ask(globals).map(|it| it.is_heard(old.node));
+        match retry(globals.deadline(), POLL_PAUSE, poll, |it| {
+            matches!(it, Ok(true))
+        })? {
             true => Err(self.refused(old, &NodeReplaced::Connected)),
             false => Ok(()),
         }
@@ -219,7 +222,7 @@ impl Replace {
         };
         let attempt = || Cluster::of(globals).ask(&replace);
         // The connections to a machine that has just failed take some seconds to end.
-        let replaced = retry(globals.deadline(), LOOK, attempt, |it| {
+        let replaced = retry(globals.deadline(), POLL_PAUSE, attempt, |it| {
             matches!(it, Ok(NodeReplaced::Connected))
         })?;
         if is_there && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
@@ -234,7 +237,7 @@ impl Replace {
         let failure = match joined {
             Ok(NodeReplaced::Joined) => return Ok(()),
             Ok(answer) => self.refused(old, &answer),
-            Err(error) => operator_failure(error, Named::Plainly),
+            Err(error) => operator_failure(error, AddressSource::Positional),
         };
         Err(failure
             .with(

@@ -23,8 +23,8 @@ impl Set {
         let (row, _) = self.target.change(globals, zone)?;
         console.result(&Report::new(&row, self.target.dry_run), |_| {
             match row.zone.as_str() {
-                "" => self.target.says(&row, "in no zone"),
-                zone => self.target.says(&row, format!("in zone {zone}")),
+                "" => self.target.state_text(&row, "in no zone"),
+                zone => self.target.state_text(&row, format!("in zone {zone}")),
             }
         });
         Ok(Exit::Done)

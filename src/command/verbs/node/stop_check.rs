@@ -12,7 +12,7 @@
 
 use crate::cluster::services::{last_child_warning, last_serving_children};
 use crate::cluster::{
-    GroupOverview, MemberOverview, NamedNode, Outage, Survey, logs_of, node_names, outage,
+    ClusterSnapshot, GroupOverview, MemberOverview, NamedNode, Outage, logs_of, node_names, outage,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time between the two looks.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// A voter that its leader has not heard for this long does not count, even if its node answers here.
 const SILENT_MS: u64 = 1_000;
@@ -45,7 +45,7 @@ struct Report {
     /// Other nodes that are draining, and count as stopped.
     draining: Vec<u16>,
     /// The groups that would stop.
-    groups: Vec<Stopping>,
+    groups: Vec<StoppingGroup>,
     /// The groups with lost kept entries whose machines still run on these nodes.
     unrebuildable: Vec<u32>,
     /// Those of the nodes that are writing damaged or deleted segments again.
@@ -56,7 +56,7 @@ struct Report {
 
 /// A group that would lack a quorum.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Stopping {
+struct StoppingGroup {
     group: u32,
     keyspace: String,
     needed: usize,
@@ -68,21 +68,23 @@ struct Stopping {
 
 impl StopCheck {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let look = || Survey::ask(globals);
-        let first = look()?;
+        let sample = || ClusterSnapshot::ask(globals);
+        let first = sample()?;
         let nodes = self.nodes.iter().map(|it| it.resolve(&first.map));
         let nodes = nodes.map(|found| found.map(|it| it.node));
         let mut nodes: Vec<NodeId> = nodes.collect::<Result<_, _>>()?;
         nodes.sort_unstable();
         nodes.dedup();
         let commits = commits_of(&first);
-        let up = first.up().map(|(node, _)| (node.node, first.reach(node)));
+        let up = first
+            .up()
+            .map(|(node, _)| (node.node, first.contact_address(node)));
         let logs = logs_of(up, globals.deadline());
         let mut groups = stopping([&first, &first], &logs, &nodes, &commits);
         // A node of an older version does not remember that its log was full.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
-            std::thread::sleep(LOOK_PAUSE);
-            groups = stopping([&first, &look()?], &logs, &nodes, &commits);
+            std::thread::sleep(SAMPLE_PAUSE);
+            groups = stopping([&first, &sample()?], &logs, &nodes, &commits);
         }
         let unrebuildable = unrebuildable(&first, &nodes);
         let rewriting = rewriting(&first, &nodes);
@@ -106,8 +108,8 @@ impl StopCheck {
     }
 }
 
-fn commits_of(survey: &Survey) -> BTreeMap<GroupId, Index> {
-    let groups = GroupOverview::all(survey).into_iter();
+fn commits_of(snapshot: &ClusterSnapshot) -> BTreeMap<GroupId, Index> {
+    let groups = GroupOverview::all(snapshot).into_iter();
     groups.map(|it| (it.group, it.commit)).collect()
 }
 
@@ -115,56 +117,61 @@ fn numbers(nodes: &[NodeId]) -> Vec<u16> {
     nodes.iter().map(|it| it.number()).collect()
 }
 
-fn draining(survey: &Survey, nodes: &[NodeId]) -> Vec<NodeId> {
-    let rows = survey.rows().filter(|it| it.state == NodeState::Draining);
+fn draining(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<NodeId> {
+    let rows = snapshot
+        .member_rows()
+        .filter(|it| it.state == NodeState::Draining);
     rows.map(|it| it.node)
         .filter(|it| !nodes.contains(it))
         .collect()
 }
 
 fn stopping(
-    [first, survey]: [&Survey; 2],
+    [first, snapshot]: [&ClusterSnapshot; 2],
     logs: &BTreeMap<NodeId, LogsReport>,
     nodes: &[NodeId],
     commits: &BTreeMap<GroupId, Index>,
-) -> Vec<Stopping> {
-    let draining = draining(survey, nodes);
+) -> Vec<StoppingGroup> {
+    let draining = draining(snapshot, nodes);
     let is_ready = |group: &GroupOverview<'_>, it: &MemberOverview<'_>| {
         let commit = commits.get(&group.group).copied().unwrap_or(group.commit);
-        let log = logs.get(&it.node).zip(it.told);
+        let log = logs.get(&it.node).zip(it.status);
         let was_full = log.is_some_and(|(log, own)| log.lately_full.contains(&own.shard));
-        let can_store = !was_full && !cannot_store(first, it) && !cannot_store(survey, it);
+        let can_store = !was_full && !cannot_store(first, it) && !cannot_store(snapshot, it);
         is_up_to_date(it, commit)
             && can_store
-            && !reports(survey, it, Code::MemberBehind)
+            && !reports(snapshot, it, Code::MemberBehind)
             && !draining.contains(&it.node)
     };
-    let stopping = |it: Outage| Stopping {
+    let stopping = |it: Outage| StoppingGroup {
         group: it.group.number(),
         keyspace: it.keyspace,
         needed: it.needed,
         left: numbers(&it.left),
         lacking: numbers(&it.lacking),
     };
-    let outages = outage(survey, &GroupOverview::all(survey), nodes, is_ready);
+    let outages = outage(snapshot, &GroupOverview::all(snapshot), nodes, is_ready);
     outages.into_iter().map(stopping).collect()
 }
 
 /// A member that runs may not know yet that its own copy of a lost entry is damaged, so the word of any member counts.
-fn unrebuildable(survey: &Survey, nodes: &[NodeId]) -> Vec<u32> {
+fn unrebuildable(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u32> {
     let runs_there = |it: &MemberOverview<'_>| {
-        nodes.contains(&it.node) && it.told.is_some_and(|own| own.stopped.is_none())
+        nodes.contains(&it.node) && it.status.is_some_and(|own| own.stopped.is_none())
     };
-    let has_lost = |it: &MemberOverview<'_>| reports(survey, it, Code::KeptEntriesLost);
-    let groups = GroupOverview::all(survey).into_iter();
+    let has_lost = |it: &MemberOverview<'_>| reports(snapshot, it, Code::KeptEntriesLost);
+    let groups = GroupOverview::all(snapshot).into_iter();
     let groups =
         groups.filter(|it| it.members.iter().any(has_lost) && it.members.iter().any(runs_there));
     groups.map(|it| it.group.number()).collect()
 }
 
-fn rewriting(survey: &Survey, nodes: &[NodeId]) -> Vec<u16> {
+fn rewriting(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u16> {
     let rewrites = |node: &&NodeId| {
-        let mut reasons = survey.status(**node).into_iter().flat_map(|it| &it.health);
+        let mut reasons = snapshot
+            .status(**node)
+            .into_iter()
+            .flat_map(|it| &it.health);
         reasons.any(|it| it.code == Code::DamageFound.number())
     };
     nodes
@@ -175,18 +182,18 @@ fn rewriting(survey: &Survey, nodes: &[NodeId]) -> Vec<u16> {
 }
 
 /// Does its node report this of the replica? One that is being rebuilt is reported as behind.
-fn reports(survey: &Survey, member: &MemberOverview<'_>, code: Code) -> bool {
-    let mut reasons = survey
+fn reports(snapshot: &ClusterSnapshot, member: &MemberOverview<'_>, code: Code) -> bool {
+    let mut reasons = snapshot
         .status(member.node)
         .into_iter()
         .flat_map(|it| &it.health);
-    member.told.is_some_and(|own| {
+    member.status.is_some_and(|own| {
         reasons.any(|it| (it.code, it.group) == (code.number(), Some(own.group)))
     })
 }
 
 fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
-    voter.told.is_some_and(|own| {
+    voter.status.is_some_and(|own| {
         own.role != ReplicaRole::Inactive
             && own.durable >= commit
             && voter.match_index.is_none_or(|it| it >= commit)
@@ -199,8 +206,8 @@ fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
 /// A voter of a group at rest stays up to date even if it cannot take another entry. From the soft mark on, a leader
 /// does not count on it for commands. A log on a full disk has room for a moment whenever it reuses a segment, so both
 /// looks count.
-fn cannot_store(survey: &Survey, voter: &MemberOverview<'_>) -> bool {
-    let (Some(status), Some(own)) = (survey.status(voter.node), voter.told) else {
+fn cannot_store(snapshot: &ClusterSnapshot, voter: &MemberOverview<'_>) -> bool {
+    let (Some(status), Some(own)) = (snapshot.status(voter.node), voter.status) else {
         return false;
     };
     let mut shards = status.shards.iter();
@@ -213,10 +220,10 @@ fn cannot_store(survey: &Survey, voter: &MemberOverview<'_>) -> bool {
     is_full || is_hindered
 }
 
-fn text(report: &Report, survey: &Survey) -> String {
+fn text(report: &Report, snapshot: &ClusterSnapshot) -> String {
     let names = |nodes: &[u16]| match nodes {
         [] => "none".to_owned(),
-        _ => node_names(&survey.map, nodes.iter().copied().map(NodeId::new)),
+        _ => node_names(&snapshot.map, nodes.iter().copied().map(NodeId::new)),
     };
     let nodes = names(&report.nodes);
     if report.safe {
@@ -268,7 +275,7 @@ fn text(report: &Report, survey: &Survey) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::samples::{ONE, Seen, TWO, group, survey, up};
+    use crate::cluster::samples::{NodeAnswer, ONE, TWO, group, snapshot, up};
     use margay_types::{ReplicaNumber, ShardId};
     use margay_wire::admin::{
         Durability, HealthReason, IoSettings, MemberStatus, ShardStatus, Status,
@@ -280,7 +287,7 @@ mod tests {
     static NO_LOGS: BTreeMap<NodeId, LogsReport> = BTreeMap::new();
 
     /// Node 1 leads, and the replica of node 2 is like this.
-    fn with(role: ReplicaRole, durable: u64) -> Survey {
+    fn with(role: ReplicaRole, durable: u64) -> ClusterSnapshot {
         let mut leader = group(1, ReplicaRole::Leader, 9, 9);
         leader.members.push(MemberStatus {
             node: THREE,
@@ -288,7 +295,7 @@ mod tests {
             ..leader.members[0]
         });
         let follower = group(1, role, durable, durable);
-        survey(&[1], up(ONE, vec![leader]), up(TWO, vec![follower]))
+        snapshot(&[1], up(ONE, vec![leader]), up(TWO, vec![follower]))
     }
 
     fn shard(number: u16, space: SpaceMark) -> ShardStatus {
@@ -316,13 +323,19 @@ mod tests {
     #[test]
     fn a_voter_counts_only_if_its_shard_can_store_entries() {
         let is_safe = |change: &dyn Fn(&mut Status)| {
-            let mut survey = with(ReplicaRole::Follower, 9);
-            let Some(Seen::Up(status)) = survey.seen.get_mut(&TWO) else {
+            let mut snapshot = with(ReplicaRole::Follower, 9);
+            let Some(NodeAnswer::Up(status)) = snapshot.answers.get_mut(&TWO) else {
                 unreachable!("it is up")
             };
             change(status);
             let later = with(ReplicaRole::Follower, 9);
-            stopping([&survey, &later], &NO_LOGS, &[THREE], &commits_of(&survey)).is_empty()
+            stopping(
+                [&snapshot, &later],
+                &NO_LOGS,
+                &[THREE],
+                &commits_of(&snapshot),
+            )
+            .is_empty()
         };
         for space in [SpaceMark::Soft, SpaceMark::Hard] {
             assert!(!is_safe(&|it| it.shards = vec![shard(0, space)]));
@@ -361,32 +374,32 @@ mod tests {
 
     #[test]
     fn a_voter_that_has_less_than_its_leader_believes_does_not_count() {
-        let mut survey = with(ReplicaRole::Follower, 5);
-        let Some(Seen::Up(leader)) = survey.seen.get_mut(&ONE) else {
+        let mut snapshot = with(ReplicaRole::Follower, 5);
+        let Some(NodeAnswer::Up(leader)) = snapshot.answers.get_mut(&ONE) else {
             unreachable!("it is up")
         };
         leader.groups[0].members[1].match_index = Some(Index::new(9));
-        let found = stopping([&survey; 2], &NO_LOGS, &[THREE], &commits_of(&survey));
+        let found = stopping([&snapshot; 2], &NO_LOGS, &[THREE], &commits_of(&snapshot));
         assert_eq!(found[0].lacking, [2]);
     }
 
     #[test]
     fn a_voter_whose_log_was_full_a_moment_ago_does_not_count_although_it_shows_free() {
-        let survey = with(ReplicaRole::Follower, 9);
+        let snapshot = with(ReplicaRole::Follower, 9);
         for (shard, count) in [(0, 1), (1, 0)] {
             let mut log = LogsReport::default();
             log.lately_full.push(ShardId::new(shard));
             let logs = BTreeMap::from([(TWO, log)]);
             assert_eq!(
-                stopping([&survey; 2], &logs, &[THREE], &commits_of(&survey)).len(),
+                stopping([&snapshot; 2], &logs, &[THREE], &commits_of(&snapshot)).len(),
                 count
             );
         }
     }
 
-    fn reporting(code: Code, stopped: Option<&str>) -> Survey {
-        let mut survey = with(ReplicaRole::Follower, 9);
-        let Some(Seen::Up(status)) = survey.seen.get_mut(&TWO) else {
+    fn reporting(code: Code, stopped: Option<&str>) -> ClusterSnapshot {
+        let mut snapshot = with(ReplicaRole::Follower, 9);
+        let Some(NodeAnswer::Up(status)) = snapshot.answers.get_mut(&TWO) else {
             unreachable!("it is up")
         };
         status.groups[0].stopped = stopped.map(str::to_owned);
@@ -397,22 +410,22 @@ mod tests {
             group: Some(GroupId::new(1)),
             text: String::new(),
         });
-        survey
+        snapshot
     }
 
     #[test]
     fn a_voter_that_is_being_rebuilt_does_not_count() {
-        let survey = reporting(Code::MemberBehind, None);
-        let found = stopping([&survey; 2], &NO_LOGS, &[THREE], &commits_of(&survey));
+        let snapshot = reporting(Code::MemberBehind, None);
+        let found = stopping([&snapshot; 2], &NO_LOGS, &[THREE], &commits_of(&snapshot));
         assert_eq!(found[0].lacking, [2]);
     }
 
     #[test]
     fn a_group_that_waits_for_its_backup_keeps_no_node_from_stopping() {
-        let mut survey = reporting(Code::BeingRestored, None);
-        survey.seen.insert(ONE, up(ONE, Vec::new()));
+        let mut snapshot = reporting(Code::BeingRestored, None);
+        snapshot.answers.insert(ONE, up(ONE, Vec::new()));
         assert_eq!(
-            stopping([&survey; 2], &NO_LOGS, &[TWO], &commits_of(&survey)),
+            stopping([&snapshot; 2], &NO_LOGS, &[TWO], &commits_of(&snapshot)),
             []
         );
     }

@@ -1,7 +1,7 @@
 //! `margay queue dead`: shows dead items, and leaves them as they are.
 
-use super::place::{Place, queue_name};
-use crate::terminal::{Outcome, Writing, table};
+use super::context::{Context, queue_name};
+use crate::terminal::{ByteFormat, Outcome, table};
 use clap::{Args, value_parser};
 use margay_engine::codes::Exit;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use serde::Serialize;
 #[command(
     after_help = "The longest dead come first. If the queue does not exist, the exit code is 10."
 )]
-pub(super) struct Dead {
+pub(super) struct ShowDead {
     /// The queue
     #[arg(value_parser = queue_name)]
     queue: String,
@@ -21,7 +21,7 @@ pub(super) struct Dead {
     count: u32,
 
     #[command(flatten)]
-    writing: Writing,
+    byte_format: ByteFormat,
 }
 
 /// The result, for programs.
@@ -40,27 +40,27 @@ struct Row {
     item_hex: Option<String>,
 }
 
-impl Dead {
-    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
-        let connected = place.connect()?;
-        let dead = connected.queues.queue(&self.queue).dead(self.count);
-        let Some(dead) = dead.map_err(|error| connected.failure(error))? else {
-            place
+impl ShowDead {
+    pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
+        let connection = context.connect()?;
+        let dead = connection.queues.queue(&self.queue).dead(self.count);
+        let Some(dead) = dead.map_err(|error| connection.failure(error))? else {
+            context
                 .console
                 .note(&format!("there is no queue {}", self.queue));
             return Ok(Exit::ConditionFalse);
         };
         let items = dead.iter().map(|item| {
-            let told = self.writing.told(&item.bytes);
+            let json = self.byte_format.json(&item.bytes);
             Row {
                 id: item.id,
                 tries: item.tries,
-                item: told.text,
-                item_hex: told.hex,
+                item: json.text,
+                item_hex: json.hex,
             }
         });
         let report = Report {
-            keyspace: place.keyspace,
+            keyspace: context.keyspace,
             queue: &self.queue,
             items: items.collect(),
         };
@@ -69,11 +69,11 @@ impl Dead {
                 vec![
                     it.id.to_string(),
                     it.tries.to_string(),
-                    self.writing.cell(&it.bytes),
+                    self.byte_format.cell(&it.bytes),
                 ]
             })
         };
-        place.console.result(&report, |_| match dead.is_empty() {
+        context.console.result(&report, |_| match dead.is_empty() {
             true => "no item is dead".to_owned(),
             false => table(&["ID", "TRIES", "ITEM"], rows()),
         });

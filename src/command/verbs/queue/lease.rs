@@ -49,12 +49,12 @@ impl<'a> Lease<'a> {
     }
 
     /// Extends it when that is due, without waiting. Returns `false` if the group has said that it has ended.
-    pub(super) fn keep(&mut self) -> bool {
+    pub(super) fn extend_if_due(&mut self) -> bool {
         if let Some((sent_ns, answer)) = &self.extension {
             match answer.try_recv() {
                 Err(_) => return true,
                 Ok(Ok(true)) => self.confirmed_ns = *sent_ns,
-                Ok(Err(error)) if may_pass(&error) => self.pause = Deadline::after(PAUSE),
+                Ok(Err(error)) if is_transient(&error) => self.pause = Deadline::after(PAUSE),
                 Ok(Ok(false) | Err(_)) => return false,
             }
             self.extension = None;
@@ -75,7 +75,7 @@ impl<'a> Lease<'a> {
 }
 
 /// Whether another attempt may succeed.
-pub(super) fn may_pass(error: &ClientError) -> bool {
+pub(super) fn is_transient(error: &ClientError) -> bool {
     error.conclusion() != Conclusion::Refused
         || *error == ClientError::Refused(Refusal::SessionExpired)
 }

@@ -1,6 +1,6 @@
 //! The lines of a file or a pipe, in batches that fit into one push each.
 
-use crate::terminal::{Writing, refused};
+use crate::terminal::{ByteFormat, refused};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::COMMAND_BYTES_MAX;
 use margay_resources::queue::BATCH_ITEMS_MAX;
@@ -19,12 +19,12 @@ const BUFFER_BYTES: usize = 64 << 10;
 pub(super) struct Lines {
     input: BufReader<Box<dyn Read>>,
     name: PathBuf,
-    writing: Writing,
+    byte_format: ByteFormat,
 }
 
 impl Lines {
     /// Without a file, or with `-`, it reads standard input.
-    pub(super) fn open(file: Option<&Path>, writing: Writing) -> Result<Self, Failure> {
+    pub(super) fn open(file: Option<&Path>, byte_format: ByteFormat) -> Result<Self, Failure> {
         let (input, name): (Box<dyn Read>, _) = match file.filter(|it| it.as_os_str() != "-") {
             Some(path) => (
                 Box::new(File::open(path).map_err(|it| unreadable(path, it))?),
@@ -35,7 +35,7 @@ impl Lines {
         Ok(Self {
             input: BufReader::with_capacity(BUFFER_BYTES, input),
             name: name.to_owned(),
-            writing,
+            byte_format,
         })
     }
 
@@ -62,7 +62,9 @@ impl Lines {
             .strip_suffix(b"\r\n")
             .or(line.strip_suffix(b"\n"))
             .unwrap_or(&line);
-        self.writing.read("line", OsStr::from_bytes(text)).map(Some)
+        self.byte_format
+            .read("line", OsStr::from_bytes(text))
+            .map(Some)
     }
 }
 

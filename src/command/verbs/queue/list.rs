@@ -1,7 +1,7 @@
 //! `margay queue list`: how many items the queues have.
 
-use super::place::{Place, queue_name};
-use crate::terminal::{Outcome, Writing, rough_size, table};
+use super::context::{Context, queue_name};
+use crate::terminal::{ByteFormat, Outcome, rough_size, table};
 use clap::Args;
 use margay_engine::codes::Exit;
 use margay_resources::queue::Summary;
@@ -26,17 +26,17 @@ struct Report<'a> {
 }
 
 impl List {
-    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
-        let connected = place.connect()?;
+    pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
+        let connection = context.connect()?;
         let queues = match &self.queue {
-            Some(name) => connected.queues.queue(name).summary().map(Vec::from_iter),
-            None => connected.queues.list(),
+            Some(name) => connection.queues.queue(name).summary().map(Vec::from_iter),
+            None => connection.queues.list(),
         };
         let report = Report {
-            keyspace: place.keyspace,
-            queues: queues.map_err(|error| connected.failure(error))?,
+            keyspace: context.keyspace,
+            queues: queues.map_err(|error| connection.failure(error))?,
         };
-        place.console.result(&report, |it| text(&it.queues));
+        context.console.result(&report, |it| text(&it.queues));
         Ok(match self.queue.is_some() && report.queues.is_empty() {
             true => Exit::ConditionFalse,
             false => Exit::Done,
@@ -50,7 +50,7 @@ fn text(queues: &[Summary]) -> String {
     }
     let rows = queues.iter().map(|queue| {
         vec![
-            Writing::default().cell(queue.name.as_bytes()),
+            ByteFormat::default().cell(queue.name.as_bytes()),
             queue.waiting.to_string(),
             queue.delayed.to_string(),
             queue.leased.to_string(),

@@ -1,16 +1,16 @@
 //! `margay queue`: work queues from a shell, in keyspaces with the machine `queue`.
 
-mod crew;
+mod bulk;
+mod context;
 mod dead;
-mod floor;
+mod isolation_lock;
 mod lease;
 mod lines;
 mod list;
-mod place;
 mod push;
 mod take;
-mod tend;
 mod work;
+mod workers;
 
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
@@ -34,29 +34,29 @@ enum Verb {
     Push(push::Push),
     Take(take::Take),
     List(list::List),
-    Dead(dead::Dead),
+    Dead(dead::ShowDead),
     Work(work::Work),
-    Retry(tend::Retry),
-    Purge(tend::Purge),
-    Delete(tend::Delete),
+    Retry(bulk::Retry),
+    Purge(bulk::Purge),
+    Delete(bulk::Delete),
 }
 
 impl Queue {
     pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let place = place::Place {
+        let context = context::Context {
             console,
             globals,
             keyspace: &self.keyspace,
         };
         match &self.verb {
-            Verb::Push(push) => push.execute(place),
-            Verb::Take(take) => take.execute(place),
-            Verb::List(list) => list.execute(place),
-            Verb::Dead(dead) => dead.execute(place),
-            Verb::Work(work) => work.execute(place),
-            Verb::Retry(retry) => retry.execute(place),
-            Verb::Purge(purge) => purge.execute(place),
-            Verb::Delete(delete) => delete.execute(place),
+            Verb::Push(push) => push.execute(context),
+            Verb::Take(take) => take.execute(context),
+            Verb::List(list) => list.execute(context),
+            Verb::Dead(dead) => dead.execute(context),
+            Verb::Work(work) => work.execute(context),
+            Verb::Retry(retry) => retry.execute(context),
+            Verb::Purge(purge) => purge.execute(context),
+            Verb::Delete(delete) => delete.execute(context),
         }
     }
 }

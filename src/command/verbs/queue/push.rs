@@ -1,8 +1,8 @@
 //! `margay queue push`: adds items to a queue.
 
+use super::context::{Context, queue_name};
 use super::lines::Lines;
-use super::place::{Place, queue_name};
-use crate::terminal::{Outcome, Writing, argument_value, counted, refused};
+use crate::terminal::{ByteFormat, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_engine::codes::{Exit, Failure, program};
 use serde::Serialize;
@@ -41,7 +41,7 @@ pub(super) struct Push {
     delay: Option<Duration>,
 
     #[command(flatten)]
-    writing: Writing,
+    byte_format: ByteFormat,
 }
 
 /// The result, for programs.
@@ -53,49 +53,50 @@ struct Report<'a> {
 }
 
 impl Push {
-    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
-        if self.items.iter().any(|it| it == "-") && !place.globals.has_separator {
+    pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
+        if self.items.iter().any(|it| it == "-") && !context.globals.has_separator {
             let why =
                 "the item `-` is ambiguous: `--file -` reads standard input, `-- -` pushes a dash";
-            return Ok(place.console.misused(why));
+            return Ok(context.console.usage_error(why));
         }
         let mut lines = self
             .lines
-            .then(|| Lines::open(self.file.as_deref(), self.writing))
+            .then(|| Lines::open(self.file.as_deref(), self.byte_format))
             .transpose()?;
         let mut batch = lines
             .as_mut()
             .map_or_else(|| self.items(), Lines::next_batch)?;
-        let (connected, mut ids) = (place.connect()?, Vec::new());
-        let queue = connected.queues.queue(&self.queue);
+        let (connection, mut ids) = (context.connect()?, Vec::new());
+        let queue = connection.queues.queue(&self.queue);
         while !batch.is_empty() {
             let first = queue.push_all(
                 batch.iter().map(Vec::as_slice),
                 self.delay.unwrap_or_default(),
             );
-            let first = first.map_err(|error| after(&ids, connected.failure(error)))?;
+            let first =
+                first.map_err(|error| with_pushed_lines(&ids, connection.failure(error)))?;
             ids.extend((first..).take(batch.len()));
             batch = lines
                 .as_mut()
                 .map_or(Ok(Vec::new()), Lines::next_batch)
-                .map_err(|it| after(&ids, it))?;
+                .map_err(|it| with_pushed_lines(&ids, it))?;
         }
         let report = Report {
-            keyspace: place.keyspace,
+            keyspace: context.keyspace,
             queue: &self.queue,
             ids,
         };
         let text = format!("pushed {}", counted(report.ids.len(), "item"));
-        place.console.result(&report, |_| text);
+        context.console.result(&report, |_| text);
         Ok(Exit::Done)
     }
 
     fn items(&self) -> Result<Vec<Vec<u8>>, Failure> {
         let Some(file) = &self.file else {
             let items = self.items.iter();
-            return items.map(|it| self.writing.read("item", it)).collect();
+            return items.map(|it| self.byte_format.read("item", it)).collect();
         };
-        let item = self.writing.read_path(file)?.ok_or_else(|| {
+        let item = self.byte_format.read_path(file)?.ok_or_else(|| {
             refused::because("the item is larger than any command")
                 .remedy("store it elsewhere and push its address")
         })?;
@@ -104,20 +105,22 @@ impl Push {
 }
 
 /// A failure knows only of its own batch, and may say that nothing has changed.
-fn after(pushed: &[u64], failure: Failure) -> Failure {
+fn with_pushed_lines(pushed: &[u64], failure: Failure) -> Failure {
     if pushed.is_empty() {
         return failure;
     }
     let facts = failure.facts().filter(|(key, _)| *key != "changed");
-    let told = facts.fold(Failure::new(failure.code()), |all, (key, it)| {
+    let amended = facts.fold(Failure::new(failure.code()), |all, (key, it)| {
         all.with(key, it)
     });
-    let told = told.with(
+    let amended = amended.with(
         "changed",
         format!(
             "lines 1 to {} were pushed: leave them out of a repetition",
             pushed.len()
         ),
     );
-    failure.remedies().fold(told, |all, it| all.with("do", it))
+    failure
+        .remedies()
+        .fold(amended, |all, it| all.with("do", it))
 }

@@ -1,7 +1,7 @@
 //! `margay queue take`: prints items, and then acknowledges them.
 
-use super::place::{Place, queue_name};
-use crate::terminal::{Envelope, Outcome, Output, Writing, argument_value};
+use super::context::{Context, queue_name};
+use crate::terminal::{ByteFormat, Envelope, Outcome, Output, argument_value};
 use clap::{Args, value_parser};
 use margay_engine::codes::{Exit, Failure};
 use margay_resources::queue::{Item, Receipt};
@@ -37,7 +37,7 @@ pub(super) struct Take {
     dead: bool,
 
     #[command(flatten)]
-    writing: Writing,
+    byte_format: ByteFormat,
 }
 
 /// One item, for programs. Each is a line.
@@ -53,10 +53,10 @@ struct Report<'a> {
 }
 
 impl Take {
-    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
-        let connected = place.connect()?;
-        let failed = |error| connected.failure(error);
-        let queue = connected.queues.queue(&self.queue);
+    pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
+        let connection = context.connect()?;
+        let failed = |error| connection.failure(error);
+        let queue = connection.queues.queue(&self.queue);
         let mut taker = match self.dead {
             true => queue.taker_of_dead(),
             false => queue.taker(),
@@ -68,7 +68,7 @@ impl Take {
         {
             let (mut printed, mut items) = (0, taken.items.iter());
             let all = items.try_for_each(|item| {
-                self.print(place, taken.fence, item)?;
+                self.print(context, taken.fence, item)?;
                 (printed, left) = (printed + 1, left - 1);
                 Ok(())
             });
@@ -84,32 +84,35 @@ impl Take {
         }
         if left == count {
             let text = format!("no item is ready in {}", self.queue);
-            place.console.note(&text);
+            context.console.note(&text);
             return Ok(Exit::ConditionFalse);
         }
         Ok(Exit::Done)
     }
 
-    fn print(&self, place: Place<'_>, fence: u64, item: &Item) -> Result<(), Failure> {
-        let (mut bytes, is_line) = match (place.console.output(), self.count) {
+    fn print(&self, context: Context<'_>, fence: u64, item: &Item) -> Result<(), Failure> {
+        let (mut bytes, is_line) = match (context.console.output(), self.count) {
             (Output::Json, _) => {
-                let told = self.writing.told(&item.bytes);
+                let json = self.byte_format.json(&item.bytes);
                 let report = Report {
-                    keyspace: place.keyspace,
+                    keyspace: context.keyspace,
                     queue: &self.queue,
                     id: item.id,
                     fence,
                     tries: item.tries,
-                    item: told.text,
-                    item_hex: told.hex,
+                    item: json.text,
+                    item_hex: json.hex,
                 };
                 let object = serde_json::to_vec(&Envelope::new(report));
                 (object.expect("reports have keys of text"), true)
             }
-            (Output::Table, Some(_)) => (self.writing.line(&item.bytes).into_bytes(), true),
-            (Output::Table, None) => (self.writing.whole(&item.bytes), stdout().is_terminal()),
+            (Output::Table, Some(_)) => (self.byte_format.line(&item.bytes).into_bytes(), true),
+            (Output::Table, None) => (
+                self.byte_format.output_bytes(&item.bytes),
+                stdout().is_terminal(),
+            ),
         };
         bytes.extend(is_line.then_some(b'\n'));
-        place.console.try_print(&bytes)
+        context.console.try_print(&bytes)
     }
 }

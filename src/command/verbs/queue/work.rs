@@ -6,11 +6,11 @@
 //!    └─────────────────────────────────────────────────┴── the lease may be lost: the job is killed
 //! ```
 
-use super::super::lock::job::{Job, LOOK, Stage, not_started};
+use super::super::lock::job::{Job, POLL_PAUSE, Stage, not_started};
 use super::super::lock::signals::{ENDING, Signals};
-use super::floor::Floor;
-use super::lease::{Lease, may_pass};
-use super::place::{Connected, Place, queue_name};
+use super::context::{Connection, Context, queue_name};
+use super::isolation_lock::IsolationLock;
+use super::lease::{Lease, is_transient};
 use crate::terminal::{Console, Outcome, argument_value};
 use clap::{Args, ValueEnum, value_parser};
 use margay_client::operator::{Deadline, PAUSE};
@@ -33,13 +33,13 @@ use std::time::Duration;
 const GRACE: Duration = Duration::from_secs(10);
 
 /// How long a worker that is told to stop waits for a take, in order to put its item back.
-const TAKE_PATIENCE: Duration = Duration::from_secs(5);
+const TAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a worker waits before it tries again to run an item alone.
-const POSTPONED: Duration = Duration::from_millis(200);
+const POSTPONE_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long an item that should run alone may hold up the queue. Then it runs beside the others.
-const ISOLATION_PATIENCE: Duration = Duration::from_secs(10);
+const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first try at which a suspect runs alone. One death says little about an item.
 const ISOLATED_TRY: u32 = 3;
@@ -128,10 +128,10 @@ fn lease(text: &str) -> Result<Duration, String> {
 struct Worker<'a> {
     work: &'a Work,
     console: &'a Console,
-    connected: Connected<'a>,
+    connection: Connection<'a>,
     queue: Queue,
     signals: Signals,
-    floor: Option<Floor>,
+    isolation: Option<IsolationLock>,
     /// Until when suspects are postponed. They take turns at the head of the queue, so they share one wait.
     postponed: Option<Deadline>,
     /// A signal has asked for the end.
@@ -139,7 +139,7 @@ struct Worker<'a> {
 }
 
 /// What has become of a command.
-enum End {
+enum JobOutcome {
     Ran(ExitStatus),
     NotRunnable(io::Error),
     /// It was killed for this reason.
@@ -151,27 +151,27 @@ enum End {
 }
 
 impl Work {
-    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
+    pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
         if self.parallel > 1 && self.share.is_none() {
-            std::process::exit(super::crew::run(
+            std::process::exit(super::workers::run(
                 self.parallel,
                 self.count.unwrap_or(u64::MAX),
             )?);
         }
-        place.console.yield_output();
-        let connected = place.connect()?;
+        context.console.yield_output();
+        let connection = context.connect()?;
         let mut worker = Worker {
             work: self,
-            console: place.console,
-            queue: connected.queues.queue(&self.queue),
-            connected,
+            console: context.console,
+            queue: connection.queues.queue(&self.queue),
+            connection,
             signals: Signals::catch(),
-            floor: self
+            isolation: self
                 .floor
                 .as_deref()
-                .map(Floor::open)
+                .map(IsolationLock::open)
                 .transpose()
-                .map_err(super::crew::not_started)?,
+                .map_err(super::workers::not_started)?,
             postponed: None,
             is_ending: false,
         };
@@ -179,7 +179,7 @@ impl Work {
             return Ok(Exit::Done);
         };
         drop(worker);
-        std::process::exit(not_started(place.console, &self.command, &error))
+        std::process::exit(not_started(context.console, &self.command, &error))
     }
 }
 
@@ -200,13 +200,13 @@ impl Worker<'_> {
                 .map(|key| self.prepare(taken.fence, item, key))
             {
                 Some(Ok(job)) => self.watch(job, lease),
-                Some(Err(error)) => End::NotRunnable(error),
-                None => End::NotStarted,
+                Some(Err(error)) => JobOutcome::NotRunnable(error),
+                None => JobOutcome::NotStarted,
             };
             // This process adopts what commands leave behind.
             while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
             self.settle(&taken, &end)?;
-            if let End::NotRunnable(error) = end {
+            if let JobOutcome::NotRunnable(error) = end {
                 return Ok(Some(error));
             }
         }
@@ -215,8 +215,8 @@ impl Worker<'_> {
 
     /// Takes the signals that have come. Returns whether the work is to end.
     fn note_signals(&mut self) -> bool {
-        let come = self.signals.take_all();
-        self.is_ending |= come.iter().any(|it| ENDING.contains(it));
+        let received = self.signals.take_all();
+        self.is_ending |= received.iter().any(|it| ENDING.contains(it));
         self.is_ending
     }
 
@@ -225,10 +225,10 @@ impl Worker<'_> {
         let until = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
         let (mut has_warned, mut is_idle) = (false, false);
         while !self.note_signals() {
-            if let Some(floor) = &mut self.floor {
-                floor.leave();
-                if !is_idle && !floor.try_enter() {
-                    std::thread::sleep(LOOK);
+            if let Some(isolation) = &mut self.isolation {
+                isolation.leave();
+                if !is_idle && !isolation.try_enter() {
+                    std::thread::sleep(POLL_PAUSE);
                     continue;
                 }
             }
@@ -241,16 +241,16 @@ impl Worker<'_> {
                 };
                 let _ = sender.send((taker, taken));
             });
-            let mut patience = None;
+            let mut take_deadline = None;
             let taken;
             (taker, taken) = loop {
-                if let Ok(answer) = answer.recv_timeout(LOOK) {
+                if let Ok(answer) = answer.recv_timeout(POLL_PAUSE) {
                     break answer;
                 }
                 if self.note_signals()
                     && (is_idle
-                        || patience
-                            .get_or_insert_with(|| Deadline::after(TAKE_PATIENCE))
+                        || take_deadline
+                            .get_or_insert_with(|| Deadline::after(TAKE_TIMEOUT))
                             .left()
                             .is_none())
                 {
@@ -261,23 +261,23 @@ impl Worker<'_> {
                 Ok(Some(taken)) if self.try_admit(&taken) => return Ok(Some((taker, taken))),
                 // It is the next item of the others, too, so they begin no new ones.
                 Ok(Some(taken)) => {
-                    self.settle(&taken, &End::Postponed)?;
-                    self.floor.iter_mut().for_each(Floor::leave);
-                    std::thread::sleep(POSTPONED);
+                    self.settle(&taken, &JobOutcome::Postponed)?;
+                    self.isolation.iter_mut().for_each(IsolationLock::leave);
+                    std::thread::sleep(POSTPONE_PAUSE);
                 }
                 Ok(None) if !is_idle && until.left().is_none() => return Ok(None),
                 Ok(None) => is_idle = !is_idle,
                 // A large item has returned before it was fetched.
                 Err(QueueError::LeaseEnded(_)) => {}
-                Err(QueueError::Call(error)) if may_pass(&error) && until.pause(PAUSE) => {
+                Err(QueueError::Call(error)) if is_transient(&error) && until.pause(PAUSE) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         let text = format!("waiting for the cluster: {error}");
-                        self.console.note_in_passing(text);
+                        self.console.note_with_timeout(text);
                     }
                     // A take that was not answered may have leased an item. It returns with the end of its session.
                     taker = self.queue.taker();
                 }
-                Err(error) => return Err(self.connected.failure(error)),
+                Err(error) => return Err(self.connection.failure(error)),
             }
         }
         Ok(None)
@@ -285,7 +285,7 @@ impl Worker<'_> {
 
     /// Whether the other workers of `--parallel` leave room for this item.
     fn try_admit(&mut self, taken: &Taken) -> bool {
-        let (Some(floor), item) = (&mut self.floor, &taken.items[0]) else {
+        let (Some(isolation), item) = (&mut self.isolation, &taken.items[0]) else {
             return true;
         };
         let is_suspect = item.tries >= ISOLATED_TRY
@@ -293,23 +293,23 @@ impl Worker<'_> {
                 .receipts()
                 .any(|it| self.queue.is_suspect(it) == Ok(true));
         let before = self.postponed.take();
-        let is_admitted = floor.admit(is_suspect);
+        let is_admitted = isolation.admit(is_suspect);
         if is_admitted || !is_suspect {
             return is_admitted;
         }
         let note = |text: &str| {
             self.console
-                .note_in_passing(format!("item {}, try {}: {text}", item.id, item.tries))
+                .note_with_timeout(format!("item {}, try {}: {text}", item.id, item.tries))
         };
         let until = self.postponed.insert(before.unwrap_or_else(|| {
             note("its last worker has died, so it waits to run alone");
-            Deadline::after(ISOLATION_PATIENCE)
+            Deadline::after(ISOLATION_TIMEOUT)
         }));
         if until.left().is_some() {
             return false;
         }
         note("it runs beside the others, because they stay busy");
-        floor.admit(false)
+        isolation.admit(false)
     }
 
     /// The key of the item; `Some(None)` while the machine has none. `None` if the item must go back.
@@ -337,18 +337,18 @@ impl Worker<'_> {
                 .into_iter()
                 .chain(key.as_deref().map(|it| ("MARGAY_ITEM_KEY", it))),
         );
-        Ok(Job::prepare(&self.work.command, &variables)?.reading(input.into()))
+        Ok(Job::prepare(&self.work.command, &variables)?.with_input(input.into()))
     }
 
     /// Runs a job to its end. Its guard kills it when the lease is no longer sure, even if this process is stopped.
-    fn watch(&mut self, mut job: Job, mut lease: Lease<'_>) -> End {
+    fn watch(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
         let mut grace = None;
         let until = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
         loop {
             job.poll_guard();
-            let is_held = lease.keep();
+            let is_held = lease.extend_if_due();
             if !job.was_allowed() && (!is_held || self.note_signals()) {
-                return End::NotStarted;
+                return JobOutcome::NotStarted;
             }
             job.allow(lease.sure_until_ns());
             // A command may exit with 0 although a part of it was killed.
@@ -359,17 +359,17 @@ impl Worker<'_> {
                     ..
                 }
             );
-            if job.guarding().has_expired && !has_ended_in_time {
+            if job.guard_state().has_expired && !has_ended_in_time {
                 return kill(job, "the cluster has not confirmed its lease in time");
             }
-            match (job.stage(), job.guarding().end) {
+            match (job.stage(), job.guard_state().end) {
                 (Stage::Failed(number), _) => {
-                    return End::NotRunnable(io::Error::from_raw_os_error(number));
+                    return JobOutcome::NotRunnable(io::Error::from_raw_os_error(number));
                 }
                 (Stage::Ended { status, .. }, _) => {
                     // Ctrl-C reaches the command at the same time. A shell dies at once, and its children later.
                     if !self.note_signals() || job.attached().is_empty() {
-                        return End::Ran(status);
+                        return JobOutcome::Ran(status);
                     }
                     if grace
                         .get_or_insert_with(|| Deadline::after(GRACE))
@@ -377,26 +377,28 @@ impl Worker<'_> {
                         .is_none()
                     {
                         let _ = job.kill();
-                        return End::Ran(status);
+                        return JobOutcome::Ran(status);
                     }
                 }
                 (Stage::NotStarted, Some(end)) => {
                     let why = format!("its guard has ended ({end})");
-                    return End::NotRunnable(io::Error::other(why));
+                    return JobOutcome::NotRunnable(io::Error::other(why));
                 }
                 (Stage::Running, Some(_)) => return kill(job, "its guard has ended"),
                 (Stage::Running, None) if until.left().is_none() => {
                     return kill(job, "--job-timeout is over");
                 }
                 (Stage::Running, None) => {
-                    let come = self.signals.take_all();
-                    let is_first = !self.is_ending && come.iter().any(|it| ENDING.contains(it));
+                    let received = self.signals.take_all();
+                    let is_first = !self.is_ending && received.iter().any(|it| ENDING.contains(it));
                     self.is_ending |= is_first;
                     match self.work.on_stop {
-                        _ if come.is_empty() => {}
+                        _ if received.is_empty() => {}
                         OnStop::Finish if is_first => {}
-                        OnStop::SignalCommand => job.pass_on_to_command(&come, &self.signals),
-                        OnStop::SignalAll | OnStop::Finish => _ = job.pass_on(&come, &self.signals),
+                        OnStop::SignalCommand => job.pass_on_to_command(&received, &self.signals),
+                        OnStop::SignalAll | OnStop::Finish => {
+                            _ = job.pass_on(&received, &self.signals)
+                        }
                     }
                 }
                 (Stage::NotStarted, None) => {}
@@ -408,7 +410,7 @@ impl Worker<'_> {
     }
 
     /// Tells the queue what has become of an item.
-    fn settle(&mut self, taken: &Taken, end: &End) -> Result<(), Failure> {
+    fn settle(&mut self, taken: &Taken, end: &JobOutcome) -> Result<(), Failure> {
         let (queue, item, first) = (self.queue.clone(), &taken.items[0], self.work.retry_delay);
         let doubled = first.saturating_mul(2_u32.saturating_pow(item.tries.saturating_sub(1)));
         let delay = self
@@ -417,23 +419,25 @@ impl Worker<'_> {
             .map_or(first, |most| doubled.min(most));
         let console = self.console;
         let note = |text: &str| {
-            console.note_in_passing(format!("item {}, try {}: {text}", item.id, item.tries));
+            console.note_with_timeout(format!("item {}, try {}: {text}", item.id, item.tries));
         };
         let (is_done, was_tried) = match end {
-            End::Ran(status) if status.success() => (true, true),
-            End::Ran(status) => {
+            JobOutcome::Ran(status) if status.success() => (true, true),
+            JobOutcome::Ran(status) => {
                 note(&format!("the command has failed ({status})"));
                 (false, !self.is_ending)
             }
-            End::Killed(text) => {
+            JobOutcome::Killed(text) => {
                 note(text);
                 (false, true)
             }
-            End::NotStarted if !self.is_ending => {
+            JobOutcome::NotStarted if !self.is_ending => {
                 note("the command was not started, because its lease had ended");
                 (false, false)
             }
-            End::NotStarted | End::NotRunnable(_) | End::Postponed => (false, false),
+            JobOutcome::NotStarted | JobOutcome::NotRunnable(_) | JobOutcome::Postponed => {
+                (false, false)
+            }
         };
         loop {
             let settled = match (is_done, was_tried) {
@@ -449,17 +453,17 @@ impl Worker<'_> {
                     }
                     return Ok(());
                 }
-                Err(QueueError::Call(error)) if may_pass(&error) && !self.note_signals() => {
+                Err(QueueError::Call(error)) if is_transient(&error) && !self.note_signals() => {
                     std::thread::sleep(PAUSE);
                 }
-                Err(error) => return Err(self.connected.failure(error)),
+                Err(error) => return Err(self.connection.failure(error)),
             }
         }
     }
 }
 
-fn kill(mut job: Job, why: &str) -> End {
-    End::Killed(match job.kill() {
+fn kill(mut job: Job, why: &str) -> JobOutcome {
+    JobOutcome::Killed(match job.kill() {
         Ok(()) => format!("the command was killed, because {why}"),
         Err(obstacle) => format!("the command runs on although {why}: {obstacle}"),
     })

@@ -1,12 +1,12 @@
 //! `margay recover apply`: lets groups continue with the log of one node each.
 
-use super::giving_up::{announce_losses, demand_no_other_loss, demand_silent};
+use super::lost_nodes::{announce_losses, require_no_other_loss, require_silent};
 use super::nodes;
 use super::report::Summary;
-use super::scenes::{self, GROUPS_AT_ONCE};
-use super::steps::{PAUSE, Runner, insist, judge, unknown};
-use super::system::conclude;
-use crate::cluster::{LossPolicy, NamedNode, at_once, attempts};
+use super::steps::{PAUSE, Runner, ask_with_retries, evaluate_answer, unknown};
+use super::survivors::{self, GROUPS_AT_ONCE};
+use super::system::record_recovery;
+use crate::cluster::{LossPolicy, NamedNode, attempts, in_parallel};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_engine::admin::recovery::{
@@ -31,7 +31,7 @@ pub(super) struct Apply {
 
     /// The node whose log is kept, or `newest` for each group
     #[arg(long, value_name = "NODE", default_value = "newest")]
-    keep: Keep,
+    keep: KeepChoice,
 
     /// Give up this silent node: it never returns with its data; may be repeated
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
@@ -55,9 +55,9 @@ pub(super) struct Apply {
 
 /// The value of `--keep`. `None` stands for the newest log.
 #[derive(Clone, Debug)]
-struct Keep(Option<NamedNode>);
+struct KeepChoice(Option<NamedNode>);
 
-impl FromStr for Keep {
+impl FromStr for KeepChoice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -68,17 +68,17 @@ impl FromStr for Keep {
 
 /// The result, for programs.
 #[derive(Debug, Serialize)]
-struct Recovered {
+struct RecoveryReport {
     /// The node that is kept for the first group.
     kept: u16,
-    groups: Vec<Kept>,
+    groups: Vec<GroupReport>,
     /// The nodes that are given up.
     lost: Vec<u16>,
 }
 
 /// A group that continues.
 #[derive(Debug, Serialize)]
-struct Kept {
+struct GroupReport {
     group: u32,
     /// The last entry that was kept; 0 if the group starts again empty.
     last: u64,
@@ -88,15 +88,15 @@ struct Kept {
     lost_entries: Vec<Index>,
 }
 
-impl Kept {
-    fn of(scene: &GroupSurvivors, choice: Choice) -> Option<Self> {
+impl GroupReport {
+    fn of(survivors: &GroupSurvivors, choice: Choice) -> Option<Self> {
         let (node, last) = match choice {
             Choice::Keep(node, last) => (node.number(), last.index.number()),
             Choice::Empty(node) => (node.number(), 0),
             Choice::Done => return None,
         };
-        let group = scene.group.number();
-        let lost_entries = scene.lost_entries.of(NodeId::new(node)).to_vec();
+        let group = survivors.group.number();
+        let lost_entries = survivors.lost_entries.of(NodeId::new(node)).to_vec();
         Some(Self {
             group,
             last,
@@ -120,7 +120,7 @@ impl Kept {
     }
 }
 
-impl Recovered {
+impl RecoveryReport {
     fn text(&self, nodes: &Nodes) -> String {
         let mut lines: Vec<String> = self.groups.iter().map(|it| it.text(nodes)).collect();
         if lines.is_empty() {
@@ -140,20 +140,20 @@ impl Recovered {
 impl Apply {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let nodes = nodes::find(globals)?;
-        let runner = Runner::looking(&nodes, globals.timeout());
-        let (scenes, mut left_out) = self.scenes(&runner)?;
-        let Some(mut recovered) = self.recover(console, runner, &scenes)? else {
+        let runner = Runner::without_ballot(&nodes, globals.timeout());
+        let (all_survivors, mut left_out) = self.all_survivors(&runner)?;
+        let Some(mut recovered) = self.recover(console, runner, &all_survivors)? else {
             if left_out.is_empty() {
                 console.result(&Summary::new(&[], &nodes), Summary::text);
             }
-            return demand_none(&left_out, |it| nodes.gone.contains(it));
+            return require_none_left_out(&left_out, |it| nodes.gone.contains(it));
         };
         if self.all && recovered.groups.first().is_some_and(|it| it.group == 0) {
             // Group 0 has applied the rest of its log only now, and may have created groups.
-            let nodes = nodes::find_with_births(globals)?;
-            let runner = Runner::looking(&nodes, globals.timeout());
-            let (mut late, lacking) = self.scenes(&runner)?;
-            late.retain(|it| scenes.iter().all(|known| known.group != it.group));
+            let nodes = nodes::find_after_creations(globals)?;
+            let runner = Runner::without_ballot(&nodes, globals.timeout());
+            let (mut late, lacking) = self.all_survivors(&runner)?;
+            late.retain(|it| all_survivors.iter().all(|known| known.group != it.group));
             left_out = lacking;
             if !late.is_empty() {
                 let more = self.recover(console, runner, &late)?;
@@ -163,7 +163,7 @@ impl Apply {
             }
         }
         console.result(&recovered, |it| it.text(&nodes));
-        demand_none(&left_out, |it| {
+        require_none_left_out(&left_out, |it| {
             nodes.gone.contains(it) || recovered.lost.contains(&it.number())
         })
     }
@@ -173,17 +173,19 @@ impl Apply {
         &self,
         console: &Console,
         runner: Runner<'_>,
-        scenes: &[GroupSurvivors],
-    ) -> Result<Option<Recovered>, Failure> {
+        all_survivors: &[GroupSurvivors],
+    ) -> Result<Option<RecoveryReport>, Failure> {
         let nodes = runner.nodes;
-        let wishes = self.wishes(&runner)?;
-        let choices = scenes.iter().map(|scene| wishes.choose(scene, nodes));
+        let options = self.options(&runner)?;
+        let choices = all_survivors
+            .iter()
+            .map(|survivors| options.choose(survivors, nodes));
         let choices = choices.collect::<Result<Vec<_>, _>>()?;
-        let kept = scenes.iter().zip(&choices);
-        let kept: Vec<Kept> = kept
-            .filter_map(|(it, choice)| Kept::of(it, *choice))
+        let kept = all_survivors.iter().zip(&choices);
+        let kept: Vec<GroupReport> = kept
+            .filter_map(|(it, choice)| GroupReport::of(it, *choice))
             .collect();
-        let mut lost = wishes.lost.clone();
+        let mut lost = options.lost.clone();
         for node in lost.extract_if(.., |node| nodes.up.contains_key(node)) {
             console.note(&format!(
                 "{} answers, and is not given up",
@@ -201,11 +203,11 @@ impl Apply {
             .filter(|it| !nodes.gone.contains(it))
             .collect();
         if !ending.is_empty() {
-            demand_silent(&ending, &runner)?;
+            require_silent(&ending, &runner)?;
             let is_accepted = self.lose_writes;
-            demand_no_other_loss(
+            require_no_other_loss(
                 &ending,
-                scenes,
+                all_survivors,
                 &runner,
                 LossPolicy {
                     console,
@@ -213,39 +215,50 @@ impl Apply {
                 },
             )?;
         }
-        announce_losses(scenes, &choices, &runner, console)?;
+        announce_losses(all_survivors, &choices, &runner, console)?;
         if !self.yes {
-            console.result(&Summary::new(scenes, nodes), Summary::text);
-            return Err(unconfirmed(scenes, &kept, &lost, &runner));
+            console.result(&Summary::new(all_survivors, nodes), Summary::text);
+            return Err(unconfirmed(all_survivors, &kept, &lost, &runner));
         }
 
         let keeper = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
         let runner = runner.with_promises(NodeId::new(keeper))?;
         // No other run changes a replica after this look.
-        let groups: Vec<GroupId> = scenes.iter().map(|scene| scene.group).collect();
-        let scenes = scenes::all_of(&groups, &runner)?;
-        for (scene, choice) in scenes.iter().zip(&choices) {
-            if wishes.choose(scene, nodes)? != *choice {
-                return Err(refused(scene.group, "its replicas have changed meanwhile"));
+        let groups: Vec<GroupId> = all_survivors
+            .iter()
+            .map(|survivors| survivors.group)
+            .collect();
+        let all_survivors = survivors::all_of(&groups, &runner)?;
+        for (survivors, choice) in all_survivors.iter().zip(&choices) {
+            if options.choose(survivors, nodes)? != *choice {
+                return Err(refused(
+                    survivors.group,
+                    "its replicas have changed meanwhile",
+                ));
             }
         }
-        let mut chosen: Vec<(&GroupSurvivors, Choice)> = scenes.iter().zip(choices).collect();
-        for (scene, choice) in chosen.extract_if(.., |(scene, _)| scene.group == GroupId::SYSTEM) {
-            carry_out(&runner, scene, choice)?;
+        let mut chosen: Vec<(&GroupSurvivors, Choice)> =
+            all_survivors.iter().zip(choices).collect();
+        for (survivors, choice) in
+            chosen.extract_if(.., |(survivors, _)| survivors.group == GroupId::SYSTEM)
+        {
+            carry_out(&runner, survivors, choice)?;
         }
-        conclude(console, &runner, &lost)?;
+        record_recovery(console, &runner, &lost)?;
         for some in chosen.chunks(GROUPS_AT_ONCE) {
-            let done = at_once(some, |(scene, choice)| carry_out(&runner, scene, *choice));
+            let done = in_parallel(some, |(survivors, choice)| {
+                carry_out(&runner, survivors, *choice)
+            });
             done.into_iter().collect::<Result<(), _>>()?;
         }
-        Ok(Some(Recovered {
+        Ok(Some(RecoveryReport {
             kept: kept.first().map_or(0, |first| first.node),
             groups: kept,
             lost: lost.iter().map(|node| node.number()).collect(),
         }))
     }
 
-    fn wishes(&self, runner: &Runner<'_>) -> Result<RecoveryOptions, Failure> {
+    fn options(&self, runner: &Runner<'_>) -> Result<RecoveryOptions, Failure> {
         let nodes = runner.nodes;
         let lost = self.lost.iter().map(|named| nodes::resolve(nodes, named));
         let keep = self
@@ -259,14 +272,14 @@ impl Apply {
             may_lose_committed: self.lose_committed,
             may_start_empty: self.empty,
             restart_nodes: match self.empty {
-                true => scenes::named(GroupId::SYSTEM, runner)?.restart_nodes(),
+                true => survivors::named(GroupId::SYSTEM, runner)?.restart_nodes(),
                 false => Vec::new(),
             },
         })
     }
 
     /// The groups to recover, and those that are left out.
-    fn scenes(
+    fn all_survivors(
         &self,
         runner: &Runner<'_>,
     ) -> Result<(Vec<GroupSurvivors>, Vec<GroupSurvivors>), Failure> {
@@ -274,14 +287,17 @@ impl Apply {
             let mut groups: Vec<GroupId> = self.groups.iter().copied().map(GroupId::new).collect();
             groups.sort_unstable();
             groups.dedup();
-            return Ok((scenes::all_of(&groups, runner)?, Vec::new()));
+            return Ok((survivors::all_of(&groups, runner)?, Vec::new()));
         }
-        let stuck = scenes::all_stuck(runner)?.into_iter();
+        let stuck = survivors::all_stuck(runner)?.into_iter();
         Ok(stuck.partition(|it| (!it.replicas.is_empty() || self.empty) && !it.has_only_new()))
     }
 }
 
-fn demand_none(left_out: &[GroupSurvivors], is_gone: impl Fn(&NodeId) -> bool) -> Outcome {
+fn require_none_left_out(
+    left_out: &[GroupSurvivors],
+    is_gone: impl Fn(&NodeId) -> bool,
+) -> Outcome {
     let Some(first) = left_out.first() else {
         return Ok(Exit::Done);
     };
@@ -294,8 +310,8 @@ fn demand_none(left_out: &[GroupSurvivors], is_gone: impl Fn(&NodeId) -> bool) -
 }
 
 fn unconfirmed(
-    scenes: &[GroupSurvivors],
-    kept: &[Kept],
+    all_survivors: &[GroupSurvivors],
+    kept: &[GroupReport],
     lost: &[NodeId],
     runner: &Runner<'_>,
 ) -> Failure {
@@ -315,14 +331,24 @@ fn unconfirmed(
         }
     }
     for kept in kept.iter().filter(|it| it.last > 0) {
-        let mut scenes = scenes.iter().filter(|it| it.group.number() == kept.group);
-        if let Some(warning) = scenes.find_map(|it| it.warning(NodeId::new(kept.node), nodes)) {
+        let mut all_survivors = all_survivors
+            .iter()
+            .filter(|it| it.group.number() == kept.group);
+        if let Some(warning) =
+            all_survivors.find_map(|it| it.warning(NodeId::new(kept.node), nodes))
+        {
             failure = failure.with("beware", warning);
         }
     }
-    for scene in scenes.iter().filter(|it| it.is_blocked_by_lost_entries()) {
-        for kept in kept.iter().filter(|it| it.group == scene.group.number()) {
-            let entries = scene.lost_entries.describe(NodeId::new(kept.node));
+    for survivors in all_survivors
+        .iter()
+        .filter(|it| it.is_blocked_by_lost_entries())
+    {
+        for kept in kept
+            .iter()
+            .filter(|it| it.group == survivors.group.number())
+        {
+            let entries = survivors.lost_entries.describe(NodeId::new(kept.node));
             failure = failure.with(
                 "would lose",
                 format!("of group {}, the {entries}", kept.group),
@@ -342,10 +368,14 @@ fn unconfirmed(
         .remedy("repeat with --yes")
 }
 
-fn carry_out(runner: &Runner<'_>, scene: &GroupSurvivors, choice: Choice) -> Result<(), Failure> {
+fn carry_out(
+    runner: &Runner<'_>,
+    survivors: &GroupSurvivors,
+    choice: Choice,
+) -> Result<(), Failure> {
     match choice {
-        Choice::Keep(node, last) => take_over(runner, scene, node, last),
-        Choice::Empty(node) => start_empty(runner, scene.group, node),
+        Choice::Keep(node, last) => take_over(runner, survivors, node, last),
+        Choice::Empty(node) => start_empty(runner, survivors.group, node),
         Choice::Done => Ok(()),
     }
 }
@@ -353,18 +383,18 @@ fn carry_out(runner: &Runner<'_>, scene: &GroupSurvivors, choice: Choice) -> Res
 /// Lets all others stand aside, and the chosen one lead.
 fn take_over(
     runner: &Runner<'_>,
-    scene: &GroupSurvivors,
+    survivors: &GroupSurvivors,
     node: NodeId,
     last: LogEnd,
 ) -> Result<(), Failure> {
-    for (told, stamp, step) in scene.steps_to_keep(node, last) {
-        let action = match scene.lost_entries.of(node).first() {
+    for (target, stamp, step) in survivors.steps_to_keep(node, last) {
+        let action = match survivors.lost_entries.of(node).first() {
             Some(lost) => RecoveryAction::StepWithout(*lost, step),
             None => RecoveryAction::Step(step),
         };
-        if !runner.tell(told, scene.group, stamp, action)? && told == node {
+        if !runner.send_action(target, survivors.group, stamp, action)? && target == node {
             let reason = "the replica to keep has ended meanwhile";
-            return Err(refused(scene.group, reason));
+            return Err(refused(survivors.group, reason));
         }
     }
     Ok(())
@@ -372,13 +402,13 @@ fn take_over(
 
 fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), Failure> {
     let (name, deadline) = (runner.nodes.name(node), runner.deadline());
-    let asked = RecoveryRestart(runner.run, group);
+    let request = RecoveryRestart(runner.run, group);
     let address = runner.nodes.up.get(&node).map_or("", String::as_str);
     for () in attempts(deadline, PAUSE) {
-        let answer = insist(address, &asked, deadline);
+        let answer = ask_with_retries(address, &request, deadline);
         let answer = answer.map_err(|error| unknown(group, &name, &error))?;
-        judge(group, &name, &answer)?;
-        if scenes::named(group, runner)?.leader().is_some() {
+        evaluate_answer(group, &name, &answer)?;
+        if survivors::named(group, runner)?.leader().is_some() {
             return Ok(());
         }
     }

@@ -40,7 +40,7 @@ fn nodes(up: &[u16]) -> Nodes {
     }
 }
 
-fn scene(replicas: &[Survivor]) -> (GroupSurvivors, Nodes) {
+fn survivors(replicas: &[Survivor]) -> (GroupSurvivors, Nodes) {
     let up: Vec<u16> = replicas.iter().map(|it| it.remains.node.number()).collect();
     let nodes = nodes(&up);
     (
@@ -59,8 +59,11 @@ fn wishes(keep: Option<u16>, lost: &[u16]) -> RecoveryOptions {
 
 /// The node that is kept, or what is said.
 fn kept(wishes: &RecoveryOptions, replicas: &[Survivor]) -> Result<u16, String> {
-    let (scene, nodes) = scene(replicas);
-    match wishes.choose(&scene, &nodes).map_err(|it| it.to_string())? {
+    let (survivors, nodes) = survivors(replicas);
+    match wishes
+        .choose(&survivors, &nodes)
+        .map_err(|it| it.to_string())?
+    {
         Choice::Keep(node, _) | Choice::Empty(node) => Ok(node.number()),
         Choice::Done => Ok(0),
     }
@@ -101,8 +104,8 @@ fn a_silent_node_must_be_given_up_by_name() {
 #[test]
 fn if_a_voter_has_ended_every_silent_node_must_be_given_up() {
     let nodes = nodes(&[1, 2, 3]);
-    let scene = GroupSurvivors::new(GroupId::new(7), vec![replica(1, Whole, 9)], &nodes);
-    assert_eq!(scene.silent, [4, 5].map(NodeId::new));
+    let survivors = GroupSurvivors::new(GroupId::new(7), vec![replica(1, Whole, 9)], &nodes);
+    assert_eq!(survivors.silent, [4, 5].map(NodeId::new));
 }
 
 #[test]
@@ -113,8 +116,8 @@ fn the_newest_log_is_kept_and_a_shorter_one_only_if_the_loss_is_accepted() {
     assert_refused(&shorter, &replicas, "committed on node 2 (n2:7400)");
     shorter.may_lose_committed = true;
     assert_eq!(kept(&shorter, &replicas), Ok(1));
-    let (scene, nodes) = scene(&replicas);
-    let advice = Report::new(&scene, &nodes).advice;
+    let (survivors, nodes) = survivors(&replicas);
+    let advice = Report::new(&survivors, &nodes).advice;
     assert!(
         advice.ends_with("recover apply 7 --keep 2 --lost 3"),
         "{advice}"
@@ -152,26 +155,26 @@ fn a_group_is_stuck_if_its_outgoing_voters_have_no_majority() {
         let new = voters(&[(1, 1), (2, 2), (4, 3)]);
         it.remains.outgoing = std::mem::replace(&mut it.remains.voters, new);
     }
-    assert!(scene(&replicas[..2]).0.is_stuck());
-    assert!(!scene(&replicas).0.is_stuck());
+    assert!(survivors(&replicas[..2]).0.is_stuck());
+    assert!(!survivors(&replicas).0.is_stuck());
 }
 
 #[test]
 fn a_group_without_any_replica_starts_again_only_if_that_is_asked_for() {
     let nodes = nodes(&[4]);
-    let scene = GroupSurvivors::new(GroupId::new(7), Vec::new(), &nodes);
+    let survivors = GroupSurvivors::new(GroupId::new(7), Vec::new(), &nodes);
     let mut wishes = wishes(None, &[1, 2, 3]);
-    assert!(wishes.choose(&scene, &nodes).is_err());
+    assert!(wishes.choose(&survivors, &nodes).is_err());
     wishes.may_start_empty = true;
     // An earlier run may have started it on any silent node.
-    let said = wishes.choose(&scene, &nodes).unwrap_err().to_string();
+    let said = wishes.choose(&survivors, &nodes).unwrap_err().to_string();
     assert!(said.contains("node 5 (n5:7400) may come back"), "{said}");
     wishes.lost.push(NodeId::new(5));
     assert_eq!(
-        wishes.choose(&scene, &nodes),
+        wishes.choose(&survivors, &nodes),
         Ok(Choice::Empty(NodeId::new(4)))
     );
-    let summary = Summary::new(&[scene], &nodes);
+    let summary = Summary::new(&[survivors], &nodes);
     assert!(summary.groups[0].is_stuck && summary.groups[0].advice.contains("--empty"));
 }
 
@@ -219,7 +222,7 @@ fn a_new_replica_of_a_later_history_does_not_hide_a_whole_log() {
 /// A node whose replica of group 0 is set aside would never be ready for it.
 #[test]
 fn a_group_starts_again_only_where_group_0_will_work() {
-    let homes = |replicas: &[Survivor]| scene(replicas).0.restart_nodes();
+    let homes = |replicas: &[Survivor]| survivors(replicas).0.restart_nodes();
     let mut system = [replica(1, Forgot, 9), replica(2, Forgot, 8)];
     assert_eq!(homes(&system), [NodeId::new(1)]);
     system[1] = recovered(replica(2, Whole, 10), 1);
@@ -242,15 +245,15 @@ fn starved(change: impl FnOnce(&mut KeptEntryStatus)) -> (GroupSurvivors, Nodes)
     for it in &mut replicas {
         it.remains.leader = Some(ReplicaNumber::new(1));
     }
-    let (mut scene, nodes) = scene(&replicas);
+    let (mut survivors, nodes) = survivors(&replicas);
     let mut told = [(); 3].map(|()| KeptEntryStatus {
         lost: vec![Index::new(5)],
         held: Some(Vec::new()),
         ..KeptEntryStatus::default()
     });
     change(&mut told[1]);
-    scene.lost_entries.0 = (1..).map(NodeId::new).zip(told).collect();
-    (scene, nodes)
+    survivors.lost_entries.0 = (1..).map(NodeId::new).zip(told).collect();
+    (survivors, nodes)
 }
 
 fn losing() -> RecoveryOptions {
@@ -262,24 +265,24 @@ fn losing() -> RecoveryOptions {
 
 #[test]
 fn lost_entries_are_named_and_given_up_only_on_the_word_of_the_operator() {
-    let (scene, nodes) = starved(|_| {});
-    let advice = Report::new(&scene, &nodes).advice;
+    let (survivors, nodes) = starved(|_| {});
+    let advice = Report::new(&survivors, &nodes).advice;
     assert!(
         advice.contains("kept entry 5") && advice.ends_with("--keep 3 --lose-committed"),
         "{advice}"
     );
     let refused = RecoveryOptions::default()
-        .choose(&scene, &nodes)
+        .choose(&survivors, &nodes)
         .unwrap_err();
     assert!(
         refused.to_string().contains("--lose-committed"),
         "{refused}"
     );
     assert!(matches!(
-        losing().choose(&scene, &nodes),
+        losing().choose(&survivors, &nodes),
         Ok(Choice::Keep(..))
     ));
-    let steps = scene.steps_to_keep(NodeId::new(3), LogEnd::default());
+    let steps = survivors.steps_to_keep(NodeId::new(3), LogEnd::default());
     assert_eq!(
         Vec::from_iter(steps.iter().map(|it| it.0.number())),
         [2, 1, 3]
@@ -288,8 +291,8 @@ fn lost_entries_are_named_and_given_up_only_on_the_word_of_the_operator() {
 
 #[test]
 fn no_entry_is_given_up_while_a_member_has_it_or_its_effect() {
-    let refusal = |(scene, nodes): (GroupSurvivors, Nodes)| {
-        losing().choose(&scene, &nodes).unwrap_err().to_string()
+    let refusal = |(survivors, nodes): (GroupSurvivors, Nodes)| {
+        losing().choose(&survivors, &nodes).unwrap_err().to_string()
     };
     let runs = starved(|it| (it.lost, it.runs_at) = (Vec::new(), Some(Index::new(9))));
     assert!(refusal(runs).contains("has not stopped on node 2"));
@@ -297,10 +300,10 @@ fn no_entry_is_given_up_while_a_member_has_it_or_its_effect() {
         let holds = starved(|it| (it.lost, it.held) = (Vec::new(), held));
         assert!(refusal(holds).contains("node 2 (n2:7400) may still have"));
     }
-    let (mut scene, nodes) = starved(|_| {});
-    scene.replicas.remove(0);
+    let (mut survivors, nodes) = starved(|_| {});
+    survivors.replicas.remove(0);
     assert!(
-        refusal((scene, nodes)).contains("are well"),
+        refusal((survivors, nodes)).contains("are well"),
         "a silent node leads"
     );
 }
@@ -313,9 +316,9 @@ fn a_replica_that_waits_for_a_restore_is_not_kept() {
     let advice = "repeat the restore first, or delete the keyspace";
     let alone = [empty.clone()];
     assert_refused(&wishes(None, &[2, 3]), &alone, advice);
-    let (scene, nodes) = scene(&alone);
-    assert!(Report::new(&scene, &nodes).text().contains(advice));
-    assert!(Summary::new(&[scene], &nodes).text().contains(advice));
+    let (survivors, nodes) = survivors(&alone);
+    assert!(Report::new(&survivors, &nodes).text().contains(advice));
+    assert!(Summary::new(&[survivors], &nodes).text().contains(advice));
     let replicas = [empty, replica(2, Forgot, 9)];
     assert_refused(&wishes(Some(1), &[3]), &replicas, "has not got its state");
     assert_eq!(kept(&wishes(None, &[3]), &replicas), Ok(2));
@@ -343,7 +346,7 @@ fn if_no_replica_was_filled_the_refusal_names_the_ways_out() {
 #[test]
 fn writes_may_be_lost_if_a_quorum_can_have_done_without_the_survivors() {
     let holders = |replicas: &[Survivor]| -> Vec<u16> {
-        let holders = scene(replicas).0.may_have_had_more(NodeId::new(1));
+        let holders = survivors(replicas).0.may_have_had_more(NodeId::new(1));
         holders.iter().map(|it| it.number()).collect()
     };
     assert_eq!(holders(&[replica(1, Whole, 9)]), [2, 3]);

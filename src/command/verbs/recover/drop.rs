@@ -1,8 +1,8 @@
 //! `margay recover drop`: deletes a replica that is set aside.
 
 use super::nodes;
-use super::scenes;
 use super::steps::Runner;
+use super::survivors;
 use crate::cluster::NamedNode;
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
@@ -30,7 +30,7 @@ pub(super) struct Drop {
 
 /// The result, for programs.
 #[derive(Debug, Serialize)]
-struct Dropped {
+struct DropReport {
     group: u32,
     node: u16,
     /// False if the node had no replica.
@@ -44,12 +44,15 @@ impl Drop {
             GroupId::new(self.group),
             nodes::resolve(&nodes, &self.node)?,
         );
-        let (runner, name) = (Runner::looking(&nodes, globals.timeout()), nodes.name(node));
+        let (runner, name) = (
+            Runner::without_ballot(&nodes, globals.timeout()),
+            nodes.name(node),
+        );
         if !nodes.up.contains_key(&node) {
             return Err(refused(group, format!("{name} does not answer")));
         }
-        let scene = scenes::named(group, &runner)?;
-        if let Some(replica) = scene.at(node) {
+        let survivors = survivors::named(group, &runner)?;
+        if let Some(replica) = survivors.at(node) {
             if !replica.is_aside {
                 let reason = format!("the replica on {name} is not set aside");
                 return Err(refused(group, reason));
@@ -61,12 +64,12 @@ impl Drop {
                 return Err(refused::without_yes("would delete", replica, then));
             }
             let stamp = replica.stamp.unwrap_or_default();
-            runner.tell(node, group, stamp, RecoveryAction::Drop)?;
+            runner.send_action(node, group, stamp, RecoveryAction::Drop)?;
         }
-        let dropped = Dropped {
+        let dropped = DropReport {
             group: self.group,
             node: node.number(),
-            was_there: scene.at(node).is_some(),
+            was_there: survivors.at(node).is_some(),
         };
         console.result(&dropped, |it| match it.was_there {
             true => format!("the replica of group {group} on {name} is deleted"),

@@ -12,17 +12,17 @@ mod apply;
 #[cfg(test)]
 mod choice_tests;
 mod drop;
-mod giving_up;
+mod lost_nodes;
 mod nodes;
 mod report;
-mod scenes;
 mod steps;
+mod survivors;
 mod system;
 
 use crate::terminal::{Console, Globals, Outcome};
 use apply::Apply;
 use clap::{Args, Subcommand};
-use giving_up::warn_of_heard;
+use lost_nodes::warn_of_heard;
 use margay_engine::codes::Exit;
 use margay_types::GroupId;
 use report::{Report, Summary};
@@ -55,15 +55,15 @@ impl Recover {
         match &self.verb {
             Verb::Plan(plan) => {
                 let nodes = nodes::find(globals)?;
-                let runner = Runner::looking(&nodes, globals.timeout());
+                let runner = Runner::without_ballot(&nodes, globals.timeout());
                 match plan.group {
                     Some(group) => {
-                        let scene = scenes::named(GroupId::new(group), &runner)?;
-                        warn_of_heard(std::slice::from_ref(&scene), &runner, console);
-                        console.result(&Report::new(&scene, &nodes), Report::text);
+                        let survivors = survivors::named(GroupId::new(group), &runner)?;
+                        warn_of_heard(std::slice::from_ref(&survivors), &runner, console);
+                        console.result(&Report::new(&survivors, &nodes), Report::text);
                     }
                     None => {
-                        let stuck = scenes::all_stuck(&runner)?;
+                        let stuck = survivors::all_stuck(&runner)?;
                         warn_of_heard(&stuck, &runner, console);
                         console.result(&Summary::new(&stuck, &nodes), Summary::text);
                     }

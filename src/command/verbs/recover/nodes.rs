@@ -1,7 +1,7 @@
 //! Finds the nodes of the cluster that answer, and the groups that they have no leader for.
 
 use crate::cluster::node_tables::fetch_table;
-use crate::cluster::{NamedNode, at_once, endpoint_failure, retry};
+use crate::cluster::{NamedNode, endpoint_failure, in_parallel, retry};
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
 use margay_engine::admin::recovery::Nodes;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Groups of one page of a status.
 const GROUPS_PER_PAGE: u32 = 1_024;
 /// How long a run waits for replicas that are about to be created.
-const BIRTHS_TIME: Duration = Duration::from_secs(2);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node with an expired certificate or another mode has its data, and may be part of a majority that goes on.
 fn alive_but_refusing(error: OperatorError) -> Option<Failure> {
@@ -44,14 +44,14 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
         if new.is_empty() {
             break;
         }
-        let reach = deadline.share(3);
-        let found = at_once(&new, |address| {
-            let info = match ask(address, &NodeInfoRequest, reach) {
+        let node_deadline = deadline.share(3);
+        let found = in_parallel(&new, |address| {
+            let info = match ask(address, &NodeInfoRequest, node_deadline) {
                 Ok(info) => info,
                 Err(error) => return alive_but_refusing(error).map(Err),
             };
-            let table = fetch_table(address, reach).ok().flatten();
-            let map = ask(address, &MapRequest, reach).ok();
+            let table = fetch_table(address, node_deadline).ok().flatten();
+            let map = ask(address, &MapRequest, node_deadline).ok();
             Some(Ok((address.clone(), info, map, table)))
         });
         for found in found.into_iter().flatten() {
@@ -76,8 +76,8 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
 ///
 /// # Errors
 /// As for [`find`].
-pub(super) fn find_with_births(globals: &Globals) -> Result<Nodes, Failure> {
-    let (nodes, patience) = (find(globals)?, Deadline::after(BIRTHS_TIME));
+pub(super) fn find_after_creations(globals: &Globals) -> Result<Nodes, Failure> {
+    let (nodes, creation_deadline) = (find(globals)?, Deadline::after(CREATION_TIMEOUT));
     let deadline = globals.deadline();
     for (node, address) in &nodes.up {
         let mut groups = nodes.map.iter().flat_map(|map| &map.groups);
@@ -85,23 +85,28 @@ pub(super) fn find_with_births(globals: &Globals) -> Result<Nodes, Failure> {
         let Some(last) = groups.rfind(|it| it.members.contains(node)) else {
             continue;
         };
-        let asked = StatusRequest {
+        let request = StatusRequest {
             from_group: last.group,
             groups_max: 1,
         };
-        let lacks_it = || ask(address, &asked, deadline).is_ok_and(|it| it.groups.is_empty());
-        retry(patience, BIRTHS_TIME / 40, lacks_it, |lacks| *lacks);
+        let lacks_it = || ask(address, &request, deadline).is_ok_and(|it| it.groups.is_empty());
+        retry(
+            creation_deadline,
+            CREATION_TIMEOUT / 40,
+            lacks_it,
+            |lacks| *lacks,
+        );
     }
     Ok(nodes)
 }
 
 /// Are rules in force by which a replica is erased, and not set aside?
 pub(super) fn has_old_rules(nodes: &Nodes, deadline: Deadline) -> bool {
-    let asked = UpgradeRequest { raise: None };
+    let request = UpgradeRequest { raise: None };
     let mut answers = nodes
         .up
         .values()
-        .filter_map(|at| ask(at, &asked, deadline).ok());
+        .filter_map(|at| ask(at, &request, deadline).ok());
     !answers.any(|it| it.rules_in_force >= Rules::MEMBERS)
 }
 
@@ -138,11 +143,11 @@ pub(super) fn groups(
     for address in nodes.up.values() {
         let mut from = Some(GroupId::SYSTEM);
         while let Some(from_group) = from {
-            let asked = StatusRequest {
+            let request = StatusRequest {
                 from_group,
                 groups_max: GROUPS_PER_PAGE,
             };
-            let status = ask(address, &asked, deadline).map_err(endpoint_failure)?;
+            let status = ask(address, &request, deadline).map_err(endpoint_failure)?;
             for group in &status.groups {
                 *groups.entry(group.group).or_default() |= group.role == ReplicaRole::Leader;
             }

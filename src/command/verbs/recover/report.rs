@@ -66,7 +66,7 @@ struct Replica {
 }
 
 impl Replica {
-    fn of(survivor: &Survivor, scene: &GroupSurvivors, nodes: &Nodes) -> Self {
+    fn of(survivor: &Survivor, survivors: &GroupSurvivors, nodes: &Nodes) -> Self {
         let remains = &survivor.remains;
         let ballots = survivor.history.recoveries().iter();
         Self {
@@ -84,10 +84,15 @@ impl Replica {
             committed: remains.committed.number(),
             leads: leads(remains),
             reason: remains.reason.clone().or_else(|| {
-                let lacks = || format!("lacks the {}", scene.lost_entries.describe(remains.node));
-                scene.has_lost_entries(survivor).then(lacks)
+                let lacks = || {
+                    format!(
+                        "lacks the {}",
+                        survivors.lost_entries.describe(remains.node)
+                    )
+                };
+                survivors.has_lost_entries(survivor).then(lacks)
             }),
-            lost_entries: scene.lost_entries.of(remains.node).to_vec(),
+            lost_entries: survivors.lost_entries.of(remains.node).to_vec(),
             history: ballots.map(|it| it.ballot.to_string()).collect(),
             is_aside: survivor.is_aside,
         }
@@ -95,9 +100,12 @@ impl Replica {
 }
 
 impl<'a> Summary<'a> {
-    pub(super) fn new(scenes: &[GroupSurvivors], nodes: &'a Nodes) -> Self {
+    pub(super) fn new(all_survivors: &[GroupSurvivors], nodes: &'a Nodes) -> Self {
         Self {
-            groups: scenes.iter().map(|it| Report::new(it, nodes)).collect(),
+            groups: all_survivors
+                .iter()
+                .map(|it| Report::new(it, nodes))
+                .collect(),
         }
     }
 
@@ -154,23 +162,23 @@ impl<'a> Summary<'a> {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(scene: &GroupSurvivors, nodes: &'a Nodes) -> Self {
-        let (well, needed) = scene.quorum();
-        let replicas = scene
+    pub(super) fn new(survivors: &GroupSurvivors, nodes: &'a Nodes) -> Self {
+        let (well, needed) = survivors.quorum();
+        let replicas = survivors
             .replicas
             .iter()
-            .map(|it| Replica::of(it, scene, nodes));
+            .map(|it| Replica::of(it, survivors, nodes));
         Self {
-            group: scene.group.number(),
-            keyspace: nodes.keyspace_of(scene.group),
-            is_stuck: scene.is_stuck(),
-            silent: scene.silent.clone(),
-            best: scene.best().map(|best| best.remains.node),
+            group: survivors.group.number(),
+            keyspace: nodes.keyspace_of(survivors.group),
+            is_stuck: survivors.is_stuck(),
+            silent: survivors.silent.clone(),
+            best: survivors.best().map(|best| best.remains.node),
             well,
             needed,
-            advice: advice(scene, nodes),
-            is_starved: scene.is_blocked_by_lost_entries(),
-            awaits_restore: scene.awaits_restore(),
+            advice: advice(survivors, nodes),
+            is_starved: survivors.is_blocked_by_lost_entries(),
+            awaits_restore: survivors.awaits_restore(),
             replicas: replicas.collect(),
             nodes,
         }
@@ -221,20 +229,20 @@ fn dash() -> String {
     "-".to_owned()
 }
 
-fn advice(scene: &GroupSurvivors, nodes: &Nodes) -> String {
-    let group = scene.group;
-    if scene.is_forked() {
+fn advice(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
+    let group = survivors.group;
+    if survivors.is_forked() {
         return format!(
             "It was recovered twice, and has two histories. Choose one, and delete each replica of the other:\n  \
              margay recover drop {group} --node NODE"
         );
     }
-    let (well, needed) = scene.quorum();
-    let running = scene.lost_entries.running();
-    let mut advice = match scene.leader() {
-        _ if scene.awaits_restore() => advice_when_unrestored(scene, nodes),
-        _ if scene.is_blocked_by_lost_entries() => advice_when_starved(scene, nodes),
-        _ if !scene.is_stuck() && !running.is_empty() => format!(
+    let (well, needed) = survivors.quorum();
+    let running = survivors.lost_entries.running();
+    let mut advice = match survivors.leader() {
+        _ if survivors.awaits_restore() => advice_when_unrestored(survivors, nodes),
+        _ if survivors.is_blocked_by_lost_entries() => advice_when_starved(survivors, nodes),
+        _ if !survivors.is_stuck() && !running.is_empty() => format!(
             "Its machine has not stopped on {}. If it is being rebuilt there, look again. Otherwise do not restart \
              it: overwrite or delete the data of the lost entries, and the other replicas get its state.",
             nodes.names(&running)
@@ -243,12 +251,12 @@ fn advice(scene: &GroupSurvivors, nodes: &Nodes) -> String {
             "{} leads the group: there is nothing to recover",
             nodes.name(leader)
         ),
-        None if !scene.is_stuck() => format!(
+        None if !survivors.is_stuck() => format!(
             "{well} of its replicas are well, and {needed} are enough: they elect a leader by themselves"
         ),
-        None => advice_when_stuck(scene, nodes),
+        None => advice_when_stuck(survivors, nodes),
     };
-    for aside in scene.replicas.iter().filter(|it| it.is_aside) {
+    for aside in survivors.replicas.iter().filter(|it| it.is_aside) {
         let node = aside.remains.node;
         advice += &format!(
             "\nThe replica on {} is set aside. When you do not need its entries any more:\n  \
@@ -259,69 +267,69 @@ fn advice(scene: &GroupSurvivors, nodes: &Nodes) -> String {
     advice
 }
 
-fn advice_when_unrestored(scene: &GroupSurvivors, nodes: &Nodes) -> String {
-    let first = match scene.silent.is_empty() {
+fn advice_when_unrestored(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
+    let first = match survivors.silent.is_empty() {
         true => String::new(),
         false => format!(
             "First try to bring {} back: the group may have served there.\n",
-            nodes.names(&scene.silent)
+            nodes.names(&survivors.silent)
         ),
     };
     format!("{first}No replica that answers has got its state from the backup: {RESTORE_FIRST}.")
 }
 
-fn advice_when_starved(scene: &GroupSurvivors, nodes: &Nodes) -> String {
-    let Some(best) = scene.best().map(|it| it.remains.node) else {
+fn advice_when_starved(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
+    let Some(best) = survivors.best().map(|it| it.remains.node) else {
         return "no replica that answers can be kept: start another node".to_owned();
     };
-    if let Some(objection) = scene.lost_entries.objection(best, nodes) {
+    if let Some(objection) = survivors.lost_entries.objection(best, nodes) {
         return format!("No machine runs, but {objection}.");
     }
-    let first = match scene.silent.is_empty() {
+    let first = match survivors.silent.is_empty() {
         true => String::new(),
         false => format!(
             "First try to bring {} back, with the data.\n",
-            nodes.names(&scene.silent)
+            nodes.names(&survivors.silent)
         ),
     };
     format!(
         "No machine runs, and no node that answers has the {}.\n{first}The group can continue without them, and \
          loses their data; its sessions end, and all other replicas are replaced:\n  \
          margay recover apply {} --keep {best}{} --lose-committed",
-        scene.lost_entries.describe(best),
-        scene.group,
-        lost_flag(&scene.silent)
+        survivors.lost_entries.describe(best),
+        survivors.group,
+        lost_flag(&survivors.silent)
     )
 }
 
-fn advice_when_stuck(scene: &GroupSurvivors, nodes: &Nodes) -> String {
-    let (group, lost) = (scene.group, lost_flag(&scene.silent));
+fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
+    let (group, lost) = (survivors.group, lost_flag(&survivors.silent));
     let mut first = String::new();
-    if scene
+    if survivors
         .current()
         .any(|it| it.remains.state == RemainsState::Damaged)
     {
         first +=
             "Damaged replicas repair each other within seconds, if they can: look again first.\n";
     }
-    if !scene.silent.is_empty() {
-        let silent = nodes.names(&scene.silent);
+    if !survivors.silent.is_empty() {
+        let silent = nodes.names(&survivors.silent);
         first +=
             &format!("First try to bring {silent} back, with the data: then nothing is lost.\n");
     }
-    if scene.replicas.is_empty() && group != GroupId::SYSTEM {
+    if survivors.replicas.is_empty() && group != GroupId::SYSTEM {
         return format!(
             "No node that answers has a replica of it. {first}The group can start again empty, so that the rest of \
              its keyspace goes on:\n  margay recover apply {group} --empty{lost}"
         );
     }
-    if scene.has_only_new() && group != GroupId::SYSTEM {
+    if survivors.has_only_new() && group != GroupId::SYSTEM {
         return format!(
             "The replicas that answer were never filled. {first}Once they are dropped, the group can start again \
              empty:\n  margay recover apply {group} --empty{lost}"
         );
     }
-    let Some(best) = scene.best() else {
+    let Some(best) = survivors.best() else {
         return "none of the nodes that answer is known to have a vote: start another node"
             .to_owned();
     };
@@ -329,17 +337,17 @@ fn advice_when_stuck(scene: &GroupSurvivors, nodes: &Nodes) -> String {
         first +=
             "The cluster then forgets what was created or deleted after the end of that log.\n";
     }
-    if let Some(warning) = scene.warning(best.remains.node, nodes) {
+    if let Some(warning) = survivors.warning(best.remains.node, nodes) {
         first += &format!("Beware: {warning}.\n");
     }
-    let (ahead, mut option) = (scene.ahead_of(best), "");
+    let (ahead, mut option) = (survivors.ahead_of(best), "");
     if !ahead.is_empty() {
         let ahead = nodes.names(&ahead);
         first +=
             &format!("Other entries are committed on {ahead}: no log has all that was answered.\n");
         option = " --lose-committed";
     }
-    let (well, needed) = scene.quorum();
+    let (well, needed) = survivors.quorum();
     let are_needed = match needed {
         1 => "1 replica is needed".to_owned(),
         more => format!("{more} replicas are needed"),

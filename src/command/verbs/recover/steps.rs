@@ -1,6 +1,6 @@
 //! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
 
-use crate::cluster::{ask_on_line, at_once, endpoint_failure, retry};
+use crate::cluster::{ask_pooled, endpoint_failure, in_parallel, retry};
 use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, Question};
 use margay_engine::admin::recovery::{Nodes, refused};
@@ -28,7 +28,7 @@ pub(super) struct Runner<'a> {
 
 impl<'a> Runner<'a> {
     /// A run that only looks.
-    pub(super) fn looking(nodes: &'a Nodes, timeout: Duration) -> Self {
+    pub(super) fn without_ballot(nodes: &'a Nodes, timeout: Duration) -> Self {
         let run = Run::new(nodes.cluster, Ballot::default());
         Self {
             nodes,
@@ -61,8 +61,10 @@ impl<'a> Runner<'a> {
     /// Asks all nodes for their promise, and returns the greatest ballot that one of them has.
     fn promises(&self) -> Result<Ballot, Failure> {
         let addresses: Vec<&String> = self.nodes.up.values().collect();
-        let (asked, deadline) = (RecoveryPromise(self.run), self.deadline());
-        let answers = at_once(&addresses, |address| insist(address, &asked, deadline));
+        let (request, deadline) = (RecoveryPromise(self.run), self.deadline());
+        let answers = in_parallel(&addresses, |address| {
+            ask_with_retries(address, &request, deadline)
+        });
         let mut answers = answers.into_iter();
         answers.try_fold(Ballot::default(), |greatest, answer| match answer {
             Ok(promised) => Ok(greatest.max(promised)),
@@ -79,12 +81,13 @@ impl<'a> Runner<'a> {
         stamp: Stamp,
         action: RecoveryAction,
     ) -> Result<RecoveryAnswer, OperatorError> {
-        let asked = RecoveryStep::new(self.run, (group, stamp), action);
-        match (insist(address, &asked, self.deadline()), action) {
+        let request = RecoveryStep::new(self.run, (group, stamp), action);
+        match (ask_with_retries(address, &request, self.deadline()), action) {
             (Err(error), RecoveryAction::Step(step))
                 if error.refusal() == Some(&Refusal::BadRequest) =>
             {
-                let answer = insist(address, &ReplicaRecover { group, step }, self.deadline())?;
+                let answer =
+                    ask_with_retries(address, &ReplicaRecover { group, step }, self.deadline())?;
                 Ok(match answer {
                     ReplicaRecovered::Found(it) => RecoveryAnswer::Found(Box::new(it.into())),
                     other @ (ReplicaRecovered::NoReplica
@@ -104,7 +107,7 @@ impl<'a> Runner<'a> {
     ///
     /// # Errors
     /// If it refuses, or nobody knows what it did.
-    pub(super) fn tell(
+    pub(super) fn send_action(
         &self,
         node: NodeId,
         group: GroupId,
@@ -121,17 +124,17 @@ impl<'a> Runner<'a> {
             matches!(it, Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)))
         });
         let answer = answer.map_err(|error| unknown(group, &name, &error))?;
-        judge(group, &name, &answer)
+        evaluate_answer(group, &name, &answer)
     }
 }
 
 /// Asks a node again while it is not ready.
-pub(super) fn insist<Q: Question>(
+pub(super) fn ask_with_retries<Q: Question>(
     address: &str,
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let attempt = || ask_on_line(address, question, deadline);
+    let attempt = || ask_pooled(address, question, deadline);
     retry(deadline, PAUSE, attempt, |it| {
         it.as_ref().is_err_and(is_not_ready)
     })
@@ -141,7 +144,11 @@ pub(super) fn insist<Q: Question>(
 ///
 /// # Errors
 /// Why it did not.
-pub(super) fn judge(group: GroupId, node: &str, answer: &RecoveryAnswer) -> Result<bool, Failure> {
+pub(super) fn evaluate_answer(
+    group: GroupId,
+    node: &str,
+    answer: &RecoveryAnswer,
+) -> Result<bool, Failure> {
     let reason = match answer {
         RecoveryAnswer::Step(ReplicaRecovered::Done) => return Ok(true),
         RecoveryAnswer::Step(ReplicaRecovered::NoReplica) => return Ok(false),

@@ -1,8 +1,8 @@
 //! What group 0 must learn from a recovery: which nodes are given up, and what it may have forgotten.
 
 use super::nodes;
-use super::scenes;
 use super::steps::{Runner, unknown};
+use super::survivors;
 use crate::cluster::node_tables::merge_tables;
 use crate::terminal::Console;
 use margay_client::operator::ask_cluster;
@@ -15,7 +15,7 @@ use margay_wire::refusal::Refusal;
 ///
 /// # Errors
 /// If nobody knows whether it has committed that.
-pub(super) fn conclude(
+pub(super) fn record_recovery(
     console: &Console,
     runner: &Runner<'_>,
     lost: &[NodeId],
@@ -29,7 +29,7 @@ pub(super) fn conclude(
             ));
         }
     };
-    if scenes::named(GroupId::SYSTEM, runner)?.is_stuck() {
+    if survivors::named(GroupId::SYSTEM, runner)?.is_stuck() {
         unrecorded("group 0 is not recovered");
         return Ok(());
     }
@@ -37,8 +37,8 @@ pub(super) fn conclude(
     let last = nodes::groups(nodes, runner.deadline())?
         .into_keys()
         .next_back();
-    let asked = GroupsCountOn(nodes.cluster, last.unwrap_or_default());
-    match ask_cluster(&addresses, &asked, runner.deadline()) {
+    let request = GroupsCountOn(nodes.cluster, last.unwrap_or_default());
+    match ask_cluster(&addresses, &request, runner.deadline()) {
         Ok(()) => {
             let lost = nodes.incarnations_of(lost);
             merge_tables(&addresses, &nodes.tables, &lost, runner.deadline()).map(drop)

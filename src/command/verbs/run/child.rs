@@ -1,7 +1,7 @@
 //! The process of a door or a gateway that a node runs. It is started again whenever it ends, and ends with the node.
 
-use super::waiting::{Waiting, in_one_line};
-use crate::local::heartbeat::Heartbeat;
+use super::wait_logger::{WaitLogger, in_one_line};
+use crate::local::heartbeat::HeartbeatReceiver;
 use crate::local::parent::own_program;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
@@ -12,16 +12,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_PAUSE: Duration = Duration::from_millis(100);
 /// A child hangs after five seconds without a beat. Counting looks leaves out a pause of the whole host.
-const SILENT_LOOKS_MAX: u32 = 50;
+const SILENT_POLLS_MAX: u32 = 50;
 /// The command line of a child is checked once in this many looks, which is once a second.
-const OUTDATED_CHECK_LOOKS: u64 = 10;
+const OUTDATED_CHECK_POLLS: u64 = 10;
 /// The pause before a start doubles up to the longest, and begins anew after a life of that length.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 /// A door gives its calls three seconds.
-const STOP_TIME: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Out of memory, the kernel should take the child first. The unit of a node has -900.
 const OOM_SCORE_ABOVE: i32 = 900;
 const OOM_SCORE_MAX: i32 = 1_000;
@@ -48,17 +48,17 @@ impl Child {
 
     /// Runs for ever, because the process ends with this thread. `words` gives its command line when it can start. The
     /// process is restarted when `is_outdated` says so of that command line.
-    pub(super) fn keep(
+    pub(super) fn supervise(
         &self,
         mut words: impl FnMut() -> Result<Option<Vec<String>>, Failure>,
         is_outdated: impl Fn(&[String]) -> bool,
     ) {
         let verb = &self.verb;
-        let mut waiting = Waiting::new(Code::DoorDown, format!("`margay {verb}` waits"));
+        let mut waiting = WaitLogger::new(Code::DoorDown, format!("`margay {verb}` waits"));
         let (mut pause, mut outage) = (PAUSE_MIN, STARTING.to_owned());
         while !self.state().is_stopped {
             let words = words().inspect_err(|failure| {
-                waiting.tell(failure);
+                waiting.log(failure);
                 report_outage(verb, &format!("waits: {}", in_one_line(failure)));
             });
             let Ok(Some(words)) = words else {
@@ -66,7 +66,7 @@ impl Child {
                 continue;
             };
             report_outage(verb, &outage);
-            let short_life = Deadline::after(PAUSE_MAX);
+            let early_exit_deadline = Deadline::after(PAUSE_MAX);
             let Some(end) = self
                 .run(&words, || is_outdated(&words))
                 .unwrap_or_else(|it| Some(it.to_string()))
@@ -75,7 +75,7 @@ impl Child {
             };
             outage = format!("has ended ({end}), and starts again: see the log of its node");
             report_outage(verb, &outage);
-            pause = short_life
+            pause = early_exit_deadline
                 .left()
                 .map_or(PAUSE_MIN, |_| (2 * pause).min(PAUSE_MAX));
             let (code, after) = (Code::DoorDown, humantime::format_duration(pause));
@@ -90,9 +90,9 @@ impl Child {
     /// Returns how the process has ended, or `None` if it is being stopped.
     fn run(&self, words: &[String], is_outdated: impl Fn() -> bool) -> io::Result<Option<String>> {
         let mut command = own_program(&Vec::from_iter(words.iter().map(String::as_str)))?;
-        let heartbeat = Heartbeat::of(command.stdout(Stdio::null()))?;
-        let mut silent_looks: Option<u32> = None;
-        let mut looks: u64 = 0;
+        let heartbeat = HeartbeatReceiver::of(command.stdout(Stdio::null()))?;
+        let mut silent_polls: Option<u32> = None;
+        let mut polls: u64 = 0;
         let mut state = self.state();
         if !state.is_stopped {
             raise_oom_score(state.process.insert(command.spawn()?).id());
@@ -106,12 +106,12 @@ impl Child {
             }
             let id = process.id();
             drop(state);
-            looks += 1;
-            if looks.is_multiple_of(OUTDATED_CHECK_LOOKS) && is_outdated() {
+            polls += 1;
+            if polls.is_multiple_of(OUTDATED_CHECK_POLLS) && is_outdated() {
                 self.end_outdated();
             }
-            silent_looks = self.listen(&heartbeat, id, silent_looks);
-            thread::sleep(LOOK);
+            silent_polls = self.poll_heartbeat(&heartbeat, id, silent_polls);
+            thread::sleep(POLL_PAUSE);
             state = self.state();
         }
         Ok(None)
@@ -129,20 +129,25 @@ impl Child {
     }
 
     /// Takes and returns the looks since the last beat, which are `None` while the child starts or hangs.
-    fn listen(&self, heartbeat: &Heartbeat, id: u32, silent_looks: Option<u32>) -> Option<u32> {
+    fn poll_heartbeat(
+        &self,
+        heartbeat: &HeartbeatReceiver,
+        id: u32,
+        silent_polls: Option<u32>,
+    ) -> Option<u32> {
         let verb = &self.verb;
-        match (heartbeat.last(), silent_looks) {
+        match (heartbeat.last(), silent_polls) {
             (Some(report), _) => {
                 report_child(verb, report);
                 Some(0)
             }
-            (None, Some(SILENT_LOOKS_MAX)) => {
+            (None, Some(SILENT_POLLS_MAX)) => {
                 let outage = format!("hangs: kill process {id}, and the node starts another");
                 tracing::error!(code = %Code::DoorDown, "`margay {verb}` {outage}");
                 report_outage(verb, &outage);
                 None
             }
-            (None, looks) => looks.map(|it| it + 1),
+            (None, polls) => polls.map(|it| it + 1),
         }
     }
 
@@ -165,9 +170,9 @@ impl Child {
             // It may have ended by itself.
             let _ = kill_process(Pid::from_child(process), Signal::TERM);
         }
-        let deadline = Deadline::after(STOP_TIME);
+        let deadline = Deadline::after(STOP_TIMEOUT);
         for mut process in processes {
-            while matches!(process.try_wait(), Ok(None)) && deadline.pause(LOOK / 10) {}
+            while matches!(process.try_wait(), Ok(None)) && deadline.pause(POLL_PAUSE / 10) {}
             let _ = process.kill();
         }
     }

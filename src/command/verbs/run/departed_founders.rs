@@ -5,7 +5,7 @@
 //! would found a second cluster of the same name. So each member polls those addresses. It takes them from the genesis
 //! and the cluster's table of nodes, because its own file need not mention the founding at all.
 
-use crate::cluster::at_once;
+use crate::cluster::in_parallel;
 use crate::local::identity::{self, Membership};
 use crate::verbs::bootstrap::founder::AHEAD_SECONDS_MAX;
 use margay_client::operator::{Deadline, Line};
@@ -26,7 +26,7 @@ pub(super) fn poll(data: &Path) {
     while deadline.is_none_or(|it| it.left().is_some()) {
         if let Ok(Some(member)) = identity::membership(data) {
             deadline.get_or_insert(Deadline::after(Duration::from_secs(AHEAD_SECONDS_MAX)));
-            at_once(&identity::departed_founders(data), |it| {
+            in_parallel(&identity::departed_founders(data), |it| {
                 contact(it, &member)
             });
         }

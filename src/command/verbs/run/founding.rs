@@ -1,13 +1,13 @@
 //! A node that may found its cluster: it formats an empty directory, and runs the bootstrap while it is blank.
 
 use super::cluster_name;
-use super::waiting::Waiting;
-use crate::cluster::at_once;
-use crate::local::data_directory::{CONTACTED_FILE, demand_formatted, failed};
+use super::wait_logger::WaitLogger;
+use crate::cluster::in_parallel;
+use crate::local::data_directory::{CONTACTED_FILE, failed, require_formatted};
 use crate::local::identity;
 use crate::local::marker::Marker;
 use crate::terminal::{Console, Globals};
-use crate::verbs::bootstrap::founder::{FAR_AHEAD, Founder, demand_open, is_far_ahead};
+use crate::verbs::bootstrap::founder::{FAR_AHEAD, Founder, is_far_ahead, require_founding_open};
 use crate::verbs::format;
 use margay_client::operator::{Deadline, resolve, set_local_route};
 use margay_engine::codes::{Code, Failure};
@@ -59,20 +59,23 @@ impl Founding {
 
     /// Formats a directory without a node, if that is permitted. Otherwise the start waits or fails as usual.
     pub(super) fn format_if_new(&self, data: &Path) -> Result<(), Failure> {
-        if !demand_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted) {
+        if !require_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted) {
             return Ok(());
         }
         // There an empty directory is what a disk leaves that was not mounted.
         let refusal = match systemd::runs_this_process() {
             true => Some("systemd runs this node"),
-            false => demand_open(self.config.until_seconds).err(),
+            false => require_founding_open(self.config.until_seconds).err(),
         };
         if let Some(reason) = refusal {
             let code = Code::NotFormatted;
             tracing::warn!(%code, "{} has no node, and is not formatted: {reason}", data.display());
             return Ok(());
         }
-        format::format(data, format::draw().map_err(|it| failed(data, &it))?)?;
+        format::format(
+            data,
+            format::random_incarnation().map_err(|it| failed(data, &it))?,
+        )?;
         tracing::info!(
             "formatted {}, as `cluster.found_until` permits",
             data.display()
@@ -103,13 +106,13 @@ impl Founding {
 
     /// Tries to found the cluster until the node belongs to one.
     fn found(&self, data: &Path, console: &Console) {
-        let mut waiting = Waiting::new(Code::FoundingWaits, "this node stays blank".to_owned());
+        let mut waiting = WaitLogger::new(Code::FoundingWaits, "this node stays blank".to_owned());
         waiting.begin();
         let mut attempt: Result<(), Failure> = Ok(());
         while !is_member(data) {
             // A failure is logged only now, because another node may have formed this one during the attempt.
             if let Err(failure) = &attempt {
-                waiting.tell(failure);
+                waiting.log(failure);
             }
             self.route_own_name();
             attempt =
@@ -147,7 +150,7 @@ impl Founding {
                 && resolve(name, Deadline::after(LOOKUP_TIMEOUT))
                     .is_ok_and(|it| it.iter().all(means_this_host))
         };
-        let is_own = at_once(&self.config.nodes, |name| is_own(&name));
+        let is_own = in_parallel(&self.config.nodes, |name| is_own(&name));
         let own: Vec<&String> = self
             .config
             .nodes

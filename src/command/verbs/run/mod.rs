@@ -8,9 +8,9 @@
 //! found a cluster. The shards are started by `margay::Server`, which knows the machines.
 
 mod child;
+mod child_command;
 pub(super) mod cluster_name;
 mod departed_founders;
-mod door_line;
 mod founding;
 pub(super) mod services;
 #[cfg_attr(
@@ -18,14 +18,14 @@ pub(super) mod services;
     expect(dead_code, reason = "only a door creates a store")
 )]
 mod store_permit;
-mod waiting;
+mod wait_logger;
 
-use crate::local::capacity::Fitted;
-use crate::local::data_directory::demand_formatted;
-use crate::local::identity::{self, made_for};
-use crate::local::late::Patience;
-use crate::local::placement::crowding;
+use crate::local::capacity::ShardPlan;
+use crate::local::data_directory::require_formatted;
+use crate::local::identity::{self, fixed_shard_count};
+use crate::local::placement::contention_warning;
 use crate::local::settings::{self, SettingOptions};
+use crate::local::startup_wait::StartupTimeouts;
 use crate::local::{certificates, logging, ownership, runtime_failure};
 use crate::terminal::{Console, Globals, Outcome, file_failure, version};
 use clap::Args;
@@ -52,11 +52,11 @@ pub(crate) struct Run {
 }
 
 /// Runs the shards of a node until it stops. Returns why a shard gave up, if one did.
-pub(crate) type Serve<'a> = dyn Fn(Start) -> Result<Option<Code>, RuntimeError> + 'a;
+pub(crate) type ServeFn<'a> = dyn Fn(PreparedNode) -> Result<Option<Code>, RuntimeError> + 'a;
 
 /// A node that is ready to start: its directory was checked, and is locked by this process.
 #[derive(Debug)]
-pub struct Start {
+pub struct PreparedNode {
     /// The configuration of the node.
     pub config: Config,
     /// The identity of the node.
@@ -78,7 +78,7 @@ impl Run {
         &self,
         console: &Console,
         globals: &Globals,
-        serve: &Serve<'_>,
+        serve: &ServeFn<'_>,
     ) -> Outcome {
         // This comes first, so that a signal right after the start also stops the server in an orderly way.
         let signals = Signals::block_for_node().map_err(runtime_failure)?;
@@ -90,8 +90,8 @@ impl Run {
         let services = Services::plan(&config)?;
         config.memory_limit_bytes = services.node_memory_bytes();
         services.format_if_new()?;
-        let patience = Patience::new(globals);
-        if patience
+        let timeouts = StartupTimeouts::new(globals);
+        if timeouts
             .wait_for_directory(&config.data, &signals)?
             .is_break()
         {
@@ -99,13 +99,13 @@ impl Run {
         }
         services.check_certificates_at_start()?;
         let cores = HostCores::detect();
-        let mut start = Start::prepare(console, config, &cores, signals)?;
+        let mut start = PreparedNode::prepare(console, config, &cores, signals)?;
         start.services = services.report(&start.config, &layers);
-        console.note_in_passing(start.greeting());
+        console.note_with_timeout(start.greeting());
         if !margay_node::IS_OPTIMISED {
-            console.note_in_passing(UNOPTIMISED.to_owned());
+            console.note_with_timeout(UNOPTIMISED.to_owned());
         }
-        let crowded = crowding(&start.config.cores, &cores, start.shards.len());
+        let crowded = contention_warning(&start.config.cores, &cores, start.shards.len());
         let warnings = settings::warnings(&layers)
             .chain(ownership::warning(&start.config.data))
             .chain(cluster_name::warning(
@@ -123,7 +123,7 @@ impl Run {
             .into_iter()
             .chain([start.config.listen])
         {
-            if patience
+            if timeouts
                 .wait_for_address(address, &start.signals)?
                 .is_break()
             {
@@ -139,7 +139,7 @@ impl Run {
             start.signals,
         )?;
         let data = start.config.data.clone();
-        conclude(serve(Start { signals, ..start }), &data)
+        conclude(serve(PreparedNode { signals, ..start }), &data)
     }
 }
 
@@ -149,7 +149,7 @@ fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
         None | Some(Code::NodeLeft) => Ok(Exit::Done),
         Some(code) => {
             if code == Code::NodeGone {
-                identity::demand_member(data, &identity::read(data)?)?;
+                identity::require_not_gone(data, &identity::read(data)?)?;
             }
             let failure = Failure::new(code);
             Err(failure.remedy("see the log above: it names the place and the reason"))
@@ -158,7 +158,7 @@ fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
 }
 
 /// Reads the certificates. With them, the page of the node asks the other nodes, too.
-fn secure(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
+fn load_security(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
     let security = Security::new(config)?;
     let own = Tls::of_node(Arc::clone(&security.store));
     tls::set_default(Some(match config.mode == SecurityMode::Mixed {
@@ -168,34 +168,34 @@ fn secure(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
     Ok(Arc::new(security))
 }
 
-impl Start {
+impl PreparedNode {
     fn prepare(
         console: &Console,
         config: Config,
         cores: &HostCores,
         signals: Signals,
     ) -> Result<Self, Failure> {
-        let foreign = demand_formatted(&config.data)?;
-        let security = config.security.as_ref().map(secure).transpose();
+        let foreign = require_formatted(&config.data)?;
+        let security = config.security.as_ref().map(load_security).transpose();
         let security = security.map_err(|error| file_failure(&error))?;
         let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
         let node = identity::read(&config.data)?;
-        identity::demand_member(&config.data, &node)?;
-        let fitted = Fitted::new(&config, cores, made_for(&node))
-            .map_err(|misplaced| misplaced.failure(&config.cores))?;
-        if let Some(shortage) = fitted.shortage {
+        identity::require_not_gone(&config.data, &node)?;
+        let plan = ShardPlan::new(&config, cores, fixed_shard_count(&node))
+            .map_err(|error| error.failure(&config.cores))?;
+        if let Some(shortage) = plan.shortage {
             return Err(shortage.failure(&config.cores));
         }
-        if let Some(reason) = fitted.fewer_because {
+        if let Some(reason) = plan.fewer_because {
             tracing::warn!(code = %Code::FewerShards, "{reason}");
         }
         if let Some(foreign) = foreign {
-            console.note_in_passing(foreign);
+            console.note_with_timeout(foreign);
         }
         Ok(Self {
             config,
             node,
-            shards: fitted.shards,
+            shards: plan.shards,
             signals,
             lock,
             security,

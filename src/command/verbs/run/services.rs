@@ -1,9 +1,9 @@
 //! What a node does besides running its replicas: it founds its cluster, and runs a door and a gateway.
 
 use super::child::Child;
+use super::child_command::ChildCommand;
 use super::cluster_name;
 use super::departed_founders;
-use super::door_line::DoorLine;
 use super::founding::Founding;
 use super::store_permit::StorePermit;
 use crate::cluster::read_map;
@@ -32,14 +32,14 @@ pub(in crate::verbs) struct Services {
     data: PathBuf,
     listen: SocketAddr,
     founding: Option<Founding>,
-    lines: Vec<DoorLine>,
+    commands: Vec<ChildCommand>,
     node_memory_bytes: Option<u64>,
 }
 
 /// The child processes, which are stopped when this is dropped.
-pub(super) struct Running(Arc<[Child]>);
+pub(super) struct RunningChildren(Arc<[Child]>);
 
-impl Drop for Running {
+impl Drop for RunningChildren {
     fn drop(&mut self) {
         Child::stop_all(&self.0);
     }
@@ -58,15 +58,15 @@ impl Services {
         let limit_bytes = limits.min().unwrap_or(u64::MAX);
         let share_bytes =
             limit_bytes / MEMORY_SHARE / config.services.doors().count().max(1) as u64;
-        let lines = config
+        let commands = config
             .services
             .doors()
-            .map(|it| DoorLine::new(it, config.security.as_ref(), share_bytes));
-        let lines: Vec<DoorLine> = lines.collect::<Result<_, _>>()?;
-        let left_bytes = lines
+            .map(|it| ChildCommand::new(it, config.security.as_ref(), share_bytes));
+        let commands: Vec<ChildCommand> = commands.collect::<Result<_, _>>()?;
+        let left_bytes = commands
             .iter()
             .fold(limit_bytes, |left, it| left.saturating_sub(it.memory_bytes));
-        if !lines.is_empty() && left_bytes < NODE_BYTES_MIN {
+        if !commands.is_empty() && left_bytes < NODE_BYTES_MIN {
             let (all, left) = (rough_size(limit_bytes), rough_size(left_bytes));
             return Err(Failure::new(Code::ValueRefused)
                 .with("setting", "memory.limit")
@@ -80,11 +80,11 @@ impl Services {
             data: config.data.clone(),
             listen: config.listen,
             founding: Founding::of(config)?,
-            node_memory_bytes: lines
+            node_memory_bytes: commands
                 .first()
                 .map(|_| left_bytes)
                 .or(config.memory_limit_bytes),
-            lines,
+            commands,
         })
     }
 
@@ -93,7 +93,7 @@ impl Services {
     /// # Errors
     /// A child could not start with these files.
     pub(in crate::verbs) fn check_certificates(&self) -> Result<(), Failure> {
-        self.lines
+        self.commands
             .iter()
             .try_for_each(|it| it.with_certificates().map(drop))
     }
@@ -125,7 +125,7 @@ impl Services {
             report.founders = founding.nodes;
             report.found_until_seconds = founding.until_seconds;
         }
-        report.door_url = self.lines.iter().find_map(|it| Some(it.etcd.clone()?.1));
+        report.door_url = self.commands.iter().find_map(|it| Some(it.etcd.clone()?.1));
         report
     }
 
@@ -137,16 +137,20 @@ impl Services {
         is_blank: bool,
         shards: &[ShardPlacement],
         signals: Signals,
-    ) -> Result<(Running, Signals), Failure> {
+    ) -> Result<(RunningChildren, Signals), Failure> {
         let (takeover, permit) = (
             Takeover::begin(config),
             StorePermit::begin(config, is_blank),
         );
-        let door_keyspace = self.lines.iter().find_map(|it| Some(it.etcd.clone()?.0));
+        let door_keyspace = self.commands.iter().find_map(|it| Some(it.etcd.clone()?.0));
         service_state::update(|it| it.door_keyspace = door_keyspace);
         self.founding.iter().for_each(Founding::load_contact);
-        let children: Arc<[Child]> = self.lines.iter().map(|it| Child::new(it.verb())).collect();
-        let (services, running) = (Arc::new(self), Running(Arc::clone(&children)));
+        let children: Arc<[Child]> = self
+            .commands
+            .iter()
+            .map(|it| Child::new(it.verb()))
+            .collect();
+        let (services, running) = (Arc::new(self), RunningChildren(Arc::clone(&children)));
         let (shared, own_globals) = (Arc::clone(&services), globals.clone());
         spawn("founding", shards, move || {
             if let Some(founding) = &shared.founding {
@@ -162,9 +166,9 @@ impl Services {
             );
             let (mut takeover, permit) = (takeover.clone(), permit.clone());
             spawn("child", shards, move || {
-                let line = &services.lines[at];
-                children[at].keep(
-                    || services.words_when_ready(line, &mut takeover, &permit, &globals),
+                let command = &services.commands[at];
+                children[at].supervise(
+                    || services.words_when_ready(command, &mut takeover, &permit, &globals),
                     |words| services.has_moved(words),
                 );
             })?;
@@ -196,12 +200,12 @@ impl Services {
     /// it has created the store.
     fn words_when_ready(
         &self,
-        line: &DoorLine,
+        command: &ChildCommand,
         takeover: &mut Takeover,
         permit: &StorePermit,
         globals: &Globals,
     ) -> Result<Option<Vec<String>>, Failure> {
-        if line.etcd.is_some() {
+        if command.etcd.is_some() {
             takeover.poll_ports();
         }
         let Some((node, parent)) = self.member()? else {
@@ -211,7 +215,7 @@ impl Services {
         let globals = globals.for_own_nodes(&[parent.address().to_owned()]);
         let map = read_map(&globals)?;
         parent.require_cluster(map.cluster)?;
-        if line
+        if command
             .etcd
             .as_ref()
             .is_some_and(|(keyspace, _)| map.keyspace(keyspace).is_some())
@@ -219,7 +223,7 @@ impl Services {
             permit.revoke();
         }
         #[cfg(feature = "etcd")]
-        if let Some((keyspace, _)) = &line.etcd
+        if let Some((keyspace, _)) = &command.etcd
             && !crate::verbs::etcd::store::provide_for_node(
                 &globals,
                 &map,
@@ -230,7 +234,7 @@ impl Services {
         {
             return Ok(None);
         }
-        line.words(&node, &parent).map(Some)
+        command.words(&node, &parent).map(Some)
     }
 }
 

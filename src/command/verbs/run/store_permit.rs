@@ -8,7 +8,7 @@
 use crate::local::data_directory::CREATES_STORE_FILE;
 use crate::local::identity::Membership;
 use crate::local::marker::Marker;
-use crate::verbs::bootstrap::founder::demand_open;
+use crate::verbs::bootstrap::founder::require_founding_open;
 use margay_node::config::Config;
 
 /// The permission of a founder to create the first store of its cluster.
@@ -30,7 +30,7 @@ impl StorePermit {
                 .as_ref()
                 .and_then(|it| it.until_seconds),
         };
-        if config.services.etcd.is_none() || demand_open(permit.until_seconds).is_err() {
+        if config.services.etcd.is_none() || require_founding_open(permit.until_seconds).is_err() {
             permit.revoke();
         } else if is_blank {
             permit.file.write("");
@@ -40,7 +40,9 @@ impl StorePermit {
 
     /// Returns whether this node may create the store now. A node that joined an existing cluster never may.
     pub(super) fn is_valid(&self, member: &Membership) -> bool {
-        demand_open(self.until_seconds).is_ok() && self.file.read().is_some() && member.is_founder
+        require_founding_open(self.until_seconds).is_ok()
+            && self.file.read().is_some()
+            && member.is_founder
     }
 
     pub(super) fn revoke(&self) {

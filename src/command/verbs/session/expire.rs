@@ -1,7 +1,7 @@
 //! `margay session expire`: ends the session of a client that holds something and does not let go.
 
 use super::row::{Row, SessionName, table_of};
-use crate::cluster::{ask_leader, demand_known, read_map};
+use crate::cluster::{ask_leader, read_map, require_known_group};
 use crate::terminal::{Console, Globals, Outcome, refused, time};
 use clap::Args;
 use margay_engine::codes::{Exit, Failure};
@@ -37,22 +37,22 @@ struct Report {
 impl Expire {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let (name, map) = (self.name, read_map(globals)?);
-        demand_known(name.group, &map)?;
-        let mut told = self.fetch_session(globals, &map)?;
-        if self.yes && told.ends_in_ms.is_none() {
-            let asked = SessionExpire::new(name.group, name.session, told.client);
-            ask_leader(globals, &map, name.group, &asked, globals.deadline())?;
-            told.ends_in_ms = Some(told.timeout_ms);
+        require_known_group(name.group, &map)?;
+        let mut row = self.fetch_session(globals, &map)?;
+        if self.yes && row.ends_in_ms.is_none() {
+            let request = SessionExpire::new(name.group, name.session, row.client);
+            ask_leader(globals, &map, name.group, &request, globals.deadline())?;
+            row.ends_in_ms = Some(row.timeout_ms);
         }
         let report = Report {
-            expired: told.ends_in_ms.is_some(),
-            session: Row::new(&map, name.group, &told),
+            expired: row.ends_in_ms.is_some(),
+            session: Row::new(&map, name.group, &row),
         };
-        let Some(ends_in_ms) = told.ends_in_ms else {
+        let Some(ends_in_ms) = row.ends_in_ms else {
             console.result(&report, |report| table_of([&report.session]));
             let then = format!(
                 "it takes no more commands, and loses what it holds {} later",
-                time(told.timeout_ms)
+                time(row.timeout_ms)
             );
             return Err(refused::without_yes("would expire", name, &then));
         };
@@ -68,8 +68,8 @@ impl Expire {
     /// The session, if it can be expired.
     fn fetch_session(&self, globals: &Globals, map: &Map) -> Result<SessionRow, Failure> {
         let SessionName { group, session } = self.name;
-        let asked = SessionListRequest::new(group, session, 1);
-        let page = ask_leader(globals, map, group, &asked, globals.deadline())?;
+        let request = SessionListRequest::new(group, session, 1);
+        let page = ask_leader(globals, map, group, &request, globals.deadline())?;
         let refused = refused::about("session", self.name);
         if page.rules < Rules::RESTORING {
             return Err(refused

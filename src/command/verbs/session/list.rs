@@ -2,7 +2,7 @@
 
 use super::row::{Row, SessionName, table_of};
 use crate::cluster::{
-    Unanswered, ask_leader, demand_known, groups_being_restored, keyspaces, read_map,
+    LeaderError, ask_leader, groups_being_restored, keyspaces, read_map, require_known_group,
 };
 use crate::terminal::{Console, Globals, Outcome, argument_value};
 use clap::Args;
@@ -65,11 +65,11 @@ impl List {
             }
             match self.add_group(globals, &map, group, &mut report) {
                 Ok(()) if report.next.is_some() => break,
-                Ok(()) | Err(Unanswered::Gone(_)) => {}
-                Err(unanswered) if report.sessions.is_empty() => return Err(unanswered.into()),
-                Err(unanswered) => {
+                Ok(()) | Err(LeaderError::Gone(_)) => {}
+                Err(error) if report.sessions.is_empty() => return Err(error.into()),
+                Err(error) => {
                     report.unanswered_group = Some(group.number());
-                    listed = Err(unanswered.into());
+                    listed = Err(error.into());
                     break;
                 }
             }
@@ -98,7 +98,7 @@ impl List {
     fn groups(&self, map: &Map) -> Result<Vec<GroupId>, Failure> {
         let mut groups = match (&self.keyspace, self.group.map(GroupId::new)) {
             (Some(name), _) => keyspaces::named(&map.keyspaces, name)?.groups.clone(),
-            (None, Some(group)) => demand_known(group, map).map(|()| vec![group])?,
+            (None, Some(group)) => require_known_group(group, map).map(|()| vec![group])?,
             (None, None) => map
                 .keyspaces
                 .iter()
@@ -117,7 +117,7 @@ impl List {
         map: &Map,
         group: GroupId,
         report: &mut Report,
-    ) -> Result<(), Unanswered> {
+    ) -> Result<(), LeaderError> {
         let from = self.from.filter(|from| from.group == group);
         let mut next = Some(from.map_or(SessionId::new(0), |from| from.session));
         while let Some(session) = next {
@@ -128,8 +128,8 @@ impl List {
                 report.next = Some(SessionName { group, session }.to_string());
                 break;
             }
-            let asked = SessionListRequest::new(group, session, left);
-            let page = ask_leader(globals, map, group, &asked, globals.deadline())?;
+            let request = SessionListRequest::new(group, session, left);
+            let page = ask_leader(globals, map, group, &request, globals.deadline())?;
             report
                 .sessions
                 .extend(page.sessions.iter().map(|it| Row::new(map, group, it)));

@@ -1,6 +1,6 @@
 //! A session as the verbs name and show it.
 
-use crate::cluster::UNTOLD;
+use crate::cluster::UNKNOWN_CELL;
 use crate::terminal::{table, time};
 use margay_types::{GroupId, SessionId};
 use margay_wire::admin::{Map, SessionRow};
@@ -54,32 +54,32 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn new(map: &Map, group: GroupId, told: &SessionRow) -> Self {
+    pub(super) fn new(map: &Map, group: GroupId, row: &SessionRow) -> Self {
         let keyspace = map.keyspaces.iter().find(|it| it.groups.contains(&group));
-        let session = told.session;
+        let session = row.session;
         Self {
             id: SessionName { group, session }.to_string(),
             keyspace: keyspace.map(|it| it.name.clone()),
             group: group.number(),
             session: session.number(),
-            client: told.client.to_string(),
-            address: told.address.clone(),
-            timeout_ms: told.timeout_ms,
-            silent_ms: told.silent_ms,
-            pending_events: told.pending_events,
-            pending_outputs: told.pending_outputs,
-            ends_in_ms: told.ends_in_ms,
+            client: row.client.to_string(),
+            address: row.address.clone(),
+            timeout_ms: row.timeout_ms,
+            silent_ms: row.silent_ms,
+            pending_events: row.pending_events,
+            pending_outputs: row.pending_outputs,
+            ends_in_ms: row.ends_in_ms,
         }
     }
 
     fn cells(&self) -> Vec<String> {
-        let or_untold = |it: &Option<String>| it.as_deref().unwrap_or(UNTOLD).to_owned();
+        let or_unknown = |it: &Option<String>| it.as_deref().unwrap_or(UNKNOWN_CELL).to_owned();
         let state = |ms| format!("expired, ends in {}", time(ms));
         vec![
             self.id.clone(),
-            or_untold(&self.keyspace),
+            or_unknown(&self.keyspace),
             self.client.clone(),
-            or_untold(&self.address),
+            or_unknown(&self.address),
             time(self.timeout_ms),
             time(self.silent_ms),
             self.pending_events.to_string(),

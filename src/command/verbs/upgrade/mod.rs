@@ -6,8 +6,8 @@
 mod report;
 
 use crate::cluster::{
-    Named, NamedNode, NodeTypes, at_once, endpoint_failure, flawed, logs_of, node_name, node_names,
-    operator_failure, unfit_replicas,
+    AddressSource, NamedNode, NodeTypes, endpoint_failure, flaws_failure, in_parallel,
+    incompatible_replicas, logs_of, node_name, node_names, operator_failure,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::{Args, Subcommand};
@@ -50,25 +50,25 @@ struct Finalize {
 }
 
 /// A node, and its versions if it reported them.
-struct Seen {
+struct NodeVersions {
     node: MapNode,
-    versions: Result<Versions, Unseen>,
+    versions: Result<Versions, UnavailableReason>,
 }
 
 /// Why the versions of a node are unknown.
-enum Unseen {
+enum UnavailableReason {
     /// The node is too old to report them. These are the newest rules that it supports.
     Older(Rules),
     /// The node does not answer.
     Silent(Failure),
     /// The node was not asked, because the user named it in `--without`.
-    PassedOver,
+    Excluded,
 }
 
 /// The map of the cluster, and the versions of its nodes.
-struct Survey {
+struct VersionSnapshot {
     map: Map,
-    seen: Vec<Seen>,
+    nodes: Vec<NodeVersions>,
     logs: BTreeMap<NodeId, LogsReport>,
     types: NodeTypes,
 }
@@ -77,8 +77,8 @@ impl Upgrade {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         match &self.verb {
             Verb::Status(Status {}) => {
-                let survey = Survey::of(&globals.addresses(), &[], globals.deadline())?;
-                console.result(&survey.report(), text);
+                let snapshot = VersionSnapshot::of(&globals.addresses(), &[], globals.deadline())?;
+                console.result(&snapshot.report(), text);
                 Ok(Exit::Done)
             }
             Verb::Finalize(finalize) => finalize.execute(console, globals),
@@ -86,7 +86,7 @@ impl Upgrade {
     }
 }
 
-impl Survey {
+impl VersionSnapshot {
     /// Asks all nodes in parallel, except for those in `without`.
     fn of(
         endpoints: &[String],
@@ -97,45 +97,46 @@ impl Survey {
         let without = without.iter().map(|named| Ok(named.resolve(&map)?.node));
         let without = without.collect::<Result<Vec<NodeId>, Failure>>()?;
         let addresses = locate(endpoints, &map.nodes, deadline);
-        let reach = deadline.share(2);
-        let versions = at_once(&map.nodes, |node| match without.contains(&node.node) {
-            true => Err(Unseen::PassedOver),
-            false => versions_of(&addresses[&node.node], reach),
+        let node_deadline = deadline.share(2);
+        let versions = in_parallel(&map.nodes, |node| match without.contains(&node.node) {
+            true => Err(UnavailableReason::Excluded),
+            false => versions_of(&addresses[&node.node], node_deadline),
         });
         // Every certificate may read the map. One without a role must not be told that all nodes are down.
-        if let Some(Err(Unseen::Silent(denial))) = versions
-            .iter()
-            .find(|it| matches!(it, Err(Unseen::Silent(it)) if it.code() == Code::AccessDenied))
-            && versions.iter().all(Result::is_err)
+        if let Some(Err(UnavailableReason::Silent(denial))) = versions.iter().find(|it| {
+            matches!(it, Err(UnavailableReason::Silent(it))
+                    if it.code() == Code::AccessDenied)
+        }) && versions.iter().all(Result::is_err)
         {
             return Err(denial.clone());
         }
-        let told = versions.iter().zip(&map.nodes).filter(|(it, _)| it.is_ok());
-        let told = told.map(|(_, it)| (it.node, addresses[&it.node].as_str()));
+        let answering = versions.iter().zip(&map.nodes).filter(|(it, _)| it.is_ok());
+        let answering = answering.map(|(_, it)| (it.node, addresses[&it.node].as_str()));
         let (logs, types) = (
-            logs_of(told.clone(), deadline.share(2)),
-            NodeTypes::ask(told, deadline.share(2)),
+            logs_of(answering.clone(), deadline.share(2)),
+            NodeTypes::ask(answering, deadline.share(2)),
         );
-        let seen = map.nodes.iter().cloned().zip(versions);
-        let seen = seen.map(|(node, versions)| Seen { node, versions });
-        let seen = seen.collect();
+        let nodes = map.nodes.iter().cloned().zip(versions);
+        let nodes = nodes.map(|(node, versions)| NodeVersions { node, versions });
+        let nodes = nodes.collect();
         Ok(Self {
             map,
-            seen,
+            nodes,
             logs,
             types,
         })
     }
 
-    fn waited_for(&self) -> impl Iterator<Item = &Seen> {
-        let seen = self.seen.iter();
-        seen.filter(|seen| !matches!(seen.versions, Err(Unseen::PassedOver)))
+    fn waited_for(&self) -> impl Iterator<Item = &NodeVersions> {
+        let seen = self.nodes.iter();
+        seen.filter(|seen| !matches!(seen.versions, Err(UnavailableReason::Excluded)))
     }
 
     /// The nodes that are not waited for.
     fn without(&self) -> Vec<NodeId> {
-        let passed_over = |seen: &&Seen| matches!(seen.versions, Err(Unseen::PassedOver));
-        let seen = self.seen.iter().filter(passed_over);
+        let is_excluded =
+            |seen: &&NodeVersions| matches!(seen.versions, Err(UnavailableReason::Excluded));
+        let seen = self.nodes.iter().filter(is_excluded);
         seen.map(|seen| seen.node.node).collect()
     }
 
@@ -150,7 +151,7 @@ impl Survey {
 
     /// The nodes that block the upgrade: they do not answer, or support less than another node.
     fn behind(&self) -> Vec<NodeId> {
-        let newest = self.waited_for().filter_map(Seen::offers).max();
+        let newest = self.waited_for().filter_map(NodeVersions::offers).max();
         let behind = self.waited_for();
         let behind = behind.filter(|seen| seen.offers().is_none() || seen.offers() < newest);
         behind.map(|seen| seen.node.node).collect()
@@ -160,14 +161,14 @@ impl Survey {
     fn has_followed(&self, rules: Rules) -> bool {
         self.waited_for().all(|seen| match &seen.versions {
             Ok(versions) => versions.rules_in_force >= rules && versions.groups_behind == 0,
-            Err(Unseen::Older(known)) => *known >= rules,
-            Err(Unseen::Silent(_) | Unseen::PassedOver) => false,
+            Err(UnavailableReason::Older(known)) => *known >= rules,
+            Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => false,
         })
     }
 
     fn in_force(&self) -> Rules {
         let versions = self
-            .seen
+            .nodes
             .iter()
             .filter_map(|seen| seen.versions.as_ref().ok());
         let rules = versions.map(|versions| versions.rules_in_force);
@@ -187,7 +188,7 @@ impl Survey {
         let offers = offers.unwrap_or_default();
         // Compares only nodes that report versions. The table of nodes shows which others are too old or do not answer.
         let reporting = || self.waited_for().filter(|seen| seen.versions.is_ok());
-        let newest_of = |seen: &Seen| seen.machine(name).map(|offer| offer.newest);
+        let newest_of = |seen: &NodeVersions| seen.machine(name).map(|offer| offer.newest);
         let newest = reporting().filter_map(newest_of).max();
         let lacking = || reporting().filter(|seen| newest_of(seen) < newest);
         let live = self.logs.values().flat_map(|it| &it.oldest_versions);
@@ -217,7 +218,7 @@ impl Survey {
     fn report(&self) -> Report {
         let (offered, in_force) = (self.offered(), self.in_force());
         let machines = self.machines();
-        let nodes: Vec<ReportNode> = self.seen.iter().map(report_node).collect();
+        let nodes: Vec<ReportNode> = self.nodes.iter().map(report_node).collect();
         let is_raised = |it: &ReportMachine| {
             it.in_force >= it.offered && it.lack().is_none() && !it.has_new_types
         };
@@ -234,13 +235,13 @@ impl Survey {
     }
 }
 
-impl Seen {
+impl NodeVersions {
     /// The newest rules that the node supports, if it reported them.
     fn offers(&self) -> Option<Rules> {
         match &self.versions {
             Ok(versions) => Some(versions.rules_newest),
-            Err(Unseen::Older(rules)) => Some(*rules),
-            Err(Unseen::Silent(_) | Unseen::PassedOver) => None,
+            Err(UnavailableReason::Older(rules)) => Some(*rules),
+            Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => None,
         }
     }
 
@@ -251,16 +252,17 @@ impl Seen {
     }
 }
 
-fn versions_of(address: &str, deadline: Deadline) -> Result<Versions, Unseen> {
-    let silent = |error| Unseen::Silent(operator_failure(error, Named::WithNodes));
+fn versions_of(address: &str, deadline: Deadline) -> Result<Versions, UnavailableReason> {
+    let silent =
+        |error| UnavailableReason::Silent(operator_failure(error, AddressSource::NodesOption));
     let newest = newest_rules(address, deadline).map_err(silent)?;
     if newest == Rules::FIRST {
-        return Err(Unseen::Older(newest));
+        return Err(UnavailableReason::Older(newest));
     }
     ask(address, &UpgradeRequest::default(), deadline).map_err(silent)
 }
 
-fn report_node(seen: &Seen) -> ReportNode {
+fn report_node(seen: &NodeVersions) -> ReportNode {
     let blank = ReportNode {
         node: seen.node.node.number(),
         address: seen.node.address.clone(),
@@ -276,16 +278,16 @@ fn report_node(seen: &Seen) -> ReportNode {
             groups_behind: Some(versions.groups_behind),
             ..blank
         },
-        Err(Unseen::Older(rules)) => ReportNode {
+        Err(UnavailableReason::Older(rules)) => ReportNode {
             rules_newest: Some(rules.number()),
             reason: Some("its version knows no others".to_owned()),
             ..blank
         },
-        Err(Unseen::Silent(failure)) => ReportNode {
+        Err(UnavailableReason::Silent(failure)) => ReportNode {
             reason: Some(failure.code().to_string()),
             ..blank
         },
-        Err(Unseen::PassedOver) => ReportNode {
+        Err(UnavailableReason::Excluded) => ReportNode {
             reason: Some("not waited for".to_owned()),
             ..blank
         },
@@ -296,14 +298,14 @@ impl Finalize {
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = globals.deadline();
         let endpoints = globals.addresses();
-        let survey = Survey::of(&endpoints, &self.without, deadline)?;
-        let behind = survey.behind();
+        let snapshot = VersionSnapshot::of(&endpoints, &self.without, deadline)?;
+        let behind = snapshot.behind();
         if !behind.is_empty() {
-            return Err(survey.lacking(&behind));
+            return Err(snapshot.lacking(&behind));
         }
-        let report = survey.report();
-        demand_same_machines(&report)?;
-        survey.demand_fit_machines(&report, &endpoints, deadline)?;
+        let report = snapshot.report();
+        require_same_machines(&report)?;
+        snapshot.require_compatible_machines(&report, &endpoints, deadline)?;
         if report.is_current {
             console.result(&report, |report| {
                 format!("{}\nnothing to raise", text(report))
@@ -322,32 +324,33 @@ impl Finalize {
                     "repeat with --yes; until then, each node can go back to the previous binary",
                 ));
         }
-        let machines = survey.machines().into_iter();
+        let machines = snapshot.machines().into_iter();
         let shapes = report
             .machines
             .iter()
-            .filter_map(|it| Some((survey.types.new_fingerprint(&it.name)?.to_owned(), 1)));
+            .filter_map(|it| Some((snapshot.types.new_fingerprint(&it.name)?.to_owned(), 1)));
         let raise = Raise {
-            rules: survey.offered(),
+            rules: snapshot.offered(),
             machines: machines
                 .filter_map(|machine| Some((machine.name, machine.offered?)))
                 .chain(shapes)
                 .collect(),
-            without: survey.without(),
+            without: snapshot.without(),
         };
         let request = UpgradeRequest { raise: Some(raise) };
         let mut has_begun = false;
         let mut had_new_types = report.has_new_types();
         loop {
             let answer = ask_cluster(&endpoints, &request, deadline)
-                .map_err(|error| begun(endpoint_failure(error)))?;
+                .map_err(|error| unknown_outcome(endpoint_failure(error)))?;
             // After the raise has begun, a node that is briefly away does not stop it.
             if !answer.lacking.is_empty() && !has_begun {
-                return Err(survey.lacking(&answer.lacking));
+                return Err(snapshot.lacking(&answer.lacking));
             }
             has_begun = true;
-            let seen = Survey::of(&endpoints, &self.without, deadline).map_err(begun)?;
-            let report = seen.report();
+            let latest = VersionSnapshot::of(&endpoints, &self.without, deadline)
+                .map_err(unknown_outcome)?;
+            let report = latest.report();
             // A survey counts the groups before it asks for the types, so only the next count covers new types.
             if report.is_current && !had_new_types {
                 console.result(&report, text);
@@ -363,7 +366,7 @@ impl Finalize {
 }
 
 /// After the raise was requested, a missing answer leaves its progress unknown.
-fn begun(failure: Failure) -> Failure {
+fn unknown_outcome(failure: Failure) -> Failure {
     if !matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown) {
         return failure;
     }
@@ -377,9 +380,9 @@ fn unfinished(fact: &'static str, value: String) -> Failure {
         .remedy("start no older binary unless `margay upgrade status` still shows the old versions")
 }
 
-impl Survey {
+impl VersionSnapshot {
     /// A raise cannot be undone, so it must not fix a flaw, or a binary that cannot run its groups.
-    fn demand_fit_machines(
+    fn require_compatible_machines(
         &self,
         report: &Report,
         endpoints: &[String],
@@ -390,7 +393,7 @@ impl Survey {
             .iter()
             .flat_map(|it| self.types.of(&it.name));
         if let Some((_, types)) = types.find(|it| !it.1.obstacles.is_empty()) {
-            return Err(flawed(&types.name, &types.obstacles).with("changed", "nothing"));
+            return Err(flaws_failure(&types.name, &types.obstacles).with("changed", "nothing"));
         }
         let raised = report
             .machines
@@ -400,7 +403,7 @@ impl Survey {
         if raised.is_empty() {
             return Ok(());
         }
-        let unfit = unfit_replicas(endpoints, &self.map, deadline.share(2));
+        let unfit = incompatible_replicas(endpoints, &self.map, deadline.share(2));
         match unfit.into_iter().find(|it| raised.contains(&it.1.as_str())) {
             Some((_, _, text)) => Err(refused::because(text)
                 .with("changed", "nothing")
@@ -421,7 +424,7 @@ const NEW_BINARY: &str = "start the new binary there; to leave out a dead node: 
 
 /// Refuses while nodes offer different versions of a machine. Some nodes still run the old binary then, and raising
 /// only what all of them offer would look like a finished upgrade.
-fn demand_same_machines(report: &Report) -> Result<(), Failure> {
+fn require_same_machines(report: &Report) -> Result<(), Failure> {
     let lacks = report.machines.iter().filter_map(|machine| {
         let lack = machine.lack()?;
         Some(format!("{}: {lack}", machine.name))

@@ -5,7 +5,7 @@ use crate::cluster::samples;
 use margay_types::GroupId;
 
 /// Two nodes with the newest rules, whose binaries have these versions of the machine `map`, if they have it.
-fn survey(offers: [Option<u32>; 2]) -> Survey {
+fn snapshot(offers: [Option<u32>; 2]) -> VersionSnapshot {
     let mut map = samples::map(&[0, 1]);
     map.keyspaces = vec![samples::keyspace("kv", &[1])];
     let versions = |node, newest: Option<u32>| Versions {
@@ -26,12 +26,12 @@ fn survey(offers: [Option<u32>; 2]) -> Survey {
         lacking: Vec::new(),
     };
     let seen = map.nodes.iter().cloned().zip(offers);
-    let seen = seen.map(|(node, newest)| Seen {
+    let seen = seen.map(|(node, newest)| NodeVersions {
         versions: Ok(versions(node.node, newest)),
         node,
     });
-    Survey {
-        seen: seen.collect(),
+    VersionSnapshot {
+        nodes: seen.collect(),
         map,
         logs: BTreeMap::new(),
         types: NodeTypes::default(),
@@ -41,11 +41,11 @@ fn survey(offers: [Option<u32>; 2]) -> Survey {
 #[test]
 fn a_node_with_an_older_machine_is_named_and_nothing_is_raised_without_it() {
     for old in [Some(1), None] {
-        let report = survey([Some(2), old]).report();
+        let report = snapshot([Some(2), old]).report();
         assert!(!report.is_current);
         let lack = "version 2 is missing on node 2 (n2:7400)";
         assert!(text(&report).contains(lack), "{}", text(&report));
-        let refused = demand_same_machines(&report).expect_err("they differ");
+        let refused = require_same_machines(&report).expect_err("they differ");
         assert_eq!(refused.exit(), Exit::Refused);
         assert!(refused.to_string().contains(lack), "{refused}");
     }
@@ -53,30 +53,30 @@ fn a_node_with_an_older_machine_is_named_and_nothing_is_raised_without_it() {
 
 #[test]
 fn a_machine_that_all_nodes_have_alike_can_be_raised() {
-    let report = survey([Some(2), Some(2)]).report();
-    assert_eq!(demand_same_machines(&report), Ok(()));
+    let report = snapshot([Some(2), Some(2)]).report();
+    assert_eq!(require_same_machines(&report), Ok(()));
     assert!(!report.is_current);
     assert_eq!(wanted(&report), "machine map to version 2");
-    assert!(survey([Some(1), Some(1)]).report().is_current);
+    assert!(snapshot([Some(1), Some(1)]).report().is_current);
 }
 
 #[test]
 fn a_node_that_is_not_waited_for_blocks_no_machine() {
-    let mut survey = survey([Some(2), Some(1)]);
-    survey.seen[1].versions = Err(Unseen::PassedOver);
-    assert_eq!(demand_same_machines(&survey.report()), Ok(()));
+    let mut snapshot = snapshot([Some(2), Some(1)]);
+    snapshot.nodes[1].versions = Err(UnavailableReason::Excluded);
+    assert_eq!(require_same_machines(&snapshot.report()), Ok(()));
 }
 
 #[test]
 fn the_oldest_version_of_a_live_entry_is_shown_with_its_group() {
-    let mut survey = survey([Some(3), Some(3)]);
+    let mut snapshot = snapshot([Some(3), Some(3)]);
     for (node, version) in [(1, 2), (2, 1)] {
         let mut log = LogsReport::default();
         log.oldest_versions
             .push(("map".to_owned(), version, GroupId::new(7 + version)));
-        survey.logs.insert(NodeId::new(node), log);
+        snapshot.logs.insert(NodeId::new(node), log);
     }
-    let text = text(&survey.report());
+    let text = text(&snapshot.report());
     assert!(
         text.contains("OLDEST LIVE") && text.contains("1 (group 8)"),
         "{text}"
@@ -85,15 +85,15 @@ fn the_oldest_version_of_a_live_entry_is_shown_with_its_group() {
 
 #[test]
 fn kept_commands_that_wait_for_the_rules_are_told() {
-    let mut survey = survey([Some(1), Some(1)]);
+    let mut snapshot = snapshot([Some(1), Some(1)]);
     let mut log = LogsReport::default();
     log.keeping_machines.push("map".to_owned());
-    survey.logs.insert(NodeId::new(1), log);
-    assert!(!text(&survey.report()).contains("refused"));
-    for versions in survey.seen.iter_mut().flat_map(|it| &mut it.versions) {
+    snapshot.logs.insert(NodeId::new(1), log);
+    assert!(!text(&snapshot.report()).contains("refused"));
+    for versions in snapshot.nodes.iter_mut().flat_map(|it| &mut it.versions) {
         versions.rules_in_force = Rules::READERS;
     }
-    let text = text(&survey.report());
+    let text = text(&snapshot.report());
     assert!(
         text.contains("kept commands of map are refused until rules 8"),
         "{text}"

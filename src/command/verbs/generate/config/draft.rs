@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
     not(feature = "etcd"),
     expect(dead_code, reason = "only a move from etcd has all weights")
 )]
-pub(super) enum Weight {
+pub(super) enum Severity {
     /// Clients get in that etcd kept out.
     Access,
     /// Clients or nodes fail.
@@ -30,20 +30,20 @@ pub(super) struct Draft {
     /// Each with its value.
     pub(super) settings: Vec<(&'static str, toml::Value)>,
     /// What the operator should know. The file has them as comments.
-    notes: Vec<(Weight, String)>,
+    notes: Vec<(Severity, String)>,
     /// What must be mended before a move.
-    pub(super) misfits: Vec<String>,
+    pub(super) blockers: Vec<String>,
 }
 
 impl Draft {
-    pub(super) fn note(&mut self, weight: Weight, text: impl Into<String>) {
-        self.notes.push((weight, text.into()));
+    pub(super) fn note(&mut self, severity: Severity, text: impl Into<String>) {
+        self.notes.push((severity, text.into()));
     }
 
     /// Returns the notes, with the weightiest first.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = self.notes.clone();
-        notes.sort_by_key(|(weight, _)| *weight);
+        notes.sort_by_key(|(severity, _)| *severity);
         notes.into_iter().map(|(_, text)| text).collect()
     }
 
@@ -90,22 +90,22 @@ impl Draft {
             let text = format!(
                 "etcd has {voters} members, and the file names {count}: name all with --nodes"
             );
-            self.misfits.push(text);
+            self.blockers.push(text);
         } else if let [only] = &self.nodes[..] {
             let text = format!(
                 "{only} is the only node: if that name leads to several hosts with this file, each can found a \
                  cluster of its own; for one cluster of several hosts, name each with --nodes"
             );
-            self.note(Weight::Outage, text);
+            self.note(Severity::Outage, text);
         }
         if (voters..3).contains(&count) {
             let text =
                 "a cluster of fewer than three nodes stops when one fails; --nodes names more";
-            self.note(Weight::Task, text);
+            self.note(Severity::Task, text);
         }
         if count > 1 && self.common_port().is_none() {
             let text = "the nodes have different ports: on each host, change the port of `listen` to its own";
-            self.note(Weight::Outage, text);
+            self.note(Severity::Outage, text);
         }
     }
 }

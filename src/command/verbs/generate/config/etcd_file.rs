@@ -4,7 +4,7 @@
 //! TLS on a public address would then become a door without TLS on 127.0.0.1. So the reader refuses each file that it
 //! does not understand completely, and each file that refers to settings in another place.
 
-use super::draft::Weight;
+use super::draft::Severity;
 use super::etcd_variables::{self, PREFIX};
 use margay_node::config::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,16 +57,16 @@ const TLS_KEYS: [&str; 10] = [
 
 /// Returns the note for a variable that etcd does not read. The note weighs most if the name resembles a setting of
 /// etcd, because a start script may pass such a variable on.
-pub(super) fn ignored_variable_note(name: &str) -> (Weight, String) {
+pub(super) fn ignored_variable_note(name: &str) -> (Severity, String) {
     let key = name.to_lowercase().replace('_', "-");
     let key = key.strip_prefix("etcd-").unwrap_or(&key);
     let text = format!("{name} is ignored, because etcd reads only ETCD_* in capitals");
     if !has_key_beginning(key) {
-        return (Weight::Remark, text);
+        return (Severity::Remark, text);
     }
     let proper = key.to_uppercase().replace('-', "_");
     (
-        Weight::Access,
+        Severity::Access,
         format!("{text}; if a script passes it to etcd, write {PREFIX}{proper}"),
     )
 }

@@ -1,6 +1,6 @@
 //! `generate config --from-etcd`: settings that wait for the import, and whether store and certificates will fit.
 
-use super::draft::{Draft, Weight};
+use super::draft::{Draft, Severity};
 use super::etcd_file;
 use super::translation::Translation;
 use crate::terminal::{Console, file_failure, rough_size};
@@ -38,7 +38,7 @@ pub(super) struct FromEtcd {
 }
 
 #[derive(Parser)]
-struct Typed {
+struct DoorArguments {
     #[command(flatten)]
     door: DoorOptions,
 }
@@ -68,7 +68,7 @@ impl FromEtcd {
                 .unwrap_or_default()
                 .to_owned()
         };
-        let Typed { door } = Typed::try_parse_from(words)
+        let DoorArguments { door } = DoorArguments::try_parse_from(words)
             .map_err(|it| failure(Code::ValueRefused, first_line(it)))?;
         door.retention()
             .map_err(|it| failure(Code::ValueRefused, it.facts_line()))?;
@@ -78,12 +78,12 @@ impl FromEtcd {
             ("etcd.create", false.into()),
             ("etcd.options", etcd.options_text().into()),
         ]);
-        for (weight, text) in &etcd.notes {
-            draft.note(*weight, text);
+        for (severity, text) in &etcd.notes {
+            draft.note(*severity, text);
         }
         for name in &settings.ignored_variables {
-            let (weight, text) = etcd_file::ignored_variable_note(name);
-            draft.note(weight, text);
+            let (severity, text) = etcd_file::ignored_variable_note(name);
+            draft.note(severity, text);
         }
         for (option, file) in door.admission.files() {
             if let Some(file) = file.filter(|it| it.is_relative()) {
@@ -92,7 +92,7 @@ impl FromEtcd {
                      whole path into etcd.options",
                     file.display()
                 );
-                draft.note(Weight::Outage, text);
+                draft.note(Severity::Outage, text);
             }
         }
         if let Some(bytes) = door.quota_backend_bytes {
@@ -101,7 +101,7 @@ impl FromEtcd {
                  at least {}; to keep a lower limit from `margay keyspace alter`, remove that option",
                 rough_size(bytes)
             );
-            draft.note(Weight::Task, text);
+            draft.note(Severity::Task, text);
         }
         if let Some(data) = &self.etcd_data {
             let imported = try_import(console, data)?;
@@ -120,18 +120,18 @@ impl FromEtcd {
 fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
     let (size, needed) = (rough_size(bytes), MEMORY_PER_BYTE * bytes);
     draft.note(
-        Weight::Task,
+        Severity::Task,
         format!("the store will take {size} in Margay, with 240 bytes for each version of a key"),
     );
     if let Some(quota) = quota_bytes.filter(|it| bytes > it / 2) {
         let quota = rough_size(quota);
-        draft.misfits.push(format!(
+        draft.blockers.push(format!(
             "{size} is over half of quota-backend-bytes, {quota}: raise or drop that option"
         ));
     }
     if let Some(limit) = memory::limit_bytes().filter(|it| *it < needed) {
         let (needed, limit) = (rough_size(needed), rough_size(limit));
-        draft.misfits.push(format!(
+        draft.blockers.push(format!(
             "a node with this store needs about {needed} of memory, and this host has {limit}"
         ));
     }
@@ -139,14 +139,14 @@ fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
 
 fn check_own_certificate(draft: &mut Draft, door: &DoorOptions) {
     match (door.admission.certificates(), door.advertised()) {
-        (Err(failure), _) => draft.misfits.push(failure.facts_line()),
+        (Err(failure), _) => draft.blockers.push(failure.facts_line()),
         (Ok(Some(store)), Some(address)) if !store.current().certificate().is_for(&address) => {
-            draft.misfits.push(format!(
+            draft.blockers.push(format!(
                 "cert-file is not for {address}, which clients are told to use"
             ));
         }
         (Ok(Some(_)), _) => draft.note(
-            Weight::Task,
+            Severity::Task,
             "the door takes cert-file; let its user read key-file",
         ),
         (Ok(None), _) => {}
@@ -160,14 +160,14 @@ fn check_client(
 ) -> Result<(), Failure> {
     let name = client.display();
     let Some(authorities) = authorities else {
-        draft.note(Weight::Remark, format!("{name} is not needed"));
+        draft.note(Severity::Remark, format!("{name} is not needed"));
         return Ok(());
     };
     match client_fault(Path::new(authorities), client).map_err(|it| file_failure(&it))? {
         Some(fault) => draft
-            .misfits
+            .blockers
             .push(format!("the door would refuse {name}: it {fault}")),
-        None => draft.note(Weight::Remark, format!("the door takes {name}")),
+        None => draft.note(Severity::Remark, format!("the door takes {name}")),
     }
     Ok(())
 }

@@ -95,7 +95,7 @@ impl ConfigFile {
         let report = Report {
             text: self.text(&draft)?,
             notes: draft.notes(),
-            misfits: draft.misfits,
+            misfits: draft.blockers,
         };
         console.result(&report, |it| it.text.trim_end().to_owned());
         report.notes.iter().for_each(|it| console.note(it));
@@ -114,7 +114,7 @@ impl ConfigFile {
             let reason = "it needs --cluster NAME and --nodes HOST,..";
             return Err(Failure::new(Code::Misused).with("reason", reason));
         };
-        Bootstrap::of(name, &draft.nodes)?.demand_names_of_nodes()?;
+        Bootstrap::of(name, &draft.nodes)?.check_addresses()?;
         draft.require_own_port()?;
         let until = date(margay_tls::unix_seconds() + FOUNDING_SECONDS);
         let founding = [

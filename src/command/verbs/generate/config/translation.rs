@@ -1,6 +1,6 @@
 //! What each setting of etcd becomes here, or why it has no equivalent.
 
-use super::draft::Weight;
+use super::draft::Severity;
 use super::etcd_file::Flags;
 use crate::terminal::argument_value;
 use crate::terminal::shell_word::quoted;
@@ -24,50 +24,50 @@ const FALSE: [&str; 6] = ["false", "f", "0", "no", "n", "off"];
 
 /// What an operator needs to know of the settings that are left out, by the beginnings of their names. The first row
 /// that matches counts.
-const ADVICE: [(&[&str], Weight, &str); 20] = [
+const ADVICE: [(&[&str], Severity, &str); 20] = [
     (
         &["client-crl-file"],
-        Weight::Access,
+        Severity::Access,
         "REVOKED CERTIFICATES GET IN AGAIN, unless users or another authority keep them out",
     ),
     (
         &["client-cert-allowed-", "allowed-"],
-        Weight::Access,
+        Severity::Access,
         "every certificate of the authority gets in, unless users keep it out",
     ),
     (
         &["host-whitelist"],
-        Weight::Access,
+        Severity::Access,
         "a door has no list of host names",
     ),
     (
         &["cipher-suites", "tls-max-version"],
-        Weight::Access,
+        Severity::Access,
         "a door offers its own ciphers, up to TLS 1.3",
     ),
     (
         &["enable-v2", "experimental-enable-v2v3"],
-        Weight::Outage,
+        Severity::Outage,
         "CLIENTS OF API VERSION 2 WILL FAIL, such as Patroni with `etcd:` instead of `etcd3:`",
     ),
     (
         &["listen-client-http-urls"],
-        Weight::Outage,
+        Severity::Outage,
         "nothing listens there; a door serves HTTP at the addresses of etcd.listen",
     ),
     (
         &["cors"],
-        Weight::Outage,
+        Severity::Outage,
         "a door refuses the calls of browsers",
     ),
     (
         &["auth-token"],
-        Weight::Outage,
+        Severity::Outage,
         "there is no JWT, so restart clients that log in only once",
     ),
     (
         &["auto-tls"],
-        Weight::Outage,
+        Severity::Outage,
         "a door needs --cert-file and --key-file",
     ),
     (
@@ -77,55 +77,59 @@ const ADVICE: [(&[&str], Weight, &str); 20] = [
             "trusted-ca-file",
             "client-cert-auth",
         ],
-        Weight::Outage,
+        Severity::Outage,
         "it is unused, because listen-client-urls has no https; check that the file has all settings",
     ),
     (
         &["initial-cluster-state"],
-        Weight::Task,
+        Severity::Task,
         "if etcd has grown, initial-cluster is out of date: give all hosts the same --nodes",
     ),
     (
         &["discovery"],
-        Weight::Task,
+        Severity::Task,
         "give all hosts the same --nodes",
     ),
     (
         &["data-dir"],
-        Weight::Task,
+        Severity::Task,
         "`data` is a directory of its own; import this one with `margay restore --from`",
     ),
     (
         &["wal-dir"],
-        Weight::Task,
+        Severity::Task,
         "before the import, link it to member/wal",
     ),
     (
         &["peer-"],
-        Weight::Task,
+        Severity::Task,
         "nodes need certificates of their own, from `margay certs node`",
     ),
     (
         &["election-timeout"],
-        Weight::Task,
+        Severity::Task,
         "the cluster stores it: margay config set election_timeout",
     ),
     (
         &["heartbeat-interval"],
-        Weight::Remark,
+        Severity::Remark,
         "it follows from the election timeout",
     ),
     (
         &["initial-"],
-        Weight::Remark,
+        Severity::Remark,
         "the settings cluster.* found the cluster",
     ),
     (
         &["listen-peer-urls"],
-        Weight::Remark,
+        Severity::Remark,
         "nodes use the port of `listen`",
     ),
-    (&["name"], Weight::Remark, "a node is known by its address"),
+    (
+        &["name"],
+        Severity::Remark,
+        "a node is known by its address",
+    ),
 ];
 
 /// The settings of one member of etcd, in Margay's words.
@@ -137,7 +141,7 @@ pub(super) struct Translation {
     pub(super) listen: Vec<SocketAddr>,
     /// Of the door.
     pub(super) options: Vec<String>,
-    pub(super) notes: Vec<(Weight, String)>,
+    pub(super) notes: Vec<(Severity, String)>,
 }
 
 impl Translation {
@@ -179,10 +183,10 @@ impl Translation {
             let matches = |beginnings: &[&str]| beginnings.iter().any(|it| name.starts_with(it));
             it.notes
                 .push(match ADVICE.iter().find(|row| matches(row.0)) {
-                    Some((_, weight, advice)) => {
-                        (*weight, format!("{name} has no equivalent; {advice}"))
+                    Some((_, severity, advice)) => {
+                        (*severity, format!("{name} has no equivalent; {advice}"))
                     }
-                    None => (Weight::Remark, format!("{name} has no equivalent")),
+                    None => (Severity::Remark, format!("{name} has no equivalent")),
                 });
         }
         Ok(it)
@@ -260,7 +264,7 @@ impl Translation {
                  further variables, add them to a copy of the file",
                 entry.insert("http://localhost:2379".to_owned())
             );
-            self.notes.push((Weight::Outage, text));
+            self.notes.push((Severity::Outage, text));
         }
         let urls = self.take_urls("listen-client-urls")?;
         let has_tls = urls.iter().any(Url::has_tls);
@@ -291,7 +295,7 @@ impl Translation {
             match url.address().filter(|_| url.has_tls() == has_tls) {
                 Some(address) if addresses.contains(&address) => {}
                 Some(address) => addresses.push(address),
-                None => self.notes.push((Weight::Outage, format!(
+                None => self.notes.push((Severity::Outage, format!(
                     "{name} has no equivalent for {url}, so its clients will fail; here it takes only IP addresses, \
                      and all {} TLS",
                     if has_tls { "with" } else { "without" }
@@ -332,7 +336,7 @@ impl Translation {
             self.options.push("--insecure".to_owned());
             let text =
                 "the door asks its clients for no certificate, because the file asks for none";
-            self.notes.push((Weight::Task, text.to_owned()));
+            self.notes.push((Severity::Task, text.to_owned()));
         }
         Ok(())
     }

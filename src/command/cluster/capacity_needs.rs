@@ -1,0 +1,122 @@
+//! Does it fit? Verbs ask before they bring state to nodes.
+//!
+//! A state needs at least its size in memory and on disk, and often more. So only what cannot fit is refused here.
+//! The nodes guard against the rest themselves.
+
+use super::named_node::node_name;
+
+use super::usage::{FreeCapacity, Usage};
+use crate::terminal::rough_size;
+
+use margay_engine::codes::{Code, Failure};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{Map, Members, Move};
+use std::collections::BTreeMap;
+
+/// The state that each node is to get.
+#[derive(Debug, Default)]
+pub(crate) struct CapacityNeeds(BTreeMap<NodeId, u64>);
+
+impl CapacityNeeds {
+    /// What these moves bring to nodes that lack it.
+    pub(crate) fn of_moves(usage: &Usage, moves: &[Move]) -> Self {
+        let nodes = |it: &Members| -> Vec<NodeId> {
+            it.voters.iter().chain(&it.passive).copied().collect()
+        };
+        let mut needs = Self::default();
+        for it in moves {
+            let before = nodes(&it.before);
+            for node in nodes(&it.after)
+                .into_iter()
+                .filter(|node| !before.contains(node) && !usage.has(*node, it.group))
+            {
+                needs.add(node, usage.group(it.group).map_or(0, |it| it.state_bytes));
+            }
+        }
+        needs
+    }
+
+    /// What these groups would add to their members, if each grew to this size.
+    pub(crate) fn of_growth(
+        usage: &Usage,
+        map: &Map,
+        groups: &[GroupId],
+        state_bytes: u64,
+    ) -> Self {
+        let mut needs = Self::default();
+        for group in groups.iter().filter_map(|it| map.group(*it)) {
+            let growth =
+                state_bytes.saturating_sub(usage.group(group.group).map_or(0, |it| it.state_bytes));
+            group
+                .members
+                .iter()
+                .for_each(|node| needs.add(*node, growth));
+        }
+        needs
+    }
+
+    /// Adds a new group, on the nodes that have most room left.
+    pub(crate) fn add_group(
+        &mut self,
+        usage: &Usage,
+        map: &Map,
+        state_bytes: u64,
+        replicas: usize,
+    ) {
+        let mut nodes: Vec<NodeId> = map.nodes.iter().map(|it| it.node).collect();
+        let left = |node: &NodeId| {
+            let FreeCapacity {
+                memory_bytes,
+                disk_bytes,
+            } = usage.free_capacity(*node);
+            memory_bytes
+                .min(disk_bytes)
+                .saturating_sub(self.0.get(node).copied().unwrap_or(0))
+        };
+        nodes.sort_by_key(|node| std::cmp::Reverse(left(node)));
+        nodes
+            .into_iter()
+            .take(replicas)
+            .for_each(|node| self.add(node, state_bytes));
+    }
+
+    fn add(&mut self, node: NodeId, bytes: u64) {
+        let sum = self.0.entry(node).or_default();
+        *sum = sum.saturating_add(bytes);
+    }
+
+    /// A sentence for each node that lacks the room.
+    pub(crate) fn shortages(&self, usage: &Usage, map: &Map) -> Vec<String> {
+        let shortage = |(node, bytes): (&NodeId, &u64)| {
+            let FreeCapacity {
+                memory_bytes,
+                disk_bytes,
+            } = usage.free_capacity(*node);
+            let (free_bytes, kind) = (memory_bytes, "memory").min((disk_bytes, "disk space"));
+            (*bytes > free_bytes).then(|| {
+                format!(
+                    "{} would need {} more of {kind}, and has room for {}",
+                    node_name(map, *node),
+                    rough_size(*bytes),
+                    rough_size(free_bytes)
+                )
+            })
+        };
+        self.0.iter().filter_map(shortage).collect()
+    }
+
+    /// # Errors
+    /// Names the nodes that lack the room.
+    pub(crate) fn require_capacity(&self, usage: &Usage, map: &Map) -> Result<(), Failure> {
+        let shortages = self.shortages(usage, map);
+        if shortages.is_empty() {
+            return Ok(());
+        }
+        let failure = Failure::new(Code::WouldNotFit);
+        let failure = shortages
+            .iter()
+            .fold(failure, |all, it| all.with("short", it));
+        let remedy = "margay status   shows what uses the room; delete or move some, or add nodes";
+        Err(failure.with("changed", "nothing").remedy(remedy))
+    }
+}

@@ -1,0 +1,115 @@
+//! Makes sure, before a verb begins, that its endpoints belong to one cluster, and to the one that the user expects.
+
+use super::map::read_map;
+use super::operator_failure::endpoint_failure;
+use super::parallel::in_parallel;
+
+use crate::terminal::{Console, Globals, refused};
+use margay_client::operator::{ChoiceError, Deadline, Sighting, ask, choose_cluster, node_info};
+use margay_engine::codes::{Code, Failure};
+use margay_wire::admin::{Formation, KnownNodesRequest, MapNode, NodeInfo};
+use std::time::Duration;
+
+/// How long the address of a member may take to show that another node has it now.
+const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Asks the endpoints for their cluster, and keeps those in `globals` that the verb may ask.
+///
+/// # Errors
+/// They belong to different clusters, or none belongs to that of `--cluster`.
+pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result<(), Failure> {
+    let expected = globals.cluster.clone();
+    let chosen = choose_cluster(&globals.addresses(), expected.as_deref(), globals.timeout());
+    let chosen = chosen.map_err(|error| failure(error, &expected.unwrap_or_default()))?;
+    for stranger in &chosen.strangers {
+        console.note(&format!("passing over {stranger}"));
+    }
+    let given_up = given_up_endpoints(&chosen.members, globals.timeout());
+    for address in &given_up {
+        console.note(&format!("passing over {address}, which a recovery gave up"));
+    }
+    globals.take_choice(chosen, given_up);
+    Ok(())
+}
+
+/// The endpoints of nodes that another endpoint knows to be gone, in a later history than theirs.
+fn given_up_endpoints(endpoints: &[String], timeout: Duration) -> Vec<String> {
+    if endpoints.len() < 2 {
+        return Vec::new();
+    }
+    let deadline = Deadline::after(timeout).share(4);
+    let known = in_parallel(endpoints, |at| {
+        Some((at.clone(), ask(at, &KnownNodesRequest, deadline).ok()?))
+    });
+    let known: Vec<_> = known.into_iter().flatten().collect();
+    let gone = known.iter().filter(|(_, node)| {
+        known.iter().any(|(_, other)| {
+            let row = other.table.row_of(node.incarnation);
+            other.table.revision.history > node.table.revision.history
+                && row.is_some_and(|it| it.is_gone())
+        })
+    });
+    gone.map(|(address, _)| address.clone()).collect()
+}
+
+/// Checks `--cluster` for a node that a verb asks without the endpoints.
+///
+/// # Errors
+/// It belongs to a cluster with another name.
+pub(crate) fn require_expected_cluster(
+    globals: &Globals,
+    address: &str,
+    info: &NodeInfo,
+) -> Result<(), Failure> {
+    match (&globals.cluster, &info.formation) {
+        (Some(expected), Formation::Member { cluster, name, .. }) if name != expected => {
+            Err(Failure::new(Code::WrongCluster)
+                .with("expected", expected)
+                .with("node", format!("{address} of cluster {name} {cluster}"))
+                .with("changed", "nothing")
+                .remedy("correct the addresses, or --cluster or MARGAY_CLUSTER"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The options for a verb that waits for a change. Its endpoints may fail or leave meanwhile, so it may ask the other
+/// members, too.
+///
+/// # Errors
+/// Why no endpoint has answered.
+pub(crate) fn with_members(globals: &Globals) -> Result<Globals, Failure> {
+    let (mut nodes, endpoints) = (read_map(globals)?.nodes, globals.addresses());
+    nodes.retain(|node| !endpoints.contains(&node.address));
+    let address = |node: &MapNode| {
+        let info = node_info(&node.address, IDENTITY_TIMEOUT);
+        let is_other_node = info.is_ok_and(|it| it.incarnation != node.incarnation);
+        (!is_other_node).then(|| node.address.clone())
+    };
+    Ok(globals.with_endpoints(in_parallel(&nodes, address).into_iter().flatten()))
+}
+
+fn failure(error: ChoiceError, expected: &str) -> Failure {
+    let with_nodes = |failure: Failure, seen: &[Sighting]| {
+        seen.iter().fold(failure, |all, it| all.with("node", it))
+    };
+    if let ChoiceError::Unanswered(error) = error {
+        return endpoint_failure(error);
+    }
+    if let ChoiceError::Others(seen) = &error {
+        let failure = Failure::new(Code::WrongCluster).with("expected", expected);
+        return with_nodes(failure, seen)
+            .with("changed", "nothing")
+            .remedy("correct --endpoints or MARGAY_ENDPOINTS, or --cluster or MARGAY_CLUSTER");
+    }
+    let ChoiceError::Several(seen) = &error else {
+        return refused::because(error);
+    };
+    let reason = "the nodes that were named belong to different clusters";
+    let failure = with_nodes(refused::because(reason), seen)
+        .remedy("name nodes of one cluster with --endpoints or MARGAY_ENDPOINTS");
+    match seen.iter().any(|it| it.name != seen[0].name) {
+        true => failure.remedy("or say which one you mean: --cluster NAME"),
+        false => failure,
+    }
+}

@@ -1,0 +1,35 @@
+//! Connections that are kept between requests, for verbs that ask about each of thousands of groups.
+
+use margay_client::operator::{Deadline, Line, OperatorError, Question};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The connections that no thread is using. There are at most as many to a node as threads have asked it at once.
+static IDLE: Mutex<Vec<Line>> = Mutex::new(Vec::new());
+
+/// Asks one node, on an idle connection if there is one. The request must be safe to repeat.
+///
+/// # Errors
+/// See [`OperatorError`].
+pub(crate) fn ask_pooled<Q: Question>(
+    address: &str,
+    question: &Q,
+    deadline: Deadline,
+) -> Result<Q::Answer, OperatorError> {
+    let kept = idle().extract_if(.., |it| it.address() == address).next();
+    let was_kept = kept.is_some();
+    let mut line = kept.unwrap_or_else(|| Line::to(address.to_owned()));
+    let mut answer = line.ask(question, deadline);
+    // The node may have been restarted since the last request.
+    if was_kept
+        && answer.as_ref().is_err_and(|it| it.refusal().is_none())
+        && deadline.left().is_some()
+    {
+        answer = line.ask(question, deadline).or(answer);
+    }
+    idle().push(line);
+    answer
+}
+
+fn idle() -> MutexGuard<'static, Vec<Line>> {
+    IDLE.lock().unwrap_or_else(PoisonError::into_inner)
+}

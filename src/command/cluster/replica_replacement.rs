@@ -1,0 +1,270 @@
+//! Replaces the replica of a group on a node, and waits until the new one votes.
+//!
+//! The group does the work by itself. So whoever waits here may give up at any time, and wait again later.
+
+use super::connection_pool::ask_pooled;
+use super::leader::ask_leader;
+use super::leader_error::LeaderError;
+use super::named_node::node_name;
+use crate::terminal::{Globals, refused};
+use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Failure};
+use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
+use margay_wire::admin::{Intent, Map, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
+use std::time::Duration;
+
+/// The first pause between two looks at the progress. An empty group needs hardly longer.
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(25);
+
+/// The longest pause between two looks.
+const POLL_PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// A group, the node whose replica is replaced, and how to reach them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplaceTarget<'a> {
+    pub(crate) globals: &'a Globals,
+    pub(crate) map: &'a Map,
+    pub(crate) group: GroupId,
+    pub(crate) node: NodeId,
+}
+
+/// How long to wait for a new replica.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplaceTimeouts {
+    /// The end of all waiting.
+    pub(crate) overall: Deadline,
+    /// How long its node may take to create it. Filling it takes as long as its state needs.
+    pub(crate) creation: Duration,
+}
+
+impl ReplaceTarget<'_> {
+    /// What would be done, or how far it is. Changes nothing.
+    ///
+    /// # Errors
+    /// Why the replica cannot be replaced, or why nobody says.
+    pub(crate) fn plan(&self, replica: Option<ReplicaNumber>) -> Result<Replacement, LeaderError> {
+        let (group, node, intent) = (self.group, self.node, Intent::Plan);
+        let leader = self
+            .map
+            .group(group)
+            .and_then(|it| self.map.node(it.leader?.node));
+        // The map is mostly right, and a node has thousands of groups.
+        let request = ReplicaReplace {
+            group,
+            node,
+            replica,
+            intent,
+        };
+        let direct_answer =
+            leader.map(|it| ask_pooled(&it.address, &request, Deadline::after(POLL_PAUSE_MAX)));
+        match direct_answer {
+            Some(Ok(answer)) if !matches!(answer, Replacement::Refused(_)) => Ok(answer),
+            Some(_) | None => self.ask(replica, intent, self.globals.deadline()),
+        }
+    }
+
+    /// Replaces a replica, and waits until the new one votes. Returns its number. `on_progress` gets each new step.
+    ///
+    /// # Errors
+    /// Why it cannot be replaced, or how far it is when the patience is over.
+    pub(crate) fn replace(
+        &self,
+        old: ReplicaNumber,
+        timeouts: ReplaceTimeouts,
+        on_progress: &dyn Fn(&str),
+    ) -> Result<ReplicaNumber, LeaderError> {
+        let (mut last_progress, mut pause) = (String::new(), POLL_PAUSE_MIN);
+        let mut creation = Deadline::after(timeouts.creation);
+        loop {
+            let left = timeouts.overall.left().unwrap_or_default();
+            let poll_deadline =
+                Deadline::after(self.globals.timeout().min(left.max(POLL_PAUSE_MAX)));
+            let replacement = match self.ask(Some(old), Intent::Begin, poll_deadline) {
+                Ok(Replacement::Done { replica }) => return Ok(replica),
+                // The last look has too little time to say anything about the group.
+                Err(LeaderError::Failed(_))
+                    if !last_progress.is_empty() && left < self.globals.timeout() =>
+                {
+                    return Err(self.unfinished(&last_progress));
+                }
+                replacement => replacement?,
+            };
+            let now = format!("group {}   {}", self.group, progress(replacement));
+            if now != last_progress {
+                on_progress(&now);
+                last_progress = now;
+            }
+            if let Replacement::UnderWay { step, .. } = replacement
+                && step != ReplaceStep::Birth
+            {
+                creation = Deadline::after(timeouts.creation);
+            }
+            if creation.left().is_none() || !timeouts.overall.pause(pause) {
+                return Err(self.unfinished(&last_progress));
+            }
+            pause = POLL_PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    /// Asks the leader. A slow write or another change refuses only for a while, so that is waited out.
+    fn ask(
+        &self,
+        replica: Option<ReplicaNumber>,
+        intent: Intent,
+        deadline: Deadline,
+    ) -> Result<Replacement, LeaderError> {
+        let request = ReplicaReplace {
+            group: self.group,
+            node: self.node,
+            replica,
+            intent,
+        };
+        let mut last = None;
+        loop {
+            // A repetition without time for its answer would turn a refusal into an unknown outcome.
+            let time = last.map_or(deadline, |_| self.globals.deadline());
+            let answer = ask_leader(self.globals, self.map, self.group, &request, time);
+            let refusal = match (answer, last) {
+                (Ok(Replacement::Refused(refusal)), _) => refusal,
+                (Err(LeaderError::NotUnderstood), _) => ReplaceRefusal::RulesNeeded(Rules::HEALING),
+                (Err(LeaderError::Failed(it)), Some(refusal))
+                    if it.code() != Code::OutcomeUnknown =>
+                {
+                    refusal
+                }
+                (answer, _) => return answer,
+            };
+            let is_transient = matches!(
+                refusal,
+                ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay
+            );
+            if !is_transient || self.needs_all_voters(refusal) || !deadline.pause(POLL_PAUSE_MAX) {
+                return Err(LeaderError::Failed(self.refused(refusal)));
+            }
+            last = Some(refusal);
+        }
+    }
+
+    /// Is it refused because the group has too few voters to spare one, however well they are?
+    fn needs_all_voters(&self, refusal: ReplaceRefusal) -> bool {
+        let members = self.map.group(self.group).map(|group| group.members.len());
+        matches!(refusal, ReplaceRefusal::QuorumLost { needed, .. } if members == Some(needed.into()))
+    }
+
+    fn unfinished(&self, last_progress: &str) -> LeaderError {
+        let remedy = format!(
+            "the group continues by itself: `margay group show {}` tells how far it is",
+            self.group
+        );
+        let failure = Failure::new(Code::OutcomeUnknown).with("so far", last_progress);
+        LeaderError::Failed(failure.remedy(remedy))
+    }
+
+    fn refused(&self, refusal: ReplaceRefusal) -> Failure {
+        let group = self.group;
+        let failure = refused::group(group).with("node", node_name(self.map, self.node));
+        match refusal {
+            ReplaceRefusal::NoReplica => failure
+                .because("the node has no such replica of this group")
+                .remedy(format!("margay group show {group}   lists the replicas and their nodes")),
+            ReplaceRefusal::QuorumLost { needed, .. } if self.needs_all_voters(refusal) => failure
+                .because(format!("the group needs {needed} voters and has no more, so it would stop"))
+                .remedy("give the keyspace three replicas first: margay keyspace alter NAME --replicas 3")
+                .remedy(format!("if the replica is lost: margay recover plan {group}")),
+            ReplaceRefusal::QuorumLost { others, needed } => failure
+                .because(format!(
+                        "{others} of the other voters answer and are up to date; the group needs {needed}, and \
+                         would stop"
+                    ),
+                )
+                .remedy("bring the other nodes back first: margay health"),
+            ReplaceRefusal::ChangeUnderWay => failure
+                .because("another replica of this group is being replaced")
+                .remedy(format!("wait until that is done: margay group show {group}")),
+            ReplaceRefusal::RulesNeeded(rules) => failure
+                .because(format!("this needs the rules of version {rules}"))
+                .remedy("put them in force: margay upgrade finalize"),
+            ReplaceRefusal::TooManyMembers => {
+                failure.because("the group can have no further replicas")
+            }
+        }
+    }
+}
+
+/// How far it is, on one line.
+fn progress(replacement: Replacement) -> String {
+    match replacement {
+        Replacement::UnderWay {
+            new,
+            step,
+            match_index,
+            commit,
+            ..
+        } => {
+            let how = match step {
+                ReplaceStep::Birth => {
+                    "waiting until its node runs, and the other voters answer".to_owned()
+                }
+                ReplaceStep::Filling => format!("has {match_index} of {commit} entries"),
+                ReplaceStep::Voters => "has the log, and is about to vote".to_owned(),
+            };
+            format!("replica {new}   {how}")
+        }
+        Replacement::Possible { new, .. } => format!("replica {new}   about to be added"),
+        Replacement::Done { replica } => format!("replica {replica}   votes"),
+        Replacement::Refused(_) => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arguments::Arguments;
+    use crate::cluster::samples::{TWO, map};
+    use clap::Parser;
+
+    #[test]
+    fn each_refusal_has_a_reason_and_most_have_a_remedy() {
+        let typed = Arguments::try_parse_from(["margay", "status"]).expect("it makes sense");
+        let place = ReplaceTarget {
+            globals: &typed.globals,
+            map: &map(&[7]),
+            group: GroupId::new(7),
+            node: TWO,
+        };
+        let (others, needed) = (1, 2);
+        for (refusal, words) in [
+            (ReplaceRefusal::NoReplica, "margay group show 7"),
+            (
+                ReplaceRefusal::QuorumLost { others, needed },
+                "needs 2 voters and has no more",
+            ),
+            (
+                ReplaceRefusal::QuorumLost { others, needed: 3 },
+                "needs 3, and would stop",
+            ),
+            (ReplaceRefusal::ChangeUnderWay, "wait"),
+            (ReplaceRefusal::RulesNeeded(Rules::HEALING), "version 4"),
+            (ReplaceRefusal::TooManyMembers, "no further"),
+        ] {
+            let failure = place.refused(refusal);
+            assert!(failure.to_string().contains("node 2 (n2:7400)"));
+            assert_eq!(failure.exit(), margay_engine::codes::Exit::Refused);
+            assert!(failure.to_string().contains(words), "{failure}");
+        }
+    }
+
+    #[test]
+    fn the_progress_says_what_is_missing() {
+        let under_way = |step| Replacement::UnderWay {
+            old: ReplicaNumber::new(3),
+            new: ReplicaNumber::new(4),
+            step,
+            match_index: margay_types::Index::new(5),
+            commit: margay_types::Index::new(9),
+        };
+        let filling = progress(under_way(ReplaceStep::Filling));
+        assert_eq!(filling, "replica 4   has 5 of 9 entries");
+        assert!(progress(under_way(ReplaceStep::Birth)).contains("its node runs"));
+    }
+}

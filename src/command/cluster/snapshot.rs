@@ -1,0 +1,494 @@
+//! Asks all nodes of a cluster in parallel for their state.
+//!
+//! ```text
+//!   any endpoint ──> map ──> each node in the map: its whole state in pages, and its own map
+//!                             └─ or the reason why there is none: the node is down
+//! ```
+//!
+//! A map is as new as the replica of group 0 that it comes from. The newest of all maps is used. An older one may lack
+//! a group that was just created, and then nobody would notice that it has no leader.
+//!
+//! A node that answers only at an endpoint, such as a forwarded port, is asked there.
+//!
+//! A silent node uses up at most half of the remaining time, and does not delay the other nodes.
+
+use super::history_conflicts::{HistoryConflict, compare_histories, history_at};
+use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
+use super::parallel::in_parallel;
+use super::service_state::ask_service_state;
+use super::usage::Usage;
+use crate::terminal::Globals;
+use margay_client::operator::{Deadline, Line, OperatorError, ask, ask_cluster, locate};
+use margay_engine::admin::recovery::newest_table;
+use margay_engine::codes::{Code, Failure};
+use margay_types::{GroupId, NodeId};
+use margay_wire::Refusal;
+use margay_wire::admin::{
+    Formation, KnownNodes, KnownNodesRequest, Map, MapNode, MapRequest, NodeInfoRequest, NodeRow,
+    NodeTable, QuorumsReport, QuorumsRequest, ServiceState, Status, StatusRequest, is_elsewhere,
+};
+use std::collections::BTreeMap;
+
+/// Number of groups in one answer.
+const PAGE_GROUPS: u32 = 1024;
+
+/// The state of a cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterSnapshot {
+    /// The newest map, with the nodes and groups of the cluster.
+    pub(crate) map: Map,
+    /// The state of each node in the map.
+    pub(crate) answers: BTreeMap<NodeId, NodeAnswer>,
+    /// The endpoints of the nodes that do not answer at their own addresses.
+    pub(super) alternate_addresses: BTreeMap<NodeId, String>,
+    /// Endpoints of this cluster that have another history.
+    pub(super) history_conflicts: Vec<HistoryConflict>,
+    /// The links and open changes of the nodes that answer, unless they are too old to tell.
+    pub(super) quorums: BTreeMap<NodeId, QuorumsReport>,
+    /// The settings and the doors of the nodes that answer, unless they are too old to tell.
+    pub(crate) services: BTreeMap<NodeId, ServiceState>,
+    /// The newest table of nodes that one of them has.
+    pub(super) table: Option<NodeTable>,
+}
+
+/// The state of a node.
+#[derive(Clone, Debug)]
+pub(crate) enum NodeAnswer {
+    /// The node answers.
+    Up(Box<Status>),
+    /// The node does not answer, or another one answers at its address. This is the reason.
+    Down(Failure),
+}
+
+impl ClusterSnapshot {
+    /// Asks the nodes that have answered what they use.
+    pub(crate) fn usage(&self) -> Usage {
+        Usage::ask(
+            &self
+                .up()
+                .map(|(it, _)| (it.node, self.contact_address(it)))
+                .collect::<Vec<_>>(),
+        )
+    }
+
+    /// [`Self::of`] with the endpoints and the whole timeout of a verb.
+    pub(crate) fn ask(globals: &Globals) -> Result<Self, Failure> {
+        Self::of(&globals.addresses(), globals.deadline())
+    }
+
+    /// Asks the endpoints for the map, and then each node in it for its state.
+    ///
+    /// # Errors
+    /// Why no endpoint knows the cluster. A node that cannot be reached is not an error, but counts as down.
+    pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
+        let mut snapshot = Self::collect_with(endpoints, deadline, all_pages)?;
+        snapshot.ask_for_quorums(deadline.share(2));
+        snapshot.history_conflicts = snapshot.find_history_conflicts(endpoints, deadline.share(4));
+        Ok(snapshot)
+    }
+
+    /// The same, but asks only for the replicas of one group.
+    ///
+    /// # Errors
+    /// See [`Self::of`].
+    pub(crate) fn of_group(
+        endpoints: &[String],
+        group: GroupId,
+        deadline: Deadline,
+    ) -> Result<Self, Failure> {
+        Self::collect_with(endpoints, deadline, |address, share| {
+            page(address, group, 1, share)
+        })
+    }
+
+    fn collect_with(
+        endpoints: &[String],
+        deadline: Deadline,
+        status: impl Fn(&str, Deadline) -> Result<Status, OperatorError> + Sync,
+    ) -> Result<Self, Failure> {
+        let mut map = ask_cluster(endpoints, &MapRequest, deadline).map_err(endpoint_failure)?;
+        let (mut answers, mut alternate_addresses) = (BTreeMap::new(), BTreeMap::new());
+        loop {
+            let unseen = |node: &&MapNode| !answers.contains_key(&node.node);
+            let nodes: Vec<MapNode> = map.nodes.iter().filter(unseen).cloned().collect();
+            if nodes.is_empty() {
+                break;
+            }
+            let asked_map = map.clone();
+            let mut addresses = locate(endpoints, &map.nodes, deadline);
+            let node_deadline = deadline.share(2);
+            let ask_node = |node: &MapNode| -> Result<_, OperatorError> {
+                let address = &addresses[&node.node];
+                let status = status(address, node_deadline)?;
+                // The node's state is used even without its map.
+                Ok((status, ask(address, &MapRequest, node_deadline).ok()))
+            };
+            for (node, answer) in nodes.iter().zip(in_parallel(&nodes, ask_node)) {
+                let (status, own) = match answer {
+                    Ok((status, own)) => (Ok(status), own),
+                    Err(error) => (Err(error), None),
+                };
+                let found = classify_answer(&map, node, status);
+                let is_up = matches!(found, NodeAnswer::Up(_));
+                if let Some(own) = own.filter(|own| is_up && own.version > map.version) {
+                    map = own;
+                }
+                answers.insert(node.node, found);
+            }
+            addresses.retain(|node, at| asked_map.node(*node).is_some_and(|it| it.address != *at));
+            alternate_addresses = addresses;
+            // A node that was replaced is asked again where it is now.
+            let address = |map: &Map, node| map.node(node).map(|node| node.address.clone());
+            answers.retain(|node, _| address(&asked_map, *node) == address(&map, *node));
+        }
+        let mut snapshot = Self {
+            map,
+            answers,
+            alternate_addresses,
+            history_conflicts: Vec::new(),
+            quorums: BTreeMap::new(),
+            services: BTreeMap::new(),
+            table: None,
+        };
+        snapshot.require_access()?;
+        snapshot.check_incarnations();
+        snapshot.check_alternate_addresses(deadline);
+        Ok(snapshot)
+    }
+
+    /// A node that does not say whom it hears counts as down: nothing may be concluded from its silence.
+    fn ask_for_quorums(&mut self, deadline: Deadline) {
+        let nodes: Vec<(NodeId, String)> = self
+            .up()
+            .map(|(it, _)| (it.node, self.contact_address(it).to_owned()))
+            .collect();
+        let replies = in_parallel(&nodes, |(_, address)| {
+            let mut line = Line::to(address.clone());
+            let known = unless_too_old(line.ask(&KnownNodesRequest, deadline))?;
+            let quorums = unless_too_old(line.ask(&QuorumsRequest, deadline))?;
+            Ok((
+                known,
+                quorums,
+                unless_too_old(ask_service_state(&mut line, deadline))?,
+            ))
+        });
+        let mut tables: Vec<KnownNodes> = Vec::new();
+        for ((node, _), reply) in nodes.iter().zip(replies) {
+            match reply {
+                Ok((known, quorums, services)) => {
+                    self.services.extend(services.map(|it| (*node, it)));
+                    tables.extend(known);
+                    self.quorums.extend(quorums.map(|it| (*node, it)));
+                }
+                Err(error) => drop(
+                    self.answers
+                        .insert(*node, NodeAnswer::Down(endpoint_failure(error))),
+                ),
+            }
+        }
+        self.table = (!tables.is_empty()).then(|| newest_table(&tables));
+    }
+
+    /// Takes what answers at an address for this node, which the map may still have elsewhere.
+    ///
+    /// # Errors
+    /// Why nothing answers there.
+    pub(crate) fn refresh_node_at(
+        &mut self,
+        node: NodeId,
+        address: &str,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        let status = all_pages(address, deadline)
+            .map_err(|error| operator_failure(error, AddressSource::Positional))?;
+        self.answers.insert(node, NodeAnswer::Up(Box::new(status)));
+        Ok(())
+    }
+
+    /// The nodes of the table that are not gone.
+    pub(crate) fn member_rows(&self) -> impl Iterator<Item = &NodeRow> {
+        self.table.iter().flat_map(NodeTable::members)
+    }
+
+    /// Does a node that answers have a live connection to this one?
+    pub(crate) fn is_heard(&self, node: NodeId) -> bool {
+        self.quorums.values().any(|it| it.heard.contains(&node))
+    }
+
+    /// Every certificate may read the map. One without a role must not be told that all nodes are down.
+    fn require_access(&self) -> Result<(), Failure> {
+        let is_up = |it: &NodeAnswer| matches!(it, NodeAnswer::Up(_));
+        if self.answers.values().any(is_up) {
+            return Ok(());
+        }
+        let mut failures = self.map.nodes.iter().filter_map(|it| self.failure(it.node));
+        let denial = failures.find(|it| it.code() == Code::AccessDenied);
+        denial.cloned().map_or(Ok(()), Err)
+    }
+
+    /// Two data directories may have one number: after a replacement, or a recovery that did not know the first. Only
+    /// the newest map says which one counts.
+    fn check_incarnations(&mut self) {
+        for node in &self.map.nodes {
+            let answering = self.status(node.node).map(|it| it.incarnation);
+            if answering.is_some_and(|it| it != node.incarnation) {
+                let reason = "another data directory with its number answers at its address";
+                let failure = Failure::new(Code::DuplicateNode).with("node", &node.address);
+                let failure = failure.with("reason", reason);
+                self.answers.insert(node.node, NodeAnswer::Down(failure));
+            }
+        }
+    }
+
+    /// A node that answers only at an endpoint was started with another `listen`, or its port is forwarded. In the
+    /// second case the addresses of the other nodes may not work from here, either.
+    fn check_alternate_addresses(&mut self, deadline: Deadline) {
+        let mut is_outside = false;
+        for (node, endpoint) in &self.alternate_addresses {
+            let info = ask(endpoint, &NodeInfoRequest, deadline.share(2));
+            let (Some(known), Ok(info)) = (self.map.node(*node), info) else {
+                continue;
+            };
+            if is_elsewhere(&info.address, &known.address) {
+                let failure = other_address(known, &info.address);
+                self.answers.insert(*node, NodeAnswer::Down(failure));
+            } else {
+                is_outside = true;
+            }
+        }
+        let silences = [Code::Unreachable, Code::TimedOut, Code::NameNotResolved];
+        for node in self.map.nodes.iter().filter(|_| is_outside) {
+            let code = self.failure(node.node).map(Failure::code);
+            let is_silent = code.is_some_and(|code| silences.contains(&code));
+            if is_silent && !self.alternate_addresses.contains_key(&node.node) {
+                self.answers
+                    .insert(node.node, NodeAnswer::Down(out_of_reach(node)));
+            }
+        }
+    }
+
+    /// Asks the endpoints that are not in the map.
+    fn find_history_conflicts(
+        &self,
+        endpoints: &[String],
+        deadline: Deadline,
+    ) -> Vec<HistoryConflict> {
+        let (nodes, cluster) = (&self.map.nodes, self.map.cluster);
+        let is_answering = |it: &&MapNode| {
+            self.status(it.node).is_some() || self.alternate_addresses.contains_key(&it.node)
+        };
+        let is_other = |at: &&str| nodes.iter().all(|it| self.contact_address(it) != *at);
+        let others: Vec<&str> = endpoints
+            .iter()
+            .map(String::as_str)
+            .filter(is_other)
+            .collect();
+        let mut members = nodes
+            .iter()
+            .filter(|it| !others.is_empty() && is_answering(it));
+        let Some(own) =
+            members.find_map(|it| history_at(self.contact_address(it), cluster, deadline))
+        else {
+            return Vec::new();
+        };
+        let history_conflicts = in_parallel(&others, |at| {
+            compare_histories(&own, at, &history_at(at, cluster, deadline)?)
+        });
+        history_conflicts.into_iter().flatten().collect()
+    }
+
+    /// Where a node is asked: at its own address, or at the endpoint that leads to it.
+    pub(crate) fn contact_address<'a>(&'a self, node: &'a MapNode) -> &'a str {
+        self.alternate_addresses
+            .get(&node.node)
+            .unwrap_or(&node.address)
+    }
+
+    /// Whether a node may be well although it does not answer, because no forwarded port leads to it.
+    pub(crate) fn is_out_of_reach(&self, node: NodeId) -> bool {
+        self.failure(node).map(Failure::code) == Some(Code::OutOfReach)
+    }
+
+    /// The nodes that answer, with their states.
+    pub(crate) fn up(&self) -> impl Iterator<Item = (&MapNode, &Status)> {
+        let status = |node: &MapNode| self.status(node.node);
+        self.map
+            .nodes
+            .iter()
+            .filter_map(move |node| Some((node, status(node)?)))
+    }
+
+    /// The state of a node; `None` when it does not answer.
+    pub(crate) fn status(&self, node: NodeId) -> Option<&Status> {
+        match self.answers.get(&node)? {
+            NodeAnswer::Up(status) => Some(status),
+            NodeAnswer::Down(_) => None,
+        }
+    }
+
+    /// Why a node does not answer; `None` when it does.
+    pub(crate) fn failure(&self, node: NodeId) -> Option<&Failure> {
+        match self.answers.get(&node)? {
+            NodeAnswer::Up(_) => None,
+            NodeAnswer::Down(failure) => Some(failure),
+        }
+    }
+
+    /// The address of a node, or its id if the map does not contain it.
+    pub(crate) fn address(&self, node: NodeId) -> String {
+        match self.map.node(node) {
+            Some(known) => known.address.clone(),
+            None => format!("node {node}"),
+        }
+    }
+}
+
+/// `None` from a node that does not know the request.
+fn unless_too_old<T>(answer: Result<T, OperatorError>) -> Result<Option<T>, OperatorError> {
+    match answer {
+        Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+fn out_of_reach(node: &MapNode) -> Failure {
+    let reason = "other nodes answer only through forwarded ports, and no endpoint leads to this one: it is down, \
+                  or its port is missing in --endpoints";
+    Failure::new(Code::OutOfReach)
+        .with("node", &node.address)
+        .with("reason", reason)
+}
+
+fn other_address(known: &MapNode, listens: &str) -> Failure {
+    let reason = format!(
+        "the cluster knows it as {}, but it listens on {}; correct its `listen` and restart it, or if it has \
+         moved: margay node move [--all]",
+        known.address, listens
+    );
+    Failure::new(Code::OtherAddress)
+        .with("node", &known.address)
+        .with("reason", reason)
+}
+
+fn classify_answer(map: &Map, node: &MapNode, answer: Result<Status, OperatorError>) -> NodeAnswer {
+    match answer {
+        Ok(status) => match identity_mismatch(map, node, &status) {
+            Some(failure) => NodeAnswer::Down(failure),
+            None => NodeAnswer::Up(Box::new(status)),
+        },
+        Err(error) => NodeAnswer::Down(endpoint_failure(error)),
+    }
+}
+
+/// Why the node that answers at this address is another one; `None` if it is the right one. Its directory may have been
+/// formatted again, or its port may now belong to something else.
+fn identity_mismatch(map: &Map, node: &MapNode, status: &Status) -> Option<Failure> {
+    let failure = |code| Failure::new(code).with("node", &node.address);
+    match &status.formation {
+        Formation::Blank if status.incarnation == node.incarnation => {
+            let reason = "its data directory is blank: its founding or its join is unfinished, or it went back to a \
+                          copy from before that, which must be emptied and formatted again before a replacement";
+            Some(failure(Code::NotFormed).with("reason", reason))
+        }
+        Formation::Blank => Some(failure(Code::NotFormed).with(
+            "reason",
+            "a blank node with another data directory answers at its address",
+        )),
+        Formation::Member { cluster, name, .. } if *cluster != map.cluster => {
+            let reason = format!("a node of cluster {name} {cluster} answers at its address");
+            Some(failure(Code::NodeNotBlank).with("reason", reason))
+        }
+        Formation::Member { node: other, .. } if *other != node.node => {
+            let reason = format!(
+                "node {other} answers at its address; if nodes have moved: margay node move --all"
+            );
+            Some(failure(Code::DuplicateNode).with("reason", reason))
+        }
+        Formation::Member { .. } => None,
+    }
+}
+
+fn all_pages(address: &str, deadline: Deadline) -> Result<Status, OperatorError> {
+    let mut status = page(address, GroupId::SYSTEM, PAGE_GROUPS, deadline)?;
+    while let Some(from_group) = status.more_from {
+        let next = page(address, from_group, PAGE_GROUPS, deadline)?;
+        status.groups.extend(next.groups);
+        // Avoids an endless loop if a node always returns the same page.
+        status.more_from = next.more_from.filter(|more| *more > from_group);
+    }
+    Ok(status)
+}
+
+fn page(
+    address: &str,
+    from_group: GroupId,
+    groups_max: u32,
+    deadline: Deadline,
+) -> Result<Status, OperatorError> {
+    let request = StatusRequest {
+        from_group,
+        groups_max,
+    };
+    ask(address, &request, deadline)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{ONE, TWO, map, snapshot, up};
+    use super::*;
+    use margay_types::{ClusterId, Incarnation};
+
+    fn answering(formation: Formation) -> Option<Failure> {
+        let NodeAnswer::Up(mut status) = up(ONE, Vec::new()) else {
+            unreachable!("it is up")
+        };
+        status.formation = formation;
+        let map = map(&[0]);
+        let node = map.node(ONE).expect("it is in the map");
+        identity_mismatch(&map, node, &status)
+    }
+
+    fn member(cluster: ClusterId, node: NodeId) -> Formation {
+        Formation::Member {
+            cluster,
+            name: "prod".to_owned(),
+            node,
+        }
+    }
+
+    #[test]
+    fn whoever_else_answers_at_the_address_of_a_node_is_not_taken_for_it() {
+        let cluster = map(&[0]).cluster;
+        assert_eq!(answering(member(cluster, ONE)), None);
+        for (formation, code) in [
+            (Formation::Blank, Code::NotFormed),
+            (member(ClusterId::new([9; 16]), ONE), Code::NodeNotBlank),
+            (member(cluster, TWO), Code::DuplicateNode),
+        ] {
+            let failure = answering(formation).expect("it is another one");
+            assert_eq!(failure.code(), code);
+        }
+    }
+
+    #[test]
+    fn another_data_directory_with_the_number_of_a_node_is_not_taken_for_it() {
+        let mut snapshot = snapshot(&[0], up(ONE, Vec::new()), up(TWO, Vec::new()));
+        snapshot.map.nodes[1].incarnation = Incarnation::new([2; 16]);
+        snapshot.check_incarnations();
+        let codes = [ONE, TWO].map(|node| snapshot.failure(node).map(Failure::code));
+        assert_eq!(codes, [None, Some(Code::DuplicateNode)]);
+    }
+
+    #[test]
+    fn a_node_that_does_not_say_whom_it_hears_counts_as_down() {
+        use crate::cluster::samples::{ONE, down, snapshot, up};
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut snapshot = snapshot(&[], up(ONE, Vec::new()), down());
+        snapshot.map.nodes[0].address = silent.local_addr().unwrap().to_string();
+        snapshot.ask_for_quorums(Deadline::after(std::time::Duration::from_millis(50)));
+        assert_eq!(
+            snapshot.failure(ONE).map(Failure::code),
+            Some(Code::TimedOut)
+        );
+    }
+}

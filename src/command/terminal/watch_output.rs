@@ -1,0 +1,126 @@
+//! Output that repeats: drawn anew on a terminal, appended elsewhere, and one object in each line for programs.
+
+use super::console::{Console, Envelope, ErrorReport};
+use super::globals::Output;
+use margay_client::operator::Deadline;
+use margay_engine::codes::Failure;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::tcgetwinsize;
+use serde::Serialize;
+use std::io::{IsTerminal, stdout};
+use std::time::{Duration, SystemTime};
+
+/// The pause between two looks whether anybody reads the output.
+const READER_POLL_PAUSE: Duration = Duration::from_millis(200);
+
+/// Moves to the top of the screen, and clears it. Nothing has to be put back when a signal ends the process.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+/// The output of a verb that looks again and again.
+pub(crate) struct WatchOutput<'a> {
+    console: &'a Console,
+    interval: Duration,
+    redraws: bool,
+}
+
+/// A result or an error, with the time of its round.
+#[derive(Serialize)]
+struct WatchRound<T> {
+    time: String,
+    #[serde(flatten)]
+    seen: Envelope<T>,
+}
+
+impl<'a> WatchOutput<'a> {
+    pub(crate) fn new(console: &'a Console, interval: Duration) -> Self {
+        let is_dumb = std::env::var_os("TERM").is_some_and(|it| it == "dumb");
+        let redraws = console.output() == Output::Table && stdout().is_terminal() && !is_dumb;
+        Self {
+            console,
+            interval,
+            redraws,
+        }
+    }
+
+    /// Prints what a round has seen. A failure takes the place of the result, so that nothing old stays on the screen.
+    ///
+    /// # Errors
+    /// If standard output does not take it.
+    pub(crate) fn show<T: Serialize>(
+        &self,
+        seen: &Result<T, Failure>,
+        text: fn(&T) -> String,
+    ) -> Result<(), Failure> {
+        match seen {
+            Ok(result) => self.print(result, || text(result)),
+            Err(failure) => self.print(ErrorReport::of(failure), || failure.to_string()),
+        }
+        self.console.require_printed()
+    }
+
+    fn print(&self, seen: impl Serialize, text: impl FnOnce() -> String) {
+        #[expect(clippy::disallowed_methods, reason = "it is only shown")]
+        let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+        let seen = Envelope::new(seen);
+        self.console
+            .bare_result(&WatchRound { time, seen }, |round| match self.redraws {
+                true => {
+                    let size = tcgetwinsize(stdout()).map_or((0, 0), |it| (it.ws_row, it.ws_col));
+                    let whole = format!("{}\n{}", round.time, text());
+                    format!("{CLEAR}{}", head(&whole, size.0.into(), size.1.into()))
+                }
+                false => format!("{}\n{}\n", round.time, text()),
+            });
+    }
+
+    /// Waits for the next round. Returns whether anybody would read it.
+    pub(crate) fn pause(&self) -> bool {
+        let deadline = Deadline::after(self.interval);
+        while has_reader() && deadline.left().is_some() {
+            std::thread::sleep(deadline.left().unwrap_or_default().min(READER_POLL_PAUSE));
+        }
+        has_reader()
+    }
+}
+
+/// The first lines of a text, so that none scrolls off a terminal of this size. The cursor takes the last row.
+fn head(text: &str, rows: usize, columns: usize) -> String {
+    let height = |line: &str| line.chars().count().div_ceil(columns).max(1);
+    if rows == 0 || columns == 0 || text.lines().map(height).sum::<usize>() < rows {
+        return text.to_owned();
+    }
+    let (mut shown, mut used) = (String::new(), 0);
+    for line in text.lines() {
+        used += height(line);
+        if used + 2 > rows {
+            break;
+        }
+        shown.extend([line, "\n"]);
+    }
+    let cut = text.lines().count() - shown.lines().count();
+    format!("{shown}... {cut} more lines do not fit")
+}
+
+/// Whether the other end of standard output is still there, so that `watch | head` ends.
+pub(crate) fn has_reader() -> bool {
+    let mut output = [PollFd::from_borrowed_fd(
+        rustix::stdio::stdout(),
+        PollFlags::empty(),
+    )];
+    poll(&mut output, Some(&Timespec::default())) != Ok(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_terminal_shows_the_head_and_says_what_is_cut() {
+        let text = "a\nb\nc\nd";
+        assert_eq!(head(text, 5, 80), text);
+        assert_eq!(head(text, 0, 0), text);
+        assert_eq!(head(text, 4, 80), "a\nb\n... 2 more lines do not fit");
+        let wrapped = format!("{}\nb\nc", "a".repeat(81));
+        assert!(head(&wrapped, 4, 80).ends_with("a\n... 2 more lines do not fit"));
+    }
+}

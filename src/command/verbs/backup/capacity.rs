@@ -1,0 +1,110 @@
+//! Is there room for the checkpoints of all groups at once?
+//!
+//! Every member writes each checkpoint beside the one that it has. One by one, a node needs room for its largest state.
+//! All at once it needs room for their sum, and if that is not there, none of them may get complete.
+
+use super::shards::{GroupsByNode, Reply};
+use crate::terminal::rough_size;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::backup::{CheckpointRoom, HoldAnswer};
+use std::collections::BTreeMap;
+
+/// A checkpoint is given this share more than its estimate, for its framing and for the commands that go on.
+const MARGIN_SHARE: u64 = 4;
+
+/// Why the checkpoints or the pins do not fit, if they do not. A member that is down does not count.
+pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<String> {
+    let capacities: Vec<(&Reply, &CheckpointRoom)> = replies
+        .iter()
+        .filter_map(|reply| match &reply.answer {
+            Ok(HoldAnswer::Room(capacity)) => Some((reply, capacity)),
+            Ok(_) | Err(_) => None,
+        })
+        .collect();
+    // A member that has restarted does not know how much the state has grown since its last checkpoint.
+    let mut sizes: BTreeMap<GroupId, u64> = BTreeMap::new();
+    for (reply, capacity) in &capacities {
+        for (group, bytes) in reply.groups.iter().zip(&capacity.checkpoint_bytes) {
+            let size = sizes.entry(*group).or_default();
+            *size = bytes.saturating_add(bytes / MARGIN_SHARE).max(*size);
+        }
+    }
+    // For each node, what its logs must grow by, and the most that one of them can.
+    let mut disks: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
+    for (Reply { node, groups, .. }, capacity) in capacities {
+        let led = leaders.get(node).map_or(&[][..], Vec::as_slice);
+        let pins = groups
+            .iter()
+            .filter(|it| led.binary_search(it).is_ok())
+            .count();
+        if pins as u64 > capacity.pins_left {
+            let left = capacity.pins_left;
+            return Some(format!(
+                "a shard of node {node} leads {pins} of the groups, and can pin {left}"
+            ));
+        }
+        let bytes = groups
+            .iter()
+            .filter_map(|it| sizes.get(it))
+            .fold(0, |sum, it| it.saturating_add(sum));
+        let growth = bytes.saturating_sub(capacity.log_bytes);
+        let disk = disks.entry(*node).or_default();
+        *disk = (
+            disk.0.saturating_add(growth),
+            disk.1.max(capacity.disk_bytes),
+        );
+        if growth > capacity.disk_bytes {
+            return Some(shortage_text(*node, growth, capacity.disk_bytes));
+        }
+    }
+    let (node, (growth, free)) = disks
+        .into_iter()
+        .find(|(_, (growth, free))| growth > free)?;
+    Some(shortage_text(node, growth, free))
+}
+
+fn shortage_text(node: NodeId, growth: u64, free: u64) -> String {
+    let (growth, free) = (rough_size(growth), rough_size(free));
+    format!("node {node} needs about {growth} more for all checkpoints at once, and has {free}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A shard with one group, and 100 bytes in its log.
+    fn shard(node: u16, group: u32, checkpoint_bytes: u64, disk_bytes: u64) -> Reply {
+        let mut capacity = CheckpointRoom::default();
+        (capacity.checkpoint_bytes, capacity.log_bytes) = (vec![checkpoint_bytes], 100);
+        (capacity.disk_bytes, capacity.pins_left) = (disk_bytes, u64::from(node) - 1);
+        Reply {
+            node: NodeId::new(node),
+            groups: vec![GroupId::new(group)],
+            answer: Ok(HoldAnswer::Room(capacity)),
+        }
+    }
+
+    #[test]
+    fn the_shards_of_a_node_share_its_disk() {
+        let fits = |replies: &[Reply]| shortage(replies, &GroupsByNode::new()).is_none();
+        assert!(fits(&[shard(1, 1, 400, 400), shard(2, 2, 400, 400)]));
+        assert!(!fits(&[shard(1, 1, 400, 400), shard(1, 2, 400, 400)]));
+    }
+
+    #[test]
+    fn a_member_needs_room_for_the_largest_estimate_of_any() {
+        let lacking = shortage(
+            &[shard(1, 1, 0, 50), shard(2, 1, 400, 400)],
+            &GroupsByNode::new(),
+        );
+        assert!(lacking.is_some_and(|it| it.starts_with("node 1 needs")));
+    }
+
+    #[test]
+    fn only_a_leader_needs_a_pin() {
+        let replies = [shard(1, 1, 0, 0), shard(2, 1, 0, 0)];
+        let led_by = |node| GroupsByNode::from([(NodeId::new(node), vec![GroupId::new(1)])]);
+        assert!(shortage(&replies, &led_by(1)).is_some_and(|it| it.contains("can pin 0")));
+        assert_eq!(shortage(&replies, &led_by(2)), None);
+    }
+}

@@ -1,0 +1,255 @@
+//! Brings a new group from nothing to serving. It looks at the members before each step, so it can begin anywhere.
+
+use super::nodes::NodeConnections;
+use super::pacer::{AttemptError, Pacer, SHORT_PAUSE};
+use super::source::Source;
+use margay_client::operator::{Deadline, OperatorError, PAUSE};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::CHECKPOINT_CHUNK_BYTES;
+use margay_types::{GroupId, NodeId};
+use margay_wire::Refusal;
+use margay_wire::admin::backup::{Blob, RestoreAction, RestoreStage, RestoreStep};
+use std::time::Duration;
+use xxhash_rust::xxh3::Xxh3;
+
+/// How often the state of a group is sent in one step. Then the restore ends unfinished.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Members that answer have this long to get a state from each other, beyond the time for its size.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The lowest speed at which they are expected to do that, in bytes per second.
+const REPLICATION_RATE_MIN: u64 = 2 << 20;
+
+/// How far a group is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FillStage {
+    Nothing,
+    /// A member has a part of the state.
+    Begun,
+    /// A member has all of it.
+    Filled,
+    /// A quorum has.
+    Ready,
+    Open,
+}
+
+impl FillStage {
+    fn of(stage: &RestoreStage) -> Self {
+        match stage {
+            RestoreStage::WantsChunk(_) | RestoreStage::Reading | RestoreStage::WantsEntries => {
+                Self::Begun
+            }
+            RestoreStage::Filled => Self::Filled,
+            RestoreStage::Ready => Self::Ready,
+            RestoreStage::Open => Self::Open,
+            RestoreStage::Empty | RestoreStage::Failed(_) | _ => Self::Nothing,
+        }
+    }
+}
+
+/// What the members of a group have said.
+struct MemberPoll {
+    /// The one that is furthest.
+    best: Option<(FillStage, NodeId)>,
+    /// What keeps the group from going on, if anything does.
+    obstacle: Option<String>,
+}
+
+/// One new group, with its state in the backup.
+pub(super) struct GroupRestore<'a, 'b> {
+    pub(super) nodes: &'a mut NodeConnections,
+    pub(super) pacer: &'a mut Pacer<'b>,
+    pub(super) group: GroupId,
+    pub(super) source: &'a Source,
+}
+
+impl GroupRestore<'_, '_> {
+    /// How far the group is, as far as its members answer.
+    pub(super) fn fill_stage(&mut self) -> FillStage {
+        self.ask_members(&[])
+            .best
+            .map_or(FillStage::Nothing, |(fill_stage, _)| fill_stage)
+    }
+
+    /// Does what is missing, and waits, until the group is this far.
+    pub(super) fn advance_to(&mut self, goal: FillStage) -> Result<(), Failure> {
+        let (timeout, bytes) = (self.nodes.globals.timeout(), self.source.plain_bytes());
+        let replication_timeout =
+            timeout + REPLICATION_TIMEOUT + Duration::from_secs(bytes / REPLICATION_RATE_MIN);
+        let (mut stall_deadline, mut replication_deadline) = (
+            Deadline::after(timeout),
+            Deadline::after(replication_timeout),
+        );
+        let (mut tried, mut retry_reason) = (Vec::new(), None);
+        loop {
+            let MemberPoll { best, obstacle } = self.ask_members(&tried);
+            match best {
+                Some((fill_stage, _)) if fill_stage >= goal => return Ok(()),
+                // The next look tells whether it has worked.
+                Some((FillStage::Ready, leader)) => drop(self.ask(leader, RestoreAction::Open)),
+                Some((FillStage::Nothing | FillStage::Begun, _)) if tried.len() == ATTEMPTS_MAX => {
+                    return Err(self.unfinished(retry_reason.or(obstacle)));
+                }
+                Some((FillStage::Nothing | FillStage::Begun, node)) => {
+                    tried.push(node);
+                    retry_reason = match self.send(node) {
+                        Ok(()) => None,
+                        Err(AttemptError::Retry(reason)) => Some(reason),
+                        Err(AttemptError::Fatal(failure)) => return Err(failure),
+                    };
+                    (stall_deadline, replication_deadline) = (
+                        Deadline::after(timeout),
+                        Deadline::after(replication_timeout),
+                    );
+                    continue;
+                }
+                Some((FillStage::Filled | FillStage::Open, _)) | None => {}
+            }
+            if obstacle.is_none() {
+                stall_deadline = Deadline::after(timeout);
+            } else {
+                self.nodes.refresh();
+            }
+            if stall_deadline.left().is_none() || replication_deadline.left().is_none() {
+                return Err(self.unfinished(obstacle));
+            }
+            self.pacer.begin(
+                format!("group {}: waiting until a quorum has its state", self.group),
+                0,
+            );
+            self.pacer.wait(if goal == FillStage::Open {
+                SHORT_PAUSE
+            } else {
+                PAUSE
+            })?;
+        }
+    }
+
+    /// Asks all members. Of those without the state, the best is one that was `tried` least often.
+    fn ask_members(&mut self, tried: &[NodeId]) -> MemberPoll {
+        let mut members = self.nodes.members(self.group);
+        // The member that gets the state leads first, and sends it on. That work should be spread.
+        let (count, group) = (members.len(), self.group.number() as usize);
+        members.rotate_left(group % count.max(1));
+        let (mut stages, mut failed, mut silent) = (Vec::new(), None, None);
+        for node in members {
+            match self.ask(node, RestoreAction::Look) {
+                Ok(stage) => {
+                    if let RestoreStage::Failed(reason) = &stage {
+                        failed = Some(format!("node {node} cannot run its state: {reason}"));
+                    }
+                    stages.push((FillStage::of(&stage), node));
+                }
+                Err(error) => silent = Some(error.to_string()),
+            }
+        }
+        let too_few = (stages.len() <= count / 2).then(|| {
+            let why = silent.as_deref().unwrap_or("the keyspace was deleted");
+            format!("{} of its {count} members answer: {why}", stages.len())
+        });
+        let rank = |(fill_stage, node): &(FillStage, NodeId)| {
+            let tries = tried.iter().filter(|it| *it == node).count();
+            (
+                (*fill_stage).max(FillStage::Begun),
+                std::cmp::Reverse(tries),
+                *fill_stage,
+            )
+        };
+        MemberPoll {
+            best: stages.into_iter().max_by_key(rank),
+            obstacle: too_few.or(failed),
+        }
+    }
+
+    /// Sends a member what it lacks.
+    fn send(&mut self, node: NodeId) -> Result<(), AttemptError> {
+        let (source, outline) = (self.source, &self.source.outline);
+        let (group, bytes) = (self.group, source.state_bytes());
+        let chunks =
+            u32::try_from(bytes.div_ceil(CHECKPOINT_CHUNK_BYTES as u64)).unwrap_or(u32::MAX);
+        self.pacer.begin(
+            format!("group {group} to node {node}"),
+            source.plain_bytes(),
+        );
+        let begin = RestoreAction::Begin {
+            index: outline.index,
+            term: outline.term,
+            chunks,
+            bytes,
+        };
+        let (mut stage, mut number) = (self.step(node, begin)?, 0);
+        let mut hash = Xxh3::new();
+        source.read_state(group, &mut |chunk| {
+            hash.update(&chunk);
+            let bytes = chunk.len();
+            if stage == RestoreStage::WantsChunk(number) {
+                stage = self.step(node, RestoreAction::Chunk(number, Blob::new(chunk)))?;
+                self.pacer.transfer(bytes)?;
+            } else {
+                self.pacer.count(bytes)?;
+            }
+            number += 1;
+            Ok(())
+        })?;
+        source.read_entries(group, &mut |records| {
+            while stage == RestoreStage::Reading {
+                self.pacer.wait(SHORT_PAUSE)?;
+                stage = self.step(node, RestoreAction::Look)?;
+            }
+            let bytes = records.len();
+            stage = self.step(node, RestoreAction::Entries(Blob::new(records)))?;
+            Ok(self.pacer.transfer(bytes)?)
+        })?;
+        self.step(node, RestoreAction::End(hash.digest128()))
+            .map(drop)
+    }
+
+    /// One request, repeated while the member is busy. It is a setback if the member takes no more before the end.
+    fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, AttemptError> {
+        let deadline = self.nodes.globals.deadline();
+        let step = RestoreStep::new(self.group, self.source.hash, action);
+        let is_end = matches!(step.action, RestoreAction::End(_));
+        loop {
+            let reason = match self.nodes.ask(node, &step) {
+                Ok(RestoreStage::Empty) if is_end => {
+                    format!(
+                        "node {node} has dropped what it had got: it may have had other bytes than the backup"
+                    )
+                }
+                Ok(stage) if FillStage::of(&stage) == FillStage::Begun || is_end => {
+                    return Ok(stage);
+                }
+                Ok(RestoreStage::Failed(reason)) => {
+                    format!("node {node} cannot run its state: {reason}")
+                }
+                Ok(_) => format!("node {node} has dropped what it had got"),
+                Err(error)
+                    if error.refusal().is_some_and(Refusal::is_transient)
+                        && deadline.left().is_some() =>
+                {
+                    self.pacer.wait(SHORT_PAUSE)?;
+                    continue;
+                }
+                Err(error) => error.to_string(),
+            };
+            return Err(AttemptError::Retry(reason));
+        }
+    }
+
+    fn ask(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, OperatorError> {
+        self.nodes.ask(
+            node,
+            &RestoreStep::new(self.group, self.source.hash, action),
+        )
+    }
+
+    fn unfinished(&self, reason: Option<String>) -> Failure {
+        let reason = reason.unwrap_or_else(|| {
+            "no quorum has got its state in time: see `margay health`".to_owned()
+        });
+        Failure::new(Code::RestoreUnfinished)
+            .with("group", self.group)
+            .with("reason", reason)
+    }
+}

@@ -1,0 +1,401 @@
+//! Saves one group of a running cluster: a leader has pinned a checkpoint, or does so now, and sends it in pieces.
+
+use super::manifest::SavedGroup;
+use super::nodes::{NodeConnections, is_deleted};
+use super::pacer::{AttemptError, Pacer, SHORT_PAUSE};
+use super::target::{GroupFiles, Target};
+use crate::cluster::endpoint_failure;
+use crate::terminal::Globals;
+use margay_client::operator::{Deadline, OperatorError, PAUSE, Question};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::record;
+use margay_machine::CommandView;
+use margay_types::{GroupId, Index, NodeId, OperationId};
+use margay_wire::Refusal;
+use margay_wire::admin::Keyspace;
+use margay_wire::admin::backup::{
+    BackupAction, BackupAnswer, BackupStep, Blob, HoldAction, HoldAnswer, HoldStage, HoldStep,
+    PinnedState,
+};
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+use xxhash_rust::xxh3::Xxh3;
+
+/// How often a group is begun, and how often all groups are for one moment.
+pub(super) const ATTEMPTS_MAX: usize = 5;
+
+/// How many checkpoints a group may begin before one is pinned. A node without space begins one after the other.
+const CHECKPOINTS_MAX: usize = 5;
+
+/// How often a request is repeated after its connection was lost. The pin may still be there.
+const RECONNECTS_MAX: usize = 3;
+
+/// How long a checkpoint may stand still, at least. It may wait for the encoder, which another group has.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) const DELETED: &str = "it was deleted meanwhile";
+
+pub(super) fn require_not_deleted(
+    globals: &Globals,
+    keyspace: &Keyspace,
+) -> Result<(), AttemptError> {
+    match is_deleted(globals, keyspace) {
+        true => Err(AttemptError::Retry(DELETED.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// What a leader has said about the checkpoints that it writes.
+#[derive(Default)]
+struct CheckpointProgress {
+    begun: usize,
+    /// The bytes of the one that is being written.
+    written: Option<u64>,
+}
+
+impl CheckpointProgress {
+    /// Takes the bytes in the latest answer. Returns how long to wait from now on, if there is progress.
+    fn follow(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
+        let before = std::mem::replace(&mut self.written, written);
+        let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
+        self.begun += usize::from(is_new);
+        (written != before).then(|| written.map_or(timeout, |_| timeout.max(STALL_TIMEOUT)))
+    }
+}
+
+/// One group on its way into the backup.
+pub(super) struct GroupSaver<'a, 'b> {
+    pub(super) nodes: &'a mut NodeConnections,
+    pub(super) pacer: &'a mut Pacer<'b>,
+    /// `None` for group 0.
+    pub(super) keyspace: Option<&'a Keyspace>,
+    pub(super) group: GroupId,
+    pub(super) run: u64,
+}
+
+impl GroupSaver<'_, '_> {
+    /// Saves it at a moment of its own. [`AttemptError::Retry`] says why there is nothing to save: its keyspace is
+    /// gone, or has no state yet.
+    pub(super) fn save(&mut self, target: &Target) -> Result<SavedGroup, AttemptError> {
+        let mut attempts = 0;
+        loop {
+            let (node, chunks, bytes) = self.pin()?;
+            let files = self
+                .wait_for_pinned_state(node)
+                .and_then(|state| match state {
+                    Some(state) => self.copy_checked(node, &state, target),
+                    None => self
+                        .copy(node, (chunks, bytes), target)
+                        .map(|(files, _)| files),
+                });
+            self.release(node);
+            attempts += 1;
+            match files {
+                Ok(files) => return Ok(target.end_group(files, self.pacer)?),
+                Err(AttemptError::Fatal(failure)) => return Err(AttemptError::Fatal(failure)),
+                Err(AttemptError::Retry(reason)) if attempts == ATTEMPTS_MAX => {
+                    return Err(self.give_up(&reason));
+                }
+                Err(AttemptError::Retry(reason)) => self
+                    .pacer
+                    .note(&format!("group {} begins again: {reason}", self.group)),
+            }
+        }
+    }
+
+    /// Saves the checkpoint at `index`, which that node has pinned for this run. [`AttemptError::Retry`] says why it is
+    /// lost.
+    pub(super) fn save_pinned(
+        &mut self,
+        (node, index): (NodeId, Index),
+        target: &Target,
+    ) -> Result<SavedGroup, AttemptError> {
+        self.pacer
+            .begin(format!("{}: waiting for its checkpoint", self.title()), 0);
+        let state = self
+            .wait_for_pinned_state(node)?
+            .filter(|it| it.index == index);
+        let state = state
+            .ok_or_else(|| AttemptError::Retry(format!("node {node} has another checkpoint")))?;
+        let files = self.copy_checked(node, &state, target)?;
+        self.release(node);
+        Ok(target.end_group(files, self.pacer)?)
+    }
+
+    /// Otherwise the pin ends by itself.
+    pub(super) fn release(&mut self, node: NodeId) {
+        let _ = self.ask(node, BackupAction::Release);
+    }
+
+    /// Waits until the pin can be read, and returns what the node knows of its state. Older nodes tell nothing.
+    fn wait_for_pinned_state(&mut self, node: NodeId) -> Result<Option<PinnedState>, AttemptError> {
+        let poll = HoldStep::new(self.run, HoldAction::Look, vec![self.group]);
+        let timeout = self.nodes.globals.timeout().max(STALL_TIMEOUT);
+        let (mut deadline, mut written) = (Deadline::after(timeout), None);
+        while deadline.left().is_some() {
+            let stage = match self.ask_with_retries(node, &poll)? {
+                Ok(HoldAnswer::Stages(stages)) => stages.into_iter().next(),
+                Ok(_) => None,
+                Err(error) if error.refusal() == Some(&Refusal::BadRequest) => return Ok(None),
+                Err(error) => return Err(AttemptError::Retry(error.to_string())),
+            };
+            match stage {
+                Some(HoldStage::Pinned(state)) => return Ok(Some(*state)),
+                Some(HoldStage::Writing { progress })
+                    if written.replace(progress) != Some(progress) =>
+                {
+                    deadline = Deadline::after(timeout);
+                }
+                Some(HoldStage::Writing { .. }) => {}
+                Some(HoldStage::Lost(reason)) => return Err(AttemptError::Retry(reason)),
+                _ => {
+                    return Err(AttemptError::Retry(format!(
+                        "node {node} has the group no more"
+                    )));
+                }
+            }
+            self.pacer.wait(SHORT_PAUSE)?;
+        }
+        Err(AttemptError::Retry(format!(
+            "the checkpoint of node {node} makes no progress"
+        )))
+    }
+
+    /// Copies a state, and compares what has arrived with what the node has encoded.
+    fn copy_checked(
+        &mut self,
+        node: NodeId,
+        state: &PinnedState,
+        target: &Target,
+    ) -> Result<GroupFiles, AttemptError> {
+        let bytes = state.bytes.saturating_add(state.kept_bytes);
+        let (mut files, arrived) = self.copy(node, (state.chunks, bytes), target)?;
+        if arrived != (state.bytes, state.hash) {
+            return Err(AttemptError::Retry(format!(
+                "the state that has arrived is not the one that node {node} has encoded"
+            )));
+        }
+        (files.state_hash, files.history) = (Some(state.hash), Some(state.history.clone()));
+        Ok(files)
+    }
+
+    /// Begins a run: finds the leader, and waits for its checkpoint. Returns the node, the number of chunks, and the
+    /// size. [`AttemptError::Retry`] is as for [`Self::save`].
+    pub(super) fn pin(&mut self) -> Result<(NodeId, u32, u64), AttemptError> {
+        self.run = RandomState::new().hash_one(self.group);
+        let title = self.title();
+        self.pacer
+            .begin(format!("{title}: waiting for a checkpoint"), 0);
+        let timeout = self.nodes.globals.timeout();
+        let (mut deadline, mut reason) = (Deadline::after(timeout), None);
+        let mut members = self.nodes.members(self.group).into_iter().peekable();
+        let (mut checkpoints, mut empty) = (CheckpointProgress::default(), BTreeSet::new());
+        while deadline.left().is_some() {
+            let Some(node) = members.peek().copied() else {
+                self.pacer.wait(PAUSE)?;
+                self.nodes.refresh();
+                members = self.nodes.members(self.group).into_iter().peekable();
+                empty.clear();
+                if members.peek().is_none() {
+                    self.require_not_deleted()?;
+                }
+                continue;
+            };
+            let answer = self.ask(node, BackupAction::Pin);
+            let written = if let Ok(BackupAnswer::Writing { bytes }) = &answer {
+                Some(*bytes)
+            } else {
+                None
+            };
+            deadline = checkpoints
+                .follow(written, timeout)
+                .map_or(deadline, Deadline::after);
+            match answer {
+                _ if checkpoints.begun > CHECKPOINTS_MAX => {
+                    return Err(self.give_up(&format!("node {node} cannot finish a checkpoint")));
+                }
+                Ok(BackupAnswer::Pinned { chunks, bytes }) => return Ok((node, chunks, bytes)),
+                Ok(BackupAnswer::Writing { .. }) => {
+                    reason = Some(format!("the checkpoint of node {node} makes no progress"));
+                }
+                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::SHORT_OF_SPACE => {
+                    return Err(self.give_up(&format!("node {node} is {why} for a checkpoint")));
+                }
+                Err(error) if error.refusal() == Some(&Refusal::DENIED) => {
+                    return Err(AttemptError::Fatal(
+                        endpoint_failure(error).remedy("a backup needs the role backup on '*'"),
+                    ));
+                }
+                // One member without a state may only be behind the others.
+                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::BEING_RESTORED => {
+                    empty.insert(node);
+                    if 2 * empty.len() > self.nodes.members(self.group).len() {
+                        return Err(AttemptError::Retry(why));
+                    }
+                    members.next();
+                }
+                Err(error) if matches!(error.refusal(), Some(Refusal::NotReady { .. })) => {
+                    reason = Some(format!(
+                        "its leader, node {node}, has taken no checkpoint in time"
+                    ));
+                }
+                Err(error) if matches!(error.refusal(), Some(Refusal::NotLeader { .. })) => {
+                    _ = members.next()
+                }
+                other => {
+                    reason = Some(unexpected_answer_text(other));
+                    members.next();
+                }
+            }
+            self.pacer.wait(SHORT_PAUSE)?;
+        }
+        Err(self.give_up(reason.as_deref().unwrap_or("it has no leader")))
+    }
+
+    /// Also returns the size and the hash of the state.
+    fn copy(
+        &mut self,
+        node: NodeId,
+        (chunks, bytes): (u32, u64),
+        target: &Target,
+    ) -> Result<(GroupFiles, (u64, u128)), AttemptError> {
+        self.pacer.begin(self.title(), bytes);
+        let mut files = target.begin_group(self.group)?;
+        let (mut state_bytes, mut hash) = (0, Xxh3::new());
+        for number in 0..chunks {
+            let piece = self.piece(node, BackupAction::Chunk(number))?;
+            state_bytes += piece.bytes().len() as u64;
+            hash.update(piece.bytes());
+            files.state.write(piece.bytes())?;
+        }
+        let (mut operation, mut index) = (OperationId::new(0), Index::ZERO);
+        loop {
+            let piece = self.piece(node, BackupAction::Entries(operation, index))?;
+            let Some(last) = record::records(piece.bytes()).last() else {
+                return Ok((files, (state_bytes, hash.digest128())));
+            };
+            let last = last.ok().and_then(|it| {
+                Some((
+                    CommandView::decode(it.payload()).ok()?.operation,
+                    it.index(),
+                ))
+            });
+            (operation, index) =
+                last.ok_or_else(|| AttemptError::Retry("a kept entry is damaged".to_owned()))?;
+            files.kept.write(piece.bytes())?;
+        }
+    }
+
+    fn piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, AttemptError> {
+        match self.ask_with_retries(node, &BackupStep::new(self.group, self.run, action))? {
+            Ok(BackupAnswer::Piece(piece)) => {
+                self.pacer.transfer(piece.bytes().len())?;
+                Ok(piece)
+            }
+            other => Err(AttemptError::Retry(unexpected_answer_text(other))),
+        }
+    }
+
+    /// Asks again while the node is busy, and a few times if the connection is lost.
+    fn ask_with_retries<Q: Question>(
+        &mut self,
+        node: NodeId,
+        question: &Q,
+    ) -> Result<Result<Q::Answer, OperatorError>, Failure> {
+        let (deadline, mut reconnects) = (self.nodes.globals.deadline(), 0);
+        loop {
+            match self.nodes.ask(node, question) {
+                Err(OperatorError::NotReached { .. }) if reconnects < RECONNECTS_MAX => {
+                    reconnects += 1
+                }
+                Err(error)
+                    if error.refusal().is_some_and(Refusal::is_transient)
+                        && deadline.left().is_some() => {}
+                answer => return Ok(answer),
+            }
+            self.pacer.wait(SHORT_PAUSE)?;
+        }
+    }
+
+    fn ask(&mut self, node: NodeId, action: BackupAction) -> Result<BackupAnswer, OperatorError> {
+        self.nodes
+            .ask(node, &BackupStep::new(self.group, self.run, action))
+    }
+
+    fn title(&self) -> String {
+        let keyspace = self
+            .keyspace
+            .map_or("the list of keyspaces", |it| it.name.as_str());
+        format!("{keyspace}, group {}", self.group)
+    }
+
+    fn require_not_deleted(&self) -> Result<(), AttemptError> {
+        self.keyspace
+            .map_or(Ok(()), |it| require_not_deleted(&self.nodes.globals, it))
+    }
+
+    /// The group cannot be saved. That ends the backup, unless its keyspace is gone.
+    fn give_up(&self, reason: &str) -> AttemptError {
+        self.require_not_deleted()
+            .err()
+            .unwrap_or_else(|| AttemptError::Fatal(self.not_taken(reason)))
+    }
+
+    pub(super) fn not_taken(&self, reason: &str) -> Failure {
+        let mut failure = Failure::new(Code::BackupNotTaken)
+            .remedy("margay health   shows what the group waits for; then repeat the command,");
+        if let Some(keyspace) = self.keyspace {
+            failure = failure
+                .with("keyspace", &keyspace.name)
+                .remedy("or name the other keyspaces with --keyspace,");
+        }
+        failure
+            .with("group", self.group)
+            .with("reason", reason)
+            .remedy("or stop a node that has the group, and save its files with --data")
+    }
+}
+
+/// Why an answer is not the one that was asked for.
+fn unexpected_answer_text(answer: Result<BackupAnswer, OperatorError>) -> String {
+    match answer {
+        Ok(BackupAnswer::Ended(reason)) => reason,
+        Ok(_) => "a node has answered another question".to_owned(),
+        Err(OperatorError::Refused {
+            address,
+            refusal: Refusal::BadRequest,
+        }) => {
+            format!(
+                "{address} runs a version without backups: upgrade it, or stop it and use --data"
+            )
+        }
+        Err(error) => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_checkpoint_that_moves_is_given_more_time() {
+        let (mut checkpoints, timeout) = (CheckpointProgress::default(), Duration::from_secs(1));
+        let answers = [
+            None,
+            Some(0),
+            Some(0),
+            Some(9),
+            Some(9),
+            Some(0),
+            None,
+            None,
+        ];
+        let long = Some(STALL_TIMEOUT);
+        assert_eq!(
+            answers.map(|it| checkpoints.follow(it, timeout)),
+            [None, long, None, long, None, long, Some(timeout), None]
+        );
+        assert_eq!(checkpoints.begun, 2);
+    }
+}

@@ -1,0 +1,65 @@
+//! What `check host` and `check disk` look at: this host, as a node with the given settings would use it.
+
+use crate::local::capacity::ShardPlan;
+use crate::local::data_directory::{failed, has_manifest};
+use crate::local::identity::{self, fixed_shard_count};
+use margay_engine::codes::Failure;
+use margay_node::config::{Config, DirectIo, Driver, Fact, Layers, Profile};
+use margay_node::runtime::host::inspection::{HostRoot, InspectedHost};
+use margay_node::runtime::{HostCores, ShardPlacement};
+use std::io::{self, ErrorKind};
+use std::path::{self, Path, PathBuf};
+
+/// This host, with the shards placed as by a start. Nothing is probed yet.
+pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
+    let node = data
+        .filter(|data| has_manifest(data))
+        .map(identity::read)
+        .transpose()?;
+    let cores = HostCores::detect();
+    let ShardPlan {
+        shards, shortage, ..
+    } = ShardPlan::new(config, &cores, node.as_ref().and_then(fixed_shard_count))
+        .map_err(|error| error.failure(&config.cores))?;
+    let pinned = shards.iter().map(|shard| match shard {
+        ShardPlacement::Core(core) => Some(*core),
+        ShardPlacement::Anywhere => None,
+    });
+    let directory = data.map(|data| nearest_folder(data).map_err(|error| failed(data, &error)));
+    let required = [
+        (config.driver == Driver::Uring).then_some(Fact::IoUring),
+        (config.direct_io == DirectIo::On).then_some(Fact::DirectIo),
+    ];
+    Ok(InspectedHost {
+        root: HostRoot::real(),
+        cores: pinned.collect::<Option<_>>().unwrap_or(cores.allowed),
+        shard_count: shards.len(),
+        port: config.listen.port(),
+        directory: directory.transpose()?,
+        ring: None,
+        disk_probe: None,
+        log_space: data.map(|_| shortage.map_or(Ok(()), |it| Err(it.reason))),
+        reserved_descriptors: config.http_descriptors(),
+        required: required.into_iter().flatten().collect(),
+    })
+}
+
+/// The profile that was given, or else the one with what every node needs.
+pub(super) fn profile(layers: &mut Layers) -> &Profile {
+    if layers.profile().is_none() {
+        layers.add_profile(Profile::BASE);
+    }
+    layers.profile().expect("one was added")
+}
+
+/// The directory, or the folder in which `format` would create it: a host is checked before it has a node.
+fn nearest_folder(data: &Path) -> io::Result<PathBuf> {
+    for folder in path::absolute(data)?.ancestors() {
+        match folder.canonicalize() {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Ok(found) if !found.is_dir() => return Err(ErrorKind::NotADirectory.into()),
+            found => return found,
+        }
+    }
+    Err(ErrorKind::NotFound.into())
+}

@@ -1,0 +1,31 @@
+//! Finds the data directory for `inspect`.
+
+use super::data_directory::DataDirectory;
+use crate::local::settings;
+use crate::terminal::{Console, Globals};
+use clap::Args;
+use margay_engine::codes::Failure;
+
+/// Where to look.
+#[derive(Args, Debug)]
+pub(super) struct DataOption {
+    /// Data directory of the node, or a copy of it
+    #[arg(long, value_name = "DIR")]
+    data: Option<String>,
+}
+
+impl DataOption {
+    /// Opens the directory from the option, the environment or the configuration.
+    pub(super) fn open(
+        &self,
+        console: &Console,
+        globals: &Globals,
+    ) -> Result<DataDirectory, Failure> {
+        let mut layers = settings::base_layers(globals, None);
+        if let Some(data) = &self.data {
+            layers.add_flag("data", data.clone(), "--data");
+        }
+        let path = settings::resolve(console, &layers)?.data;
+        DataDirectory::open(path, console)
+    }
+}

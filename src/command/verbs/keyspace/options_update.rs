@@ -1,0 +1,219 @@
+//! Changes the options of a keyspace, group by group. It looks before each step, so it can be repeated.
+
+use super::options;
+use crate::cluster::keyspaces::named;
+use crate::cluster::{
+    CapacityNeeds, LeaderError, Usage, ask_leader, attempts, in_parallel, read_map,
+};
+use crate::terminal::{Console, Globals, refused};
+use margay_engine::codes::{Code, Failure};
+use margay_json::Catalog;
+use margay_machine::Registry;
+use margay_types::{GroupId, Rules};
+use margay_wire::admin::{
+    GroupOptions, Keyspace, KeyspaceCreate, Map, OptionsChange, OptionsRequest,
+};
+use std::ffi::OsString;
+use std::time::Duration;
+
+const GROUPS_AT_ONCE: usize = 32;
+/// The pause between two looks at whether the entry is applied.
+const POLL_PAUSE: Duration = Duration::from_millis(20);
+
+/// The options that an operator wants for a keyspace.
+pub(super) struct OptionsUpdate<'a> {
+    pub(super) console: &'a Console,
+    pub(super) globals: &'a Globals,
+    pub(super) catalog: &'a Catalog,
+    pub(super) map: &'a Map,
+    pub(super) keyspace: &'a Keyspace,
+    pub(super) typed: &'a [OsString],
+}
+
+impl OptionsUpdate<'_> {
+    /// Returns the number of groups that had other options. No group changes unless all would.
+    ///
+    /// # Errors
+    /// If the options are not those of the machine, the machine refuses them, or a group does not answer.
+    pub(super) fn run(&self, is_plan: bool) -> Result<usize, Failure> {
+        let (globals, map, groups) = (self.globals, self.map, &self.keyspace.groups);
+        let in_force = for_each(groups, |group| ask(globals, map, *group, None))?;
+        let mut changes: Vec<(GroupId, OptionsChange)> = Vec::new();
+        for (group, from) in groups.iter().zip(in_force) {
+            let same = changes.iter().find(|(_, it)| it.from == from);
+            let to = match same {
+                Some((_, it)) => it.to.clone(),
+                None => self.encode(&from)?,
+            };
+            changes.push((*group, OptionsChange::new(from, to, true)));
+        }
+        changes.retain(|(_, it)| it.to != it.from.bytes);
+        for_each(&changes, |(group, change)| {
+            ask(globals, map, *group, Some(change.clone()))
+        })?;
+        if let Some((_, change)) = changes.first() {
+            note_capacity_shortage(self.console, map, self.keyspace, &change.to);
+        }
+        if !is_plan {
+            for_each(&changes, |(group, change)| {
+                carry_out(globals, map, *group, change)
+            })
+            .map_err(|it| {
+                it.remedy("repeat the command: some groups may have the new options already")
+            })?;
+        }
+        Ok(changes.len())
+    }
+
+    fn encode(&self, from: &GroupOptions) -> Result<Vec<u8>, Failure> {
+        let encoded = options::read(
+            self.catalog,
+            &self.keyspace.machine,
+            &from.bytes,
+            self.typed,
+        )?;
+        encoded.check(self.console, from.version)?;
+        Ok(encoded.bytes)
+    }
+}
+
+/// Checks options before there is a keyspace that could get them.
+///
+/// # Errors
+/// If they are not those of the machine, or it would not change to them.
+pub(crate) fn check_options(
+    catalog: &Catalog,
+    machines: &Registry,
+    request: &KeyspaceCreate,
+    typed: &[OsString],
+) -> Result<(), Failure> {
+    let (machine, old) = (&request.machine, &request.options);
+    let new = options::read(catalog, machine, old, typed)?.bytes;
+    if typed.is_empty() || new == *old {
+        return Ok(());
+    }
+    let reason = machines.against_altering(machine, request.machine_version, old, &new);
+    reason.map_or(Ok(()), |it| Err(refused::because(it)))
+}
+
+/// Gives a keyspace other options. Returns the number of groups that had others.
+///
+/// # Errors
+/// As for `keyspace alter`.
+pub(crate) fn alter_options(
+    console: &Console,
+    globals: &Globals,
+    catalog: &Catalog,
+    name: &str,
+    typed: &[OsString],
+) -> Result<usize, Failure> {
+    let map = &read_map(globals)?;
+    let keyspace = named(&map.keyspaces, name)?;
+    OptionsUpdate {
+        console,
+        globals,
+        catalog,
+        map,
+        keyspace,
+        typed,
+    }
+    .run(false)
+}
+
+/// Gives a restored keyspace other options. Its states have brought those of their backup.
+///
+/// # Errors
+/// As for `keyspace alter`.
+pub(crate) fn alter_restored(
+    console: &Console,
+    globals: &Globals,
+    catalog: &Catalog,
+    name: &str,
+    typed: &[OsString],
+) -> Result<(), Failure> {
+    let altered = alter_options(console, globals, catalog, name, typed);
+    let remedy = format!("for its options: margay keyspace alter {name} --options ..");
+    altered.map(drop).map_err(|it| {
+        it.with("done", "the keyspace is restored, and serves")
+            .remedy(remedy)
+    })
+}
+
+/// Says so if the nodes would be full before the keyspace is. A limit is no reservation, so that is not refused.
+pub(super) fn note_capacity_shortage(
+    console: &Console,
+    map: &Map,
+    keyspace: &Keyspace,
+    options: &[u8],
+) {
+    let Some(limit_bytes) = options::limit_bytes(&keyspace.machine, options) else {
+        return;
+    };
+    // Keys may all be in the first group.
+    let (usage, first) = (
+        Usage::of_map(map),
+        &keyspace.groups[..keyspace.groups.len().min(1)],
+    );
+    if let Some(shortage) = CapacityNeeds::of_growth(&usage, map, first, limit_bytes)
+        .shortages(&usage, map)
+        .first()
+    {
+        console.note(&format!(
+            "note: to reach the limit of the keyspace, {shortage}; writes are refused then"
+        ));
+    }
+}
+
+/// The options in force in a group, or the refusal of a change.
+pub(super) fn ask(
+    globals: &Globals,
+    map: &Map,
+    group: GroupId,
+    change: Option<OptionsChange>,
+) -> Result<GroupOptions, Failure> {
+    let request = OptionsRequest::new(group, change);
+    match ask_leader(globals, map, group, &request, globals.deadline()) {
+        Ok(answer) => answer.map_err(|reason| {
+            refused::group(group)
+                .because(reason)
+                .with("changed", "nothing")
+        }),
+        Err(LeaderError::NotUnderstood) => Err(refused::because(format!(
+            "options can change from rules {} on",
+            Rules::TRUST
+        ))
+        .remedy("run the new version on all nodes, then: margay upgrade finalize")),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn carry_out(
+    globals: &Globals,
+    map: &Map,
+    group: GroupId,
+    plan: &OptionsChange,
+) -> Result<(), Failure> {
+    let change = OptionsChange::new(plan.from.clone(), plan.to.clone(), false);
+    for () in attempts(globals.deadline(), POLL_PAUSE) {
+        match ask(globals, map, group, Some(change.clone()))? {
+            now if now.bytes == change.to => return Ok(()),
+            now if now != change.from => {
+                return Err(refused::group(group)
+                    .because("its options or its version have changed meanwhile"));
+            }
+            _ => {}
+        }
+    }
+    Err(Failure::new(Code::OutcomeUnknown)
+        .with("group", group)
+        .with("reason", "the new options are not in force yet"))
+}
+
+fn for_each<N: Sync, T: Send>(
+    all: &[N],
+    work: impl Fn(&N) -> Result<T, Failure> + Sync,
+) -> Result<Vec<T>, Failure> {
+    all.chunks(GROUPS_AT_ONCE)
+        .flat_map(|some| in_parallel(some, &work))
+        .collect()
+}

@@ -1,0 +1,337 @@
+//! What the verbs do in a keyspace with the machine `kv`. The version of a key is the revision of its last put.
+
+use crate::cluster::keyspaces;
+use crate::terminal::refused;
+use margay_client::sync::{Client, Events, Session};
+use margay_client::{Answered, ClientError, QueryLevel, Refusal};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::COMMAND_BYTES_MAX;
+use margay_machine::{COMMAND_HEADER_BYTES, Command, Decode, Encode, Query};
+use margay_resources::kv::{
+    As, At, Caller, Committed, Compact, Compare, Field, Grant, Keys, Kv, Listen, Moved, Overview,
+    Pair, Position, Put, Range, Refused, Relation, Revoke, Stage, Staged, Standing, Status, Step,
+    Transaction, Txn, Upload, Uploaded, Value,
+};
+use std::cell::OnceCell;
+use std::time::Duration;
+
+/// The group of a keyspace with the machine `kv`. Each call has the whole timeout.
+#[derive(Clone)]
+pub(super) struct KvGroup {
+    pub(super) client: Client,
+    pub(super) session: Session<Kv>,
+    pub(super) endpoints: Vec<String>,
+    pub(super) name: String,
+    /// Whether version 3 is in force. The verbs then act as the owner of the keyspace, who is above its users.
+    pub(super) takes_callers: OnceCell<bool>,
+}
+
+/// A key, as its group returned it.
+pub(super) struct KeyEntry {
+    pub(super) key: Vec<u8>,
+    pub(super) version: u64,
+    pub(super) value_bytes: u64,
+    /// The value, its beginning, or nothing, depending on the request.
+    pub(super) value: Vec<u8>,
+}
+
+/// Keys of one state.
+pub(super) struct Listing {
+    pub(super) entries: Vec<KeyEntry>,
+    /// Whether the limit has left out any.
+    pub(super) has_more: bool,
+    /// The first change that the state lacks.
+    pub(super) before: Position,
+}
+
+/// What a put or a deletion has come to.
+pub(super) struct ChangeResult {
+    /// The revision that it made, if it changed the key.
+    pub(super) revision: Option<u64>,
+    /// The version that it found.
+    pub(super) found: Option<u64>,
+}
+
+impl KvGroup {
+    /// Asks in a session: its opening tells the machine of a recovery, so the state before one is never read.
+    pub(super) fn ask<Q: Query<Kv> + Copy, T>(
+        &self,
+        query: &Q,
+        level: QueryLevel,
+        read: impl FnOnce(Q::Output<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure>
+    where
+        As<'static, Q>: Query<Kv>,
+    {
+        // Both queries have the same answer.
+        let reply = match self.takes_callers()? {
+            true => self
+                .session
+                .ask(&As(Caller::Owner, *query), level)
+                .map(Answered::into_reply),
+            false => self.session.ask(query, level).map(Answered::into_reply),
+        };
+        let reply = reply.map_err(|error| self.failure(error))?;
+        read(
+            Decode::decode(&reply.bytes)
+                .map_err(|error| self.failure(ClientError::BadAnswer(error.to_string())))?,
+        )
+    }
+
+    pub(super) fn status(&self, level: QueryLevel) -> Result<Standing, Failure> {
+        let answer = self.session.ask(&Status, level);
+        answer
+            .and_then(|it| it.value())
+            .map_err(|error| self.failure(error))
+    }
+
+    fn takes_callers(&self) -> Result<bool, Failure> {
+        if let Some(known) = self.takes_callers.get() {
+            return Ok(*known);
+        }
+        let takes = match self
+            .session
+            .ask(&Overview, QueryLevel::Sequential)
+            .and_then(|it| it.value())
+        {
+            Err(ClientError::Refused(Refusal::BadOperation)) => false,
+            answer => answer.map_err(|error| self.failure(error))?.takes_callers,
+        };
+        Ok(*self.takes_callers.get_or_init(|| takes))
+    }
+
+    /// Follows the pages of a range, all in the state of the first. Values are cut to `value_bytes_max`.
+    pub(super) fn list(
+        &self,
+        range: Range<'_>,
+        level: QueryLevel,
+        value_bytes_max: u32,
+    ) -> Result<Listing, Failure> {
+        let (mut entries, mut at, mut from) = (Vec::new(), range.at, range.from.to_vec());
+        loop {
+            let mut ask = range;
+            (ask.at, ask.from) = (at, &from);
+            ask.pairs_max -= entries.len() as u64;
+            let (before, has_more, next) = self.ask(&ask, level, |page| {
+                let page = page.map_err(|why| self.refused(why))?;
+                for pair in &page.pairs {
+                    entries.push(self.fetch_entry(pair, level, value_bytes_max)?);
+                }
+                let has_more = page.count > page.pairs.len() as u64;
+                Ok((page.before, has_more, page.next.map(<[u8]>::to_vec)))
+            })?;
+            let Some(next) = next.filter(|_| !has_more) else {
+                return Ok(Listing {
+                    entries,
+                    has_more,
+                    before,
+                });
+            };
+            (at, from) = (At::Before(before), next);
+        }
+    }
+
+    /// Copies a pair, and fetches what its page has left out of a long value.
+    pub(super) fn fetch_entry(
+        &self,
+        pair: &Pair<'_>,
+        level: QueryLevel,
+        value_bytes_max: u32,
+    ) -> Result<KeyEntry, Failure> {
+        let wanted = u32::try_from(pair.value_bytes).unwrap_or(u32::MAX);
+        let wanted = wanted.min(value_bytes_max) as usize;
+        let mut value = pair.value[..wanted.min(pair.value.len())].to_vec();
+        while value.len() < wanted {
+            self.ask(&Value::of(pair, value.len() as u64), level, |piece| {
+                value.extend(piece.map_err(|why| self.refused(why))?);
+                Ok(())
+            })?;
+        }
+        value.truncate(wanted);
+        Ok(KeyEntry {
+            key: pair.key.to_vec(),
+            version: pair.position.revision,
+            value_bytes: pair.value_bytes,
+            value,
+        })
+    }
+
+    /// Sets a key if it has the expected version, which is 0 without a value. With a `ttl` it gets a lease of its own.
+    pub(super) fn put(
+        &self,
+        mut put: Put<'_>,
+        expected: Option<u64>,
+        ttl: Option<Duration>,
+    ) -> Result<ChangeResult, Failure> {
+        let mut lease = None;
+        if let Some(ttl) = ttl {
+            let seconds = ttl
+                .as_secs()
+                .saturating_add((ttl.subsec_nanos() > 0).into());
+            let granted = self.call_as_owner(Grant::new(seconds))?;
+            lease = Some(granted.map_err(|why| self.refused(why))?.id);
+            put.lease = lease;
+        }
+        let changed = self.change(put.key, Step::Put(put).into(), expected)?;
+        if let Some(id) = lease.filter(|_| changed.revision.is_none()) {
+            // If this fails, the unused lease ends by its time.
+            let _ = self.call_as_owner(Revoke(id));
+        }
+        Ok(changed)
+    }
+
+    /// Makes one change of a key, if it has the expected version.
+    pub(super) fn change<'a>(
+        &self,
+        key: &'a [u8],
+        mut txn: Txn<'a>,
+        expected: Option<u64>,
+    ) -> Result<ChangeResult, Failure> {
+        if let Some(version) = expected {
+            let field = Field::Modified(i64::try_from(version).unwrap_or(i64::MAX));
+            let compare = Compare::new(Keys::One(key), field, Relation::Equal);
+            txn = Txn::when(vec![compare], txn, Txn::default());
+        }
+        let committed = self.commit(&txn)?.map_err(|why| self.refused(why))?;
+        let revision = (committed.changes > 0).then_some(committed.revision);
+        let found = match (revision, expected) {
+            (Some(_), Some(version)) => Some(version).filter(|it| *it > 0),
+            (None, None) => None,
+            (None, Some(_)) => self.version(key, Position::after(committed.revision))?,
+            // The text of the failure may say that nothing was changed.
+            (Some(revision), None) => {
+                let found = self.version(key, Position::new(revision, 0));
+                found.map_err(|failure| {
+                    Failure::new(Code::OutcomeUnknown)
+                        .with("reason", failure.summary())
+                        .with("changed", format!("the key, in revision {revision}"))
+                        .remedy("do not repeat it: only the version before is unknown")
+                })?
+            }
+        };
+        Ok(ChangeResult { revision, found })
+    }
+
+    fn version(&self, key: &[u8], before: Position) -> Result<Option<u64>, Failure> {
+        let mut range = Range::new(Keys::One(key));
+        (range.at, range.has_values) = (At::Before(before), false);
+        let listing = self.list(range, QueryLevel::Linearizable, 0)?;
+        Ok(listing.entries.first().map(|it| it.version))
+    }
+
+    /// Deletes a prefix in one revision. If an older version has too many keys for that, pages of them go first.
+    pub(super) fn delete_prefix(&self, prefix: &[u8], count: &mut u64) -> Result<(), Failure> {
+        let mut range = Range::new(Keys::Prefix(prefix));
+        range.pairs_max = 0;
+        loop {
+            match self.commit(&Txn::delete(range.keys))? {
+                Ok(committed) => {
+                    *count += u64::from(committed.changes);
+                    return Ok(());
+                }
+                Err(Refused::TooLarge) => {}
+                Err(why) => return Err(self.refused(why)),
+            }
+            let next = self.ask(&range, QueryLevel::Linearizable, |page| {
+                let page = page.map_err(|why| self.refused(why))?;
+                Ok(page.next.map(<[u8]>::to_vec))
+            })?;
+            if let Some(next) = next {
+                let committed = self.commit(&Txn::delete(Keys::Between(prefix, &next)))?;
+                *count += u64::from(committed.map_err(|why| self.refused(why))?.changes);
+            }
+        }
+    }
+
+    /// Compacts up to a revision, by default the newest. Returns the oldest that is left.
+    pub(super) fn compact(&self, revision: Option<u64>) -> Result<u64, Failure> {
+        let newest = || self.status(QueryLevel::Linearizable).map(|it| it.revision);
+        let revision = revision.map_or_else(newest, Ok)?;
+        match self.call_as_owner(Compact(revision))? {
+            Ok(_) => Ok(revision),
+            Err(Refused::Compacted(oldest)) => Ok(oldest),
+            Err(why) => Err(self.refused(why)),
+        }
+    }
+
+    /// Events that say when to ask for changes. Without them a watch is only slower, so a failure needs no reason.
+    pub(super) fn listen(&self) -> Option<Events<Moved>> {
+        let events = self.session.events().ok()?;
+        self.call(&Listen(true)).ok().map(|_| events)
+    }
+
+    /// The largest value of a `map` needs two commands here, because a transaction has more around it.
+    fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
+        if self.takes_callers()? {
+            return self.commit_as_owner(txn.clone().into());
+        }
+        let mut bytes = Vec::new();
+        txn.encode(&mut bytes);
+        if bytes.len() <= COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES {
+            return self.call(txn);
+        }
+        let (first, rest) = bytes.split_at(bytes.len() / 2);
+        match self.call(&Stage(first))? {
+            Ok(id) => self.call(&Staged(id, rest)),
+            Err(why) => Ok(Err(why)),
+        }
+    }
+
+    fn commit_as_owner(
+        &self,
+        transaction: Transaction<'_>,
+    ) -> Result<Result<Committed, Refused>, Failure> {
+        let (mut bytes, mut ticket) = (Vec::new(), 0);
+        transaction.encode(&mut bytes);
+        if bytes.len() < COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES {
+            return self.call(&As(Caller::Owner, transaction));
+        }
+        for piece in bytes.chunks(COMMAND_BYTES_MAX / 2) {
+            ticket = self
+                .call(&Upload(ticket, piece))?
+                .map_err(|why| self.refused(why))?;
+        }
+        self.call(&As(Caller::Owner, Uploaded(ticket, false)))
+    }
+
+    fn call_as_owner<C: Command<Kv>>(&self, command: C) -> Result<C::Output, Failure>
+    where
+        As<'static, C>: Command<Kv, Output = C::Output>,
+    {
+        match self.takes_callers()? {
+            true => self.call(&As(Caller::Owner, command)),
+            false => self.call(&command),
+        }
+    }
+
+    fn call<C: Command<Kv>>(&self, command: &C) -> Result<C::Output, Failure> {
+        self.session
+            .call(command)
+            .map_err(|error| self.failure(error))
+    }
+
+    fn failure(&self, error: ClientError) -> Failure {
+        keyspaces::failure(&self.client, &self.endpoints, &self.name, error)
+    }
+
+    pub(super) fn refused(&self, why: Refused) -> Failure {
+        let failure = refused::keyspace(&self.name).because(why);
+        if let Refused::Compacted(oldest) = why {
+            failure
+                .remedy(format!("the oldest that is left: --revision {oldest}"))
+                .remedy("a watch can also begin again with all present values: --after 0")
+        } else if why == Refused::Full {
+            failure
+                .remedy(format!(
+                    "delete keys, then: margay kv compact {}",
+                    self.name
+                ))
+                .remedy(format!(
+                    "or: margay keyspace alter {} --options bytes_max=..",
+                    self.name
+                ))
+        } else {
+            failure
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The options of the verbs that read: at which replica, and how fresh the answer must be.
+
+use super::store::Store;
+use crate::cluster::{NamedNode, node_name, node_names};
+use crate::terminal::argument_value;
+use clap::{Args, ValueEnum};
+use margay_client::{GroupId, MalformedToken, QueryLevel, ReadAt, Token, TokenError};
+use margay_engine::codes::{Code, Failure};
+use margay_resources::kv::At;
+use std::time::Duration;
+
+/// Where to read.
+#[derive(Args, Debug)]
+pub(super) struct ReadSource {
+    /// How fresh: causal, sequential, bounded or linearizable
+    #[arg(long, value_enum, hide_possible_values = true)]
+    level: Option<Level>,
+
+    /// leader, follower, nearest, or a node's number or address
+    #[arg(long, value_name = "REPLICA", value_parser = replica)]
+    from: Option<Replica>,
+}
+
+/// Where to read, and how fresh the answer must be.
+#[derive(Args, Debug)]
+pub(super) struct ReadOptions {
+    #[command(flatten)]
+    pub(super) source: ReadSource,
+
+    /// See the write that printed this token; can be repeated
+    #[arg(long, value_name = "TOKEN")]
+    at_least: Vec<String>,
+
+    /// See every write this old or older [default level: sequential]
+    #[arg(long, value_name = "DURATION", value_parser = argument_value::time)]
+    max_staleness: Option<Duration>,
+
+    /// Read as it was at this revision (machine `kv`)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    revision: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Level {
+    Causal,
+    Sequential,
+    Bounded,
+    Linearizable,
+}
+
+#[derive(Clone, Debug)]
+enum Replica {
+    Chosen(ReadAt),
+    Named(NamedNode),
+}
+
+fn replica(text: &str) -> Result<Replica, String> {
+    match text {
+        "leader" => Ok(Replica::Chosen(ReadAt::Leader)),
+        "follower" => Ok(Replica::Chosen(ReadAt::Follower)),
+        "nearest" => Ok(Replica::Chosen(ReadAt::Nearest)),
+        node => node.parse().map(Replica::Named),
+    }
+}
+
+impl ReadSource {
+    /// Why the options exclude each other, if they do.
+    pub(super) fn conflict(&self) -> Option<&'static str> {
+        let is_at_leader = matches!(self.from, None | Some(Replica::Chosen(ReadAt::Leader)));
+        (self.level == Some(Level::Bounded) && !is_at_leader)
+            .then_some("only the leader has a lease: with `--level bounded`, leave out `--from`")
+    }
+
+    /// The level, if the user has named one.
+    pub(super) fn level(&self) -> Option<QueryLevel> {
+        self.level.map(|level| match level {
+            Level::Causal => QueryLevel::Causal,
+            Level::Sequential => QueryLevel::Sequential,
+            Level::Bounded => QueryLevel::BoundedLinearizable,
+            Level::Linearizable => QueryLevel::Linearizable,
+        })
+    }
+
+    /// Makes the store read these groups at the replica that the user has named.
+    ///
+    /// # Errors
+    /// The cluster has no such node, or it lacks a replica of one of the groups.
+    pub(super) fn apply_to(&self, store: &mut Store, groups: &[GroupId]) -> Result<(), Failure> {
+        let map = store.map();
+        let read_at = match &self.from {
+            None => return Ok(()),
+            Some(Replica::Chosen(read_at)) => *read_at,
+            Some(Replica::Named(named)) => {
+                let node = named.resolve(map)?.node;
+                let mut groups = groups.iter().filter_map(|group| map.group(*group));
+                if let Some(lacking) = groups.find(|it| !it.members.contains(&node)) {
+                    return Err(Failure::new(Code::NoReplica)
+                        .with("node", node_name(map, node))
+                        .with("group", lacking.group)
+                        .with("replicas", node_names(map, lacking.members.iter().copied()))
+                        .remedy("name one of these with --from, or `follower` or `nearest`"));
+                }
+                ReadAt::Node(node)
+            }
+        };
+        store.change_client(|client| client.read_at(read_at))
+    }
+}
+
+impl ReadOptions {
+    /// The state to read, with the machine `kv`.
+    pub(super) fn at(&self) -> At {
+        self.revision.map_or(At::Now, At::Revision)
+    }
+
+    /// The tokens. They are read before the cluster is asked.
+    ///
+    /// # Errors
+    /// One is not whole.
+    pub(super) fn tokens(&self) -> Result<Vec<Token>, Failure> {
+        let tokens: Result<_, MalformedToken> = self.at_least.iter().map(|it| it.parse()).collect();
+        tokens.map_err(|error| {
+            token_failure(&error.into()).remedy("pass all that --print-token has printed")
+        })
+    }
+
+    /// Makes the store read these groups as the options say. Returns the level for its queries.
+    ///
+    /// # Errors
+    /// See [`ReadSource::apply_to`]. Also if the cluster refuses a token.
+    pub(super) fn apply_to(
+        &self,
+        store: &mut Store,
+        groups: &[GroupId],
+        tokens: &[Token],
+    ) -> Result<QueryLevel, Failure> {
+        store.require_kv_for("--revision", self.revision.is_some())?;
+        self.source.apply_to(store, groups)?;
+        for token in tokens {
+            match store.client().at_least(token) {
+                Ok(()) => {}
+                Err(TokenError::Call(error)) => return Err(store.failure(error)),
+                Err(error) => {
+                    let remedy = "check --endpoints, or get a new token with --print-token";
+                    return Err(token_failure(&error).remedy(remedy));
+                }
+            }
+        }
+        let Some(age) = self.max_staleness else {
+            return Ok(self.source.level().unwrap_or(QueryLevel::Linearizable));
+        };
+        store.change_client(|client| client.no_staler_than(age))?;
+        Ok(self.source.level().unwrap_or(QueryLevel::Sequential))
+    }
+}
+
+fn token_failure(error: &TokenError) -> Failure {
+    Failure::new(Code::TokenRefused).with("reason", error)
+}

@@ -1,0 +1,126 @@
+//! The processes that descend from one process, whatever process group or session they are in.
+//!
+//! The root must be a subreaper, so that orphans stay below it. Ids are those of `/proc`, which may belong to an outer
+//! PID namespace. Signals go through `/proc`, too, so none reaches a process that has inherited an id.
+
+use rustix::io::Errno;
+use rustix::process::{Signal, pidfd_send_signal};
+use std::fs::{self, File};
+use std::io;
+
+/// The descendants of a process.
+#[derive(Debug)]
+pub(super) struct ProcessTree {
+    root: u64,
+    /// Descendants that do not count. Neither do theirs.
+    excluded: Vec<Process>,
+}
+
+/// What `/proc` has said of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Process {
+    pub(super) id: u64,
+    pub(super) group: u64,
+    pub(super) session: u64,
+    parent: u64,
+    start_ticks: u64,
+    has_ended: bool,
+}
+
+impl ProcessTree {
+    pub(super) const fn below(root: u64) -> Self {
+        let excluded = Vec::new();
+        Self { root, excluded }
+    }
+
+    /// The same without its present members. A shell leaves its children to the program that takes its place.
+    pub(super) fn without_present(self) -> Self {
+        let excluded = self.members();
+        Self { excluded, ..self }
+    }
+
+    /// Those that have not ended, parents first. One that is started meanwhile may be missing.
+    pub(super) fn members(&self) -> Vec<Process> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u64>().ok());
+        let mut others: Vec<Process> = ids.filter_map(Process::with_id).collect();
+        others.retain(|it| !self.excluded.iter().any(|other| other.is(it)));
+        let mut members = Vec::new();
+        let mut parents = vec![self.root];
+        while let Some(parent) = parents.pop() {
+            for child in others.extract_if(.., |it| it.parent == parent) {
+                parents.push(child.id);
+                members.push(child);
+            }
+        }
+        members.retain(|it| !it.has_ended);
+        members
+    }
+}
+
+impl Process {
+    pub(super) fn this() -> io::Result<Self> {
+        let line = fs::read("/proc/self/stat")?;
+        Self::parse(&line).ok_or_else(|| io::Error::other("/proc/self/stat is malformed"))
+    }
+
+    /// Fails if it lives, and may not be signalled.
+    fn send(&self, signal: Signal) -> Result<(), Errno> {
+        let folder = File::open(format!("/proc/{}", self.id)).ok();
+        let folder = folder.filter(|_| Self::with_id(self.id).is_some_and(|it| it.is(self)));
+        match folder.map(|folder| pidfd_send_signal(folder, signal)) {
+            None | Some(Err(Errno::SRCH)) => Ok(()),
+            Some(sent) => sent,
+        }
+    }
+
+    fn is(&self, other: &Self) -> bool {
+        (self.id, self.start_ticks) == (other.id, other.start_ticks)
+    }
+
+    fn with_id(id: u64) -> Option<Self> {
+        Self::parse(&fs::read(format!("/proc/{id}/stat")).ok()?)
+    }
+
+    /// The fields are numbered as in proc_pid_stat(5). The second one is a name of any bytes.
+    fn parse(line: &[u8]) -> Option<Self> {
+        let line = String::from_utf8_lossy(line);
+        let (id, rest) = (line.split_once(' ')?.0, line.rsplit_once(") ")?.1);
+        let fields: Vec<&str> = rest.split(' ').collect();
+        let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
+        Some(Self {
+            id: id.parse().ok()?,
+            parent: number(4)?,
+            group: number(5)?,
+            session: number(6)?,
+            start_ticks: number(22)?,
+            // A process whose first thread has ended looks like a zombie.
+            has_ended: rest.starts_with(['Z', 'X']) && number(20)? <= 1,
+        })
+    }
+}
+
+/// Sends a signal to these processes. Returns the ids of those that are out of reach.
+pub(super) fn send(signal: Signal, processes: &[Process]) -> Vec<u64> {
+    let refusing = processes.iter().filter(|it| it.send(signal).is_err());
+    refusing.map(|it| it.id).collect()
+}
+
+/// Names processes that are out of reach.
+pub(super) fn out_of_reach(ids: &[u64]) -> String {
+    let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
+    format!("this user may not signal process {}", ids.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_pass_for_other_fields() {
+        let line = b"7 (a) Z 1 1 \xff) S 3 4 5 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 99 0 0\n";
+        let it = Process::parse(line).expect("it is whole");
+        let fields = (it.id, it.parent, it.group, it.session, it.start_ticks);
+        assert_eq!((fields, it.has_ended), ((7, 3, 4, 5, 99), false));
+    }
+}

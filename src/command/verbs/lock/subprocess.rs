@@ -1,0 +1,122 @@
+//! The processes that `margay lock` starts from its own program, and the line over which it talks to each.
+//!
+//! The line is a socket on the helper's standard input. A message is one byte for its kind and a number.
+
+use clap::ValueEnum;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::net::{
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
+};
+use std::ffi::OsString;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+/// What a helper is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Role {
+    Guard,
+    Witness,
+}
+
+/// A helper that was started. Dropping it kills it.
+pub(super) struct Subprocess {
+    pub(super) process: Child,
+    pub(super) channel: Channel,
+}
+
+/// One end of a line.
+pub(super) struct Channel(OwnedFd);
+
+/// What a look at a line has found.
+pub(super) enum ReceiveResult {
+    Message {
+        kind: u8,
+        number: u64,
+        file: Option<OwnedFd>,
+    },
+    Nothing,
+    /// The process at the other end is gone.
+    Closed,
+}
+
+impl Subprocess {
+    pub(super) fn start(
+        role: Role,
+        words: &[OsString],
+        variables: &[(&str, &str)],
+    ) -> io::Result<Self> {
+        let (family, kind) = (AddressFamily::UNIX, SocketType::SEQPACKET);
+        let (near, far) = socketpair(family, kind, SocketFlags::CLOEXEC, None)?;
+        let name = match role {
+            Role::Guard => "guard",
+            Role::Witness => "witness",
+        };
+        // Under another name it survives whoever kills every `margay`.
+        let process = Command::new("/proc/self/exe")
+            .arg0(name)
+            .args(["lock", "-", "--helper", name, "--"])
+            .args(words)
+            .envs(variables.iter().copied())
+            .stdin(far)
+            .spawn()?;
+        let channel = Channel(near);
+        Ok(Self { process, channel })
+    }
+}
+
+impl Drop for Subprocess {
+    fn drop(&mut self) {
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+impl Channel {
+    /// The helper's end.
+    pub(super) fn inherited() -> io::Result<Self> {
+        io::stdin().as_fd().try_clone_to_owned().map(Self)
+    }
+
+    /// Never waits. A message to a process that is gone, or has not read for long, is dropped.
+    pub(super) fn send(&self, kind: u8, number: u64, file: Option<BorrowedFd<'_>>) {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        if file.is_some() {
+            control.push(SendAncillaryMessage::ScmRights(file.as_slice()));
+        }
+        let (kind, number) = ([kind], number.to_le_bytes());
+        let parts = [IoSlice::new(&kind), IoSlice::new(&number)];
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        let _ = sendmsg(&self.0, &parts, &mut control, flags);
+    }
+
+    /// Waits for at most `timeout`. A signal cuts that short.
+    pub(super) fn receive(&self, timeout: Duration) -> ReceiveResult {
+        let timeout = Timespec::try_from(timeout).ok();
+        let _ = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], timeout.as_ref());
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let (mut kind, mut number) = ([0], [0; 8]);
+        let mut parts = [IoSliceMut::new(&mut kind), IoSliceMut::new(&mut number)];
+        let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
+        match recvmsg(&self.0, &mut parts, &mut control, flags) {
+            Ok(received) if received.bytes > 0 => ReceiveResult::Message {
+                kind: kind[0],
+                number: u64::from_le_bytes(number),
+                file: control.drain().find_map(|it| match it {
+                    RecvAncillaryMessage::ScmRights(mut files) => files.next(),
+                    RecvAncillaryMessage::ScmCredentials(_) | _ => None,
+                }),
+            },
+            Err(Errno::AGAIN | Errno::INTR) => ReceiveResult::Nothing,
+            // The other end was closed with unread messages. Those that it has sent are still to come.
+            Err(Errno::CONNRESET) => self.receive(Duration::ZERO),
+            Ok(_) | Err(_) => ReceiveResult::Closed,
+        }
+    }
+}

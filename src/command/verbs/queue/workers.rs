@@ -1,0 +1,73 @@
+//! `margay queue work --parallel`: each worker is a process, because it adopts what its commands leave behind.
+
+use super::super::lock::job::POLL_PAUSE;
+use super::super::lock::signals::Signals;
+use crate::local::parent::own_program;
+use margay_engine::codes::{Code, Failure};
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::process::Child;
+
+/// Runs this command line in so many workers, which share `runs`. Returns the exit code of the first that fails.
+pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
+    let signals = Signals::catch();
+    let shares = (0..workers).map(|number| runs / workers + u64::from(number < runs % workers));
+    let lock_file =
+        memfd_create("floor", MemfdFlags::CLOEXEC).map_err(|it| not_started(it.into()))?;
+    let path = format!("/proc/{}/fd/{}", std::process::id(), lock_file.as_raw_fd());
+    let children: io::Result<Vec<Child>> = shares
+        .filter(|it| *it > 0)
+        .map(|it| start(it, &path))
+        .collect();
+    let mut children = children.map_err(not_started)?;
+    let mut code = 0;
+    while !children.is_empty() {
+        std::thread::sleep(POLL_PAUSE);
+        let mut received = signals.take_all();
+        children.retain_mut(|worker| {
+            let Ok(Some(status)) = worker.try_wait() else {
+                return true;
+            };
+            if code == 0 && !status.success() {
+                code = status.code().unwrap_or(1);
+                received.push(Signal::TERM);
+            }
+            false
+        });
+        for (signal, worker) in received
+            .iter()
+            .flat_map(|signal| children.iter().map(move |it| (signal, it)))
+        {
+            let _ = kill_process(Pid::from_child(worker), *signal);
+        }
+    }
+    Ok(code)
+}
+
+pub(super) fn not_started(error: io::Error) -> Failure {
+    Failure::new(Code::KernelRefused)
+        .with("call", "start a worker")
+        .with("reason", error)
+}
+
+fn start(runs: u64, lock_file: &str) -> io::Result<Child> {
+    let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let command = words.split_off(
+        words
+            .iter()
+            .position(|it| it == "--")
+            .unwrap_or(words.len()),
+    );
+    // The worker has this process as its parent.
+    if let Some(at) = words.iter().position(|it| it == "--parent") {
+        words.drain(at..at + 2);
+    }
+    own_program(&[])?
+        .args(words)
+        .args(["--share", &runs.to_string(), "--floor", lock_file])
+        .args(command)
+        .spawn()
+}

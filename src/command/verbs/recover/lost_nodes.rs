@@ -1,0 +1,145 @@
+//! What must hold before nodes are given up. They never return, so it concerns all groups, not only the recovered ones.
+
+use super::steps::{PAUSE, Runner};
+use super::survivors;
+use crate::cluster::{LossPolicy, ask_pooled, retry};
+use crate::terminal::{Console, refused};
+use margay_client::operator::Deadline;
+use margay_engine::admin::recovery::{Choice, GroupSurvivors};
+use margay_engine::codes::Failure;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::QuorumsRequest;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A host that has just failed still counts as heard for some seconds.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Checks that no survivor is connected to one of these nodes, which only this host cannot reach.
+///
+/// # Errors
+/// Names the node that runs.
+pub(super) fn require_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), Failure> {
+    let (nodes, poll) = (runner.nodes, || heard_of(lost, runner));
+    let Some((survivor, heard)) = retry(
+        Deadline::after(SILENCE_TIMEOUT),
+        PAUSE,
+        poll,
+        Option::is_some,
+    ) else {
+        return Ok(());
+    };
+    Err(refused::node(nodes.name(heard))
+        .because(format!("it is not lost: {} hears it", nodes.name(survivor)))
+        .remedy("run this command on a host that reaches it, or stop it for good"))
+}
+
+/// Warns if a plan counts a node as silent that a survivor hears.
+pub(super) fn warn_of_heard(
+    all_survivors: &[GroupSurvivors],
+    runner: &Runner<'_>,
+    console: &Console,
+) {
+    let silent: BTreeSet<NodeId> = all_survivors
+        .iter()
+        .flat_map(|it| &it.silent)
+        .copied()
+        .collect();
+    if !silent.is_empty()
+        && let Some((survivor, heard)) = heard_of(&Vec::from_iter(silent), runner)
+    {
+        let (survivor, heard) = (runner.nodes.name(survivor), runner.nodes.name(heard));
+        let doubt = "unless that has failed just now, only this host cannot reach it, and this plan is wrong";
+        console.warn(&format!("{survivor} still hears {heard}: {doubt}"));
+    }
+}
+
+/// A survivor, and one of these nodes that it is connected to.
+fn heard_of(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> {
+    runner.nodes.up.iter().find_map(|(survivor, address)| {
+        let heard = ask_pooled(address, &QuorumsRequest, runner.deadline())
+            .ok()?
+            .heard;
+        Some((*survivor, *silent.iter().find(|it| heard.contains(it))?))
+    })
+}
+
+/// Checks that the run recovers every group that needs one of these nodes.
+///
+/// # Errors
+/// Lists the other groups.
+pub(super) fn require_no_other_loss(
+    lost: &[NodeId],
+    recovered: &[GroupSurvivors],
+    runner: &Runner<'_>,
+    policy: LossPolicy<'_>,
+) -> Result<(), Failure> {
+    let nodes = runner.nodes;
+    let needs_lost = |survivors: &GroupSurvivors| {
+        let mapped = nodes
+            .map
+            .iter()
+            .filter_map(|map| map.group(survivors.group));
+        let mut members = mapped.flat_map(|it| &it.members).chain(&survivors.silent);
+        members.any(|it| lost.contains(it))
+    };
+    let is_left_out = |survivors: &GroupSurvivors| {
+        recovered
+            .binary_search_by_key(&survivors.group, |it| it.group)
+            .is_err()
+    };
+    let stuck = survivors::all_stuck(runner)?.into_iter();
+    let stuck = stuck.filter(|it| is_left_out(it) && needs_lost(it) && !it.awaits_restore());
+    let named = |survivors: GroupSurvivors| {
+        (
+            survivors.group,
+            nodes.keyspace_of(survivors.group).unwrap_or_default(),
+        )
+    };
+    let at_risk: Vec<(GroupId, String)> = stuck.map(named).collect();
+
+    let groups = at_risk
+        .iter()
+        .map(|(group, keyspace)| (*group, keyspace.as_str()));
+    let remedy = "or recover them in the same run: --all, and --empty for those without a replica";
+    policy
+        .check(&nodes.names(lost), groups)
+        .map_err(|it| it.remedy(remedy))
+}
+
+/// Names the groups that a run may take on without some acknowledged writes.
+pub(super) fn announce_losses(
+    recovered: &[GroupSurvivors],
+    choices: &[Choice],
+    runner: &Runner<'_>,
+    console: &Console,
+) -> Result<(), Failure> {
+    let nodes = runner.nodes;
+    let (mut holders, mut groups) = (BTreeSet::new(), Vec::new());
+    for (survivors, choice) in recovered
+        .iter()
+        .zip(choices)
+        .filter(|(survivors, _)| survivors.is_stuck())
+    {
+        let (Choice::Keep(node, _) | Choice::Empty(node)) = choice else {
+            continue;
+        };
+        let more = survivors.may_have_had_more(*node);
+        if !more.is_empty() {
+            holders.extend(more);
+            groups.push((
+                survivors.group,
+                nodes.keyspace_of(survivors.group).unwrap_or_default(),
+            ));
+        }
+    }
+    let groups = groups
+        .iter()
+        .map(|(group, keyspace)| (*group, keyspace.as_str()));
+    // To accept that loss is what the verb is for.
+    let policy = LossPolicy {
+        console,
+        is_accepted: true,
+    };
+    policy.check(&nodes.names(&Vec::from_iter(holders)), groups)
+}

@@ -1,0 +1,274 @@
+//! The command line of a door or a gateway that a node runs: its options, and what comes from the node.
+
+use crate::local::door::{Admission, PROCESS_BYTES};
+use crate::local::identity::Membership;
+use crate::local::parent_node::ParentNode;
+use crate::terminal::{Globals, file_failure};
+use crate::verbs::gateway::Gateway;
+use clap::{Args, Parser};
+use margay_doors::Budget;
+use margay_engine::codes::{Code, Failure};
+use margay_node::config::{DoorConfig, HttpTls, SecurityConfig, SecurityMode};
+use margay_tls::{Credentials, Files, Usage};
+use std::fmt::Display;
+
+/// The node gives these.
+const RESERVED: [&str; 7] = [
+    "--listen",
+    "--endpoints",
+    "-e",
+    "--cluster",
+    "--node",
+    "--no-create",
+    "--parent-node",
+];
+
+/// The words of a verb, as its process will read them.
+#[derive(Parser)]
+struct ParsedArguments<V: Args> {
+    #[command(flatten)]
+    globals: Globals,
+    #[command(flatten)]
+    verb: V,
+}
+
+/// A child process of a node, but for the words that only a member knows.
+#[derive(Clone)]
+pub(super) struct ChildCommand {
+    /// It begins with the verb.
+    words: Vec<String>,
+    security: Option<SecurityConfig>,
+    /// What its process may use.
+    pub(super) memory_bytes: u64,
+    /// The keyspace and the URL of a door. A gateway has neither.
+    pub(super) etcd: Option<(String, String)>,
+}
+
+impl ChildCommand {
+    /// `setting` is that of its addresses. It gets `share_bytes` of memory, unless its options say otherwise.
+    ///
+    /// # Errors
+    /// Its process would refuse its options. The files that they name are not read yet.
+    pub(super) fn new(
+        (setting, door): (&str, &DoorConfig),
+        security: Option<&SecurityConfig>,
+        share_bytes: u64,
+    ) -> Result<Self, Failure> {
+        let verb = setting.trim_end_matches(".listen");
+        let mut command = Self {
+            words: [&[verb.to_owned()], &door.options[..]].concat(),
+            security: security.cloned(),
+            memory_bytes: 0,
+            etcd: None,
+        };
+        if let Some(flag) = RESERVED.iter().find(|it| command.has(it)) {
+            return Err(command.refused(format!("`{flag}` comes from the other settings")));
+        }
+        command.add(
+            "--listen",
+            Vec::from_iter(door.listen.iter().map(ToString::to_string)).join(","),
+        );
+        match security {
+            Some(security) => command.add_tls(security),
+            None => command.add("--tls", "off"),
+        }
+        command.read(door)?;
+        let (_, admission) = command.admission()?;
+        for address in &door.listen {
+            let allowed = admission.check_listen_address(*address);
+            allowed.map_err(|it| it.remedy(format!("these options go into `{verb}.options`")))?;
+        }
+        let usual = share_bytes
+            .saturating_sub(PROCESS_BYTES)
+            .clamp(Budget::BYTES_MIN, Budget::DEFAULT_BYTES);
+        command.add("--memory-budget", usual);
+        command.memory_bytes = admission
+            .memory_budget
+            .unwrap_or(usual)
+            .saturating_add(PROCESS_BYTES);
+        Ok(command)
+    }
+
+    pub(super) fn verb(&self) -> &str {
+        &self.words[0]
+    }
+
+    /// Reads the certificates, and returns this line with `--caller-roles` if they call for it. The files may change
+    /// while the node runs, so this is done before each start of the process.
+    ///
+    /// # Errors
+    /// `CertificateUnfit` if a file cannot be used. Or the process would give the rights of the node to its callers.
+    pub(super) fn with_certificates(&self) -> Result<Self, Failure> {
+        let mut command = self.clone();
+        let (globals, admission) = self.admission()?;
+        let has_node_key = is_of_node(&globals)?;
+        let is_gateway = self.etcd.is_none();
+        if trusts_cluster(&admission, self.security.as_ref())? || (is_gateway && has_node_key) {
+            if !self.has("--trusted-ca-file") {
+                let reason = "callers would get all rights of the node: remove --insecure, \
+                              or add --trusted-ca-file or a client's --tls-cert";
+                return Err(self.refused(reason));
+            }
+            command.add_switch("--caller-roles");
+        }
+        Ok(command)
+    }
+
+    /// Returns all words of the process, as a child of this member.
+    ///
+    /// # Errors
+    /// See [`Self::with_certificates`].
+    pub(super) fn words(
+        &self,
+        node: &Membership,
+        parent: &ParentNode,
+    ) -> Result<Vec<String>, Failure> {
+        let mut words = self.with_certificates()?.words;
+        words.extend([
+            format!("--endpoints={}", parent.address()),
+            format!("--cluster={}", node.cluster_name),
+            parent.argument(),
+        ]);
+        if self.etcd.is_some() {
+            words.extend(["--no-create".to_owned(), format!("--node={}", node.node)]);
+        }
+        Ok(words)
+    }
+
+    fn add_tls(&mut self, security: &SecurityConfig) {
+        let [certificate, key, authorities] = security.paths().map(|(_, it)| it.display());
+        self.add(
+            "--tls",
+            if security.mode == SecurityMode::Mixed {
+                "prefer"
+            } else {
+                "require"
+            },
+        );
+        self.add("--tls-ca", &authorities);
+        if !self.has("--tls-cert") {
+            self.add("--tls-cert", &certificate);
+            self.add("--tls-key", &key);
+        }
+        if !self.has("--cert-file") && !self.has("--insecure") {
+            self.add("--cert-file", &certificate);
+            self.add("--key-file", &key);
+            self.add("--trusted-ca-file", &authorities);
+        }
+        if self.has("--cert-file") && security.http == HttpTls::OpenProbes {
+            self.add_switch("--open-probes");
+        }
+    }
+
+    /// Parses the words, and returns the options that say who may reach the process and as whom it acts.
+    fn admission(&self) -> Result<(Globals, Admission), Failure> {
+        #[cfg(feature = "etcd")]
+        if self.etcd.is_some() {
+            let ParsedArguments { globals, verb } =
+                self.parse::<crate::verbs::etcd::options::DoorOptions>()?;
+            return Ok((globals, verb.admission));
+        }
+        let ParsedArguments { globals, verb } = self.parse::<Gateway>()?;
+        Ok((globals, verb.into_admission()))
+    }
+
+    /// Checks the options that only a door or only a gateway has, and notes the keyspace and the URL of a door.
+    fn read(&mut self, door: &DoorConfig) -> Result<(), Failure> {
+        if self.verb() == "gateway" {
+            if door.listen.len() > 1 {
+                let failure = Failure::new(Code::ValueRefused).with("setting", "gateway.listen");
+                return Err(failure.with("reason", "a gateway listens on one address"));
+            }
+            return Ok(());
+        }
+        #[cfg(feature = "etcd")]
+        {
+            let options = self
+                .parse::<crate::verbs::etcd::options::DoorOptions>()?
+                .verb;
+            options.retention()?;
+            let scheme = if self.has("--cert-file") {
+                "https"
+            } else {
+                "http"
+            };
+            let mut open = door.listen.iter().filter(|it| !it.ip().is_loopback());
+            let url = match (options.advertise.first(), open.next()) {
+                (Some(url), _) => url.clone(),
+                (None, Some(open)) => format!("{scheme}://:{}", open.port()),
+                (None, None) => format!("{scheme}://{}", door.listen[0]),
+            };
+            self.etcd = Some((options.keyspace().to_owned(), url));
+            Ok(())
+        }
+        #[cfg(not(feature = "etcd"))]
+        Err(self.refused(format!("this binary has no door for {:?}", door.listen)))
+    }
+
+    fn parse<V: Args>(&self) -> Result<ParsedArguments<V>, Failure> {
+        ParsedArguments::<V>::try_parse_from(&self.words).map_err(|error| {
+            if !error.use_stderr() {
+                return self.refused("--help and --version start no process");
+            }
+            let text = error.to_string();
+            let reason = text.split("\n\n").next().unwrap_or_default();
+            self.refused(reason.trim_start_matches("error: "))
+        })
+    }
+
+    fn has(&self, flag: &str) -> bool {
+        (self.words.iter()).any(|it| it.split('=').next() == Some(flag))
+    }
+
+    /// What the operator has given wins.
+    fn add(&mut self, flag: &str, value: impl Display) {
+        if !self.has(flag) {
+            self.words.push(format!("{flag}={value}"));
+        }
+    }
+
+    fn add_switch(&mut self, flag: &str) {
+        if !self.has(flag) {
+            self.words.push(flag.to_owned());
+        }
+    }
+
+    fn refused(&self, reason: impl Display) -> Failure {
+        let verb = self.verb();
+        Failure::new(Code::ValueRefused)
+            .with("setting", format!("{verb}.options"))
+            .with("reason", reason)
+            .remedy(format!("margay {verb} --help   lists the options"))
+    }
+}
+
+/// Is its certificate towards the cluster that of any node, which may do everything?
+fn is_of_node(globals: &Globals) -> Result<bool, Failure> {
+    let typed = globals.tls.explicit();
+    let Some(certificate) = typed.certificate else {
+        return Ok(false);
+    };
+    let files = Files::new(
+        typed.authorities,
+        certificate,
+        typed.key.unwrap_or_default(),
+    );
+    let own = Credentials::read(&files, Usage::Client).map_err(|it| file_failure(&it))?;
+    Ok(own.certificate().cluster().is_some())
+}
+
+/// Do the certificates of the cluster open this door?
+fn trusts_cluster(
+    admission: &Admission,
+    security: Option<&SecurityConfig>,
+) -> Result<bool, Failure> {
+    let Some((callers, security)) = admission.certificates()?.zip(security) else {
+        return Ok(false);
+    };
+    let node = Credentials::read(&security.files(), Usage::Node).map_err(|it| file_failure(&it))?;
+    let callers = callers.current();
+    Ok(node
+        .authorities()
+        .iter()
+        .any(|it| callers.authorities().contains(it)))
+}

@@ -32,5 +32,5 @@ pub use node::booting;
 pub use plan::keepers::keepers_of;
 #[cfg(feature = "mutants")]
 pub use run::finder;
-pub use run::making;
-pub use users::errand;
+pub use run::setup;
+pub use users::job;

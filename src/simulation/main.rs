@@ -5,7 +5,7 @@ use margay_simulation::faults::trials::{Trial, Trials};
 #[cfg(feature = "mutants")]
 use margay_simulation::finder;
 use margay_simulation::run::{RunOptions, cores, run_caught, scale};
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::trace::{Trace, Verbosity};
 #[cfg(feature = "mutants")]
 use margay_types::mutant::{self, Mutant};
 #[cfg(feature = "mutants")]
@@ -69,7 +69,7 @@ fn seeds_of(text: &str) -> Option<std::ops::Range<u64>> {
 
 /// The trials that every run has, and those that were named on the command line. `None` if a name is unknown.
 fn trials_of(names: &[String]) -> Option<Trials> {
-    let mut trials = Trials::standing();
+    let mut trials = Trials::always_on();
     for name in names {
         trials = match name.as_str() {
             "none" => trials,
@@ -106,8 +106,8 @@ fn main() -> ExitCode {
         return find(&arguments, &seeds);
     }
     let echo = match arguments.trace {
-        true => Echo::Loud,
-        false => Echo::Quiet,
+        true => Verbosity::Verbose,
+        false => Verbosity::Quiet,
     };
     if let Some(counted) = count(&arguments, seeds.start, &Trace::new(echo)) {
         let (Ok(text) | Err(text)) = &counted;
@@ -133,7 +133,7 @@ fn main() -> ExitCode {
             Ok(report) => eprintln!("seed {seed}: {report:?}"),
             Err(what) => {
                 failed.push(seed);
-                tell_failure(seed, &arguments, &trace, &what);
+                print_failure(seed, &arguments, &trace, &what);
             }
         }
     }
@@ -178,7 +178,7 @@ fn find(arguments: &Arguments, seeds: &std::ops::Range<u64>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn tell_failure(seed: u64, arguments: &Arguments, trace: &Trace, what: &str) {
+fn print_failure(seed: u64, arguments: &Arguments, trace: &Trace, what: &str) {
     for line in trace.last_lines(arguments.lines) {
         eprintln!("  {line}");
     }

@@ -18,14 +18,14 @@ use margay_wire::hello::MAGIC;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of a node, a client or the operator.
-pub type Place = usize;
+pub type NetworkSlot = usize;
 
 /// Identifies a connection. Numbers are never reused.
 pub type ConnectionNumber = u64;
 
 /// What may happen to the parcels of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum Transport {
     /// They arrive complete and in order.
     Stream,
     /// They may be lost, doubled or reordered, by the rates of the world.
@@ -51,7 +51,7 @@ pub struct NetworkOptions {
 
 /// What one side of a connection receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Parcel {
+pub enum Packet {
     /// The other side accepted the connection.
     Connected,
     /// A piece of a stream, or one datagram.
@@ -66,15 +66,15 @@ pub struct Arrival {
     /// The connection that it arrives on.
     pub connection: ConnectionNumber,
     /// The place that receives it.
-    pub at: Place,
+    pub at: NetworkSlot,
     /// What arrives there.
-    pub parcel: Parcel,
+    pub packet: Packet,
 }
 
 /// One direction of a connection.
 #[derive(Debug, Default)]
-struct Way {
-    parcels: Vec<(u64, Parcel)>,
+struct Direction {
+    packets: Vec<(u64, Packet)>,
     newest_ns: u64,
     /// The earliest time for the next parcel: datagrams do not overtake what was sent in order before them.
     floor_ns: u64,
@@ -84,9 +84,9 @@ struct Way {
 /// The two ends of a connection, and the parcels between them.
 #[derive(Debug)]
 struct Connection {
-    order: Order,
-    places: [Place; 2],
-    ways: [Way; 2],
+    transport: Transport,
+    slots: [NetworkSlot; 2],
+    directions: [Direction; 2],
 }
 
 /// All connections, and the state of all paths.
@@ -97,15 +97,15 @@ pub struct Network {
     connections: BTreeMap<ConnectionNumber, Connection>,
     next_number: ConnectionNumber,
     wakes: BTreeSet<(u64, ConnectionNumber, usize)>,
-    cuts: BTreeSet<(Place, Place)>,
-    clogs: BTreeMap<(Place, Place), u64>,
+    cuts: BTreeSet<(NetworkSlot, NetworkSlot)>,
+    clogs: BTreeMap<(NetworkSlot, NetworkSlot), u64>,
     /// Bits flip between the places below this one. 0 while none do.
-    flips_below: Place,
+    flips_below: NetworkSlot,
     flip_count: u64,
 }
 
 /// How long a parcel on a cut path waits until the path is checked again.
-const HELD_NS: u64 = 3_000_000;
+const CUT_RECHECK_NS: u64 = 3_000_000;
 
 /// The place of the flags in the header of a frame.
 const FLAGS_AT: usize = 6;
@@ -136,8 +136,8 @@ impl Network {
     }
 
     /// From now on, bits flip between the places below this one. 0 ends that.
-    pub fn flip_bits_below(&mut self, place: Place) {
-        self.flips_below = place;
+    pub fn flip_bits_below(&mut self, slot: NetworkSlot) {
+        self.flips_below = slot;
     }
 
     /// How many bits have flipped.
@@ -147,11 +147,11 @@ impl Network {
 
     /// A copy of bytes with one bit flipped, if that is their fate.
     fn flipped(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
-        let places = self.connections.get(&number)?.places;
+        let slots = self.connections.get(&number)?.slots;
         // Some clients take their node for an older one, and send no checksums.
         let has_checksum =
             bytes.starts_with(&MAGIC) || bytes.get(FLAGS_AT).is_some_and(|it| it & 1 == 1);
-        let is_exposed = places.iter().all(|it| *it < self.flips_below) && has_checksum;
+        let is_exposed = slots.iter().all(|it| *it < self.flips_below) && has_checksum;
         if !is_exposed || !self.random.chance(1, SENDS_PER_FLIP) {
             return None;
         }
@@ -162,44 +162,49 @@ impl Network {
     }
 
     /// Opens a connection from `from` (end 0) to `to` (end 1).
-    pub fn open(&mut self, order: Order, from: Place, to: Place) -> ConnectionNumber {
+    pub fn open(
+        &mut self,
+        transport: Transport,
+        from: NetworkSlot,
+        to: NetworkSlot,
+    ) -> ConnectionNumber {
         let number = self.next_number;
         self.next_number += 1;
         let connection = Connection {
-            order,
-            places: [from, to],
-            ways: [Way::default(), Way::default()],
+            transport,
+            slots: [from, to],
+            directions: [Direction::default(), Direction::default()],
         };
         self.connections.insert(number, connection);
         number
     }
 
     /// Cuts the path from one place to the other, in this direction only.
-    pub fn cut(&mut self, from: Place, to: Place) {
+    pub fn cut(&mut self, from: NetworkSlot, to: NetworkSlot) {
         self.cuts.insert((from, to));
     }
 
     /// Opens the path again.
-    pub fn mend(&mut self, from: Place, to: Place) {
+    pub fn heal(&mut self, from: NetworkSlot, to: NetworkSlot) {
         self.cuts.remove(&(from, to));
     }
 
     /// Opens all paths, and ends all delays on them.
-    pub fn mend_all(&mut self) {
+    pub fn heal_all(&mut self) {
         self.cuts.clear();
         self.clogs.clear();
     }
 
     /// Holds up everything on the path until this time.
-    pub fn clog(&mut self, from: Place, to: Place, until_ns: u64) {
+    pub fn clog(&mut self, from: NetworkSlot, to: NetworkSlot, until_ns: u64) {
         self.clogs.insert((from, to), until_ns);
     }
 
     /// The connections between two places.
     #[must_use]
-    pub fn between(&self, one: Place, other: Place) -> Vec<ConnectionNumber> {
+    pub fn between(&self, one: NetworkSlot, other: NetworkSlot) -> Vec<ConnectionNumber> {
         let joins = |connection: &Connection| {
-            connection.places == [one, other] || connection.places == [other, one]
+            connection.slots == [one, other] || connection.slots == [other, one]
         };
         let found = self
             .connections
@@ -210,48 +215,48 @@ impl Network {
 
     /// How many bytes `from` has sent on a connection that have not arrived yet.
     #[must_use]
-    pub fn backlog_bytes(&self, number: ConnectionNumber, from: Place) -> u64 {
+    pub fn backlog_bytes(&self, number: ConnectionNumber, from: NetworkSlot) -> u64 {
         let Some(connection) = self.connections.get(&number) else {
             return 0;
         };
-        let parcels = &connection.ways[way_from(connection, from)].parcels;
-        let sizes = parcels.iter().map(|(_, parcel)| match parcel {
-            Parcel::Bytes(bytes) => bytes.len() as u64,
-            Parcel::Connected | Parcel::End => 0,
+        let packets = &connection.directions[direction_from(connection, from)].packets;
+        let sizes = packets.iter().map(|(_, packet)| match packet {
+            Packet::Bytes(bytes) => bytes.len() as u64,
+            Packet::Connected | Packet::End => 0,
         });
         sizes.sum()
     }
 
     /// Sends bytes. A stream may split them into random pieces.
-    pub fn send(&mut self, now_ns: u64, number: ConnectionNumber, from: Place, bytes: &[u8]) {
-        let Some(order) = self
+    pub fn send(&mut self, now_ns: u64, number: ConnectionNumber, from: NetworkSlot, bytes: &[u8]) {
+        let Some(transport) = self
             .connections
             .get(&number)
-            .map(|connection| connection.order)
+            .map(|connection| connection.transport)
         else {
             return;
         };
         let flipped = self.flipped(number, bytes);
         let bytes = flipped.as_deref().unwrap_or(bytes);
-        match order {
-            Order::Stream => {
+        match transport {
+            Transport::Stream => {
                 let mut rest = bytes;
                 while rest.len() > 1 && self.random.chance(1, 4) {
                     let at = 1 + self.random.below(rest.len() as u64 - 1);
                     let (piece, behind) = rest.split_at(usize::try_from(at).unwrap_or(1));
-                    self.post(now_ns, number, from, Parcel::Bytes(piece.to_vec()));
+                    self.send_in_order(now_ns, number, from, Packet::Bytes(piece.to_vec()));
                     rest = behind;
                 }
-                self.post(now_ns, number, from, Parcel::Bytes(rest.to_vec()));
+                self.send_in_order(now_ns, number, from, Packet::Bytes(rest.to_vec()));
             }
-            Order::Datagram => {
+            Transport::Datagram => {
                 if self.random.chance(self.options.loss_permille, 1000) {
                     return;
                 }
                 let copies = 1 + u64::from(self.random.chance(self.options.double_permille, 1000));
                 for _ in 0..copies {
                     let due_ns = self.draw_due_ns(now_ns);
-                    self.put(due_ns, number, from, bytes.to_vec());
+                    self.send_datagram(due_ns, number, from, bytes.to_vec());
                 }
             }
         }
@@ -267,69 +272,90 @@ impl Network {
     }
 
     /// Sends a datagram, which may overtake others.
-    fn put(&mut self, due_ns: u64, number: ConnectionNumber, from: Place, bytes: Vec<u8>) {
+    fn send_datagram(
+        &mut self,
+        due_ns: u64,
+        number: ConnectionNumber,
+        from: NetworkSlot,
+        bytes: Vec<u8>,
+    ) {
         let Some(connection) = self.connections.get_mut(&number) else {
             return;
         };
-        let at = way_from(connection, from);
-        let way = &mut connection.ways[at];
-        if way.is_ended {
+        let at = direction_from(connection, from);
+        let direction = &mut connection.directions[at];
+        if direction.is_ended {
             return;
         }
-        let due_ns = due_ns.max(way.floor_ns);
-        way.newest_ns = way.newest_ns.max(due_ns);
-        way.parcels.push((due_ns, Parcel::Bytes(bytes)));
+        let due_ns = due_ns.max(direction.floor_ns);
+        direction.newest_ns = direction.newest_ns.max(due_ns);
+        direction.packets.push((due_ns, Packet::Bytes(bytes)));
         self.wakes.insert((due_ns, number, at));
     }
 
     /// Sends a parcel in order, after everything that was sent before: a piece of a stream, a hello, or an end.
-    pub fn post(&mut self, now_ns: u64, number: ConnectionNumber, from: Place, parcel: Parcel) {
+    pub fn send_in_order(
+        &mut self,
+        now_ns: u64,
+        number: ConnectionNumber,
+        from: NetworkSlot,
+        packet: Packet,
+    ) {
         let due_ns = self.draw_due_ns(now_ns);
         let Some(connection) = self.connections.get_mut(&number) else {
             return;
         };
-        let at = way_from(connection, from);
-        let way = &mut connection.ways[at];
-        if way.is_ended {
+        let at = direction_from(connection, from);
+        let direction = &mut connection.directions[at];
+        if direction.is_ended {
             return;
         }
-        let due_ns = due_ns.max(way.newest_ns);
-        way.newest_ns = due_ns;
-        way.floor_ns = due_ns;
-        way.is_ended = parcel == Parcel::End;
-        way.parcels.push((due_ns, parcel));
+        let due_ns = due_ns.max(direction.newest_ns);
+        direction.newest_ns = due_ns;
+        direction.floor_ns = due_ns;
+        direction.is_ended = packet == Packet::End;
+        direction.packets.push((due_ns, packet));
         self.wakes.insert((due_ns, number, at));
     }
 
-    /// Closes one side. The other side receives what `keep` allows of the bytes under way, then the end. The closed
+    /// Closes one side. The other side receives what `mode` allows of the bytes under way, then the end. The closed
     /// side receives nothing more.
-    pub fn close(&mut self, now_ns: u64, number: ConnectionNumber, by: Place, keep: Keep) {
+    pub fn close(
+        &mut self,
+        now_ns: u64,
+        number: ConnectionNumber,
+        by: NetworkSlot,
+        mode: CloseMode,
+    ) {
         let Some(connection) = self.connections.get_mut(&number) else {
             return;
         };
-        let out = way_from(connection, by);
-        let back = &mut connection.ways[1 - out];
-        back.parcels.clear();
+        let out = direction_from(connection, by);
+        let back = &mut connection.directions[1 - out];
+        back.packets.clear();
         let is_over = back.is_ended;
         back.is_ended = true;
-        if keep == Keep::SomeBytes {
-            let parcels = &mut connection.ways[out].parcels;
-            let kept = self.random.below(parcels.len() as u64 + 1);
-            parcels.truncate(usize::try_from(kept).unwrap_or(0));
-            let latest_ns = parcels.iter().map(|(due_ns, _)| *due_ns).max();
-            if let Some((due_ns, Parcel::Bytes(bytes))) = parcels.last_mut() {
+        if mode == CloseMode::SomeBytes {
+            let packets = &mut connection.directions[out].packets;
+            let kept = self.random.below(packets.len() as u64 + 1);
+            packets.truncate(usize::try_from(kept).unwrap_or(0));
+            let latest_ns = packets.iter().map(|(due_ns, _)| *due_ns).max();
+            if let Some((due_ns, Packet::Bytes(bytes))) = packets.last_mut() {
                 // A torn datagram must not overtake: the next one would be read as its rest.
                 *due_ns = latest_ns.unwrap_or(*due_ns);
                 let kept = self.random.below(bytes.len() as u64 + 1);
                 bytes.truncate(usize::try_from(kept).unwrap_or(0));
             }
-            connection.ways[out].is_ended = false;
+            connection.directions[out].is_ended = false;
         }
-        if is_over && connection.ways[out].is_ended && connection.ways[out].parcels.is_empty() {
+        if is_over
+            && connection.directions[out].is_ended
+            && connection.directions[out].packets.is_empty()
+        {
             self.connections.remove(&number);
             return;
         }
-        self.post(now_ns, number, by, Parcel::End);
+        self.send_in_order(now_ns, number, by, Packet::End);
     }
 
     /// Breaks a connection in the middle. Both sides lose some of the bytes under way, then receive the end.
@@ -337,14 +363,16 @@ impl Network {
         let Some(connection) = self.connections.get_mut(&number) else {
             return;
         };
-        for way in &mut connection.ways {
-            let kept = self.random.below(way.parcels.len() as u64 + 1);
-            way.parcels.truncate(usize::try_from(kept).unwrap_or(0));
-            way.is_ended = false;
+        for direction in &mut connection.directions {
+            let kept = self.random.below(direction.packets.len() as u64 + 1);
+            direction
+                .packets
+                .truncate(usize::try_from(kept).unwrap_or(0));
+            direction.is_ended = false;
         }
-        let [from, to] = connection.places;
-        self.post(now_ns, number, from, Parcel::End);
-        self.post(now_ns, number, to, Parcel::End);
+        let [from, to] = connection.slots;
+        self.send_in_order(now_ns, number, from, Packet::End);
+        self.send_in_order(now_ns, number, to, Packet::End);
     }
 
     /// When the next parcel may arrive.
@@ -377,17 +405,19 @@ impl Network {
         let Some(connection) = self.connections.get_mut(&number) else {
             return;
         };
-        let (from, to) = (connection.places[at], connection.places[1 - at]);
+        let (from, to) = (connection.slots[at], connection.slots[1 - at]);
         let clogged_ns = self.clogs.get(&(from, to)).copied().unwrap_or(0);
-        let is_datagram = connection.order == Order::Datagram;
-        let way = &mut connection.ways[at];
+        let is_datagram = connection.transport == Transport::Datagram;
+        let direction = &mut connection.directions[at];
         let is_cut = self.cuts.contains(&(from, to));
         if is_cut && is_datagram {
             let is_late =
-                |due: u64, parcel: &Parcel| due <= now_ns && matches!(parcel, Parcel::Bytes(_));
-            way.parcels.retain(|(due, parcel)| !is_late(*due, parcel));
+                |due: u64, packet: &Packet| due <= now_ns && matches!(packet, Packet::Bytes(_));
+            direction
+                .packets
+                .retain(|(due, packet)| !is_late(*due, packet));
         }
-        let Some(first_ns) = way.parcels.iter().map(|(due, _)| *due).min() else {
+        let Some(first_ns) = direction.packets.iter().map(|(due, _)| *due).min() else {
             return;
         };
         if first_ns > now_ns {
@@ -396,29 +426,29 @@ impl Network {
         }
         if is_cut || clogged_ns > now_ns {
             self.wakes
-                .insert((clogged_ns.max(now_ns + HELD_NS), number, at));
+                .insert((clogged_ns.max(now_ns + CUT_RECHECK_NS), number, at));
             return;
         }
-        let (mut due, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut way.parcels)
+        let (mut due, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut direction.packets)
             .into_iter()
             .partition(|(due, _)| *due <= now_ns);
-        way.parcels = rest;
+        direction.packets = rest;
         // The sort is stable, so it keeps the order of a stream's parcels.
         due.sort_by_key(|(due_ns, _)| *due_ns);
-        if let Some(next_ns) = way.parcels.iter().map(|(due, _)| *due).min() {
+        if let Some(next_ns) = direction.packets.iter().map(|(due, _)| *due).min() {
             self.wakes.insert((next_ns, number, at));
         }
-        let is_over = due.iter().any(|(_, parcel)| *parcel == Parcel::End);
-        arrivals.extend(due.into_iter().map(|(_, parcel)| Arrival {
+        let is_over = due.iter().any(|(_, packet)| *packet == Packet::End);
+        arrivals.extend(due.into_iter().map(|(_, packet)| Arrival {
             connection: number,
             at: to,
-            parcel,
+            packet,
         }));
         if is_over
             && connection
-                .ways
+                .directions
                 .iter()
-                .all(|way| way.is_ended && way.parcels.is_empty())
+                .all(|direction| direction.is_ended && direction.packets.is_empty())
         {
             self.connections.remove(&number);
         }
@@ -427,15 +457,15 @@ impl Network {
 
 /// What happens to bytes under way when their sender closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum CloseMode {
     /// All of them arrive.
     AllBytes,
     /// They arrive up to a random byte.
     SomeBytes,
 }
 
-fn way_from(connection: &Connection, from: Place) -> usize {
-    usize::from(connection.places[0] != from)
+fn direction_from(connection: &Connection, from: NetworkSlot) -> usize {
+    usize::from(connection.slots[0] != from)
 }
 
 /// A random number in `[min, max]`.
@@ -462,17 +492,17 @@ mod tests {
         let mut torn_count = 0;
         for seed in 0..100 {
             let mut network = Network::new(options, seed);
-            let connection = network.open(Order::Datagram, 0, 1);
+            let connection = network.open(Transport::Datagram, 0, 1);
             (0..8).for_each(|_| network.send(0, connection, 0, &[7; 16]));
-            network.close(0, connection, 0, Keep::SomeBytes);
-            let mut parcels = Vec::new();
+            network.close(0, connection, 0, CloseMode::SomeBytes);
+            let mut packets = Vec::new();
             while let Some(now_ns) = network.next_event_ns() {
                 let arrivals = network.take_arrivals(now_ns);
-                parcels.extend(arrivals.into_iter().map(|it| it.parcel));
+                packets.extend(arrivals.into_iter().map(|it| it.packet));
             }
-            let is_torn = |it: &Parcel| matches!(it, Parcel::Bytes(bytes) if bytes.len() < 16);
-            if let Some(at) = parcels.iter().position(is_torn) {
-                assert_eq!(parcels[at + 1..], [Parcel::End], "seed {seed}");
+            let is_torn = |it: &Packet| matches!(it, Packet::Bytes(bytes) if bytes.len() < 16);
+            if let Some(at) = packets.iter().position(is_torn) {
+                assert_eq!(packets[at + 1..], [Packet::End], "seed {seed}");
                 torn_count += 1;
             }
         }

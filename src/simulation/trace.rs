@@ -10,31 +10,31 @@ const LINES_MAX: usize = 400;
 
 /// Whether lines are printed during the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Echo {
+pub enum Verbosity {
     /// Nothing is printed. The last lines can be shown after a failure.
     Quiet,
     /// Every line is printed at once.
-    Loud,
+    Verbose,
 }
 
 /// The last lines, and the hash of all lines.
 #[derive(Debug)]
-struct Story {
-    echo: Echo,
+struct TraceState {
+    verbosity: Verbosity,
     lines: VecDeque<String>,
     fingerprint: u64,
 }
 
 /// A handle of the trace. All parts of a world share one trace.
 #[derive(Clone, Debug)]
-pub struct Trace(Rc<RefCell<Story>>);
+pub struct Trace(Rc<RefCell<TraceState>>);
 
 impl Trace {
     /// A trace without lines.
     #[must_use]
-    pub fn new(echo: Echo) -> Self {
-        Self(Rc::new(RefCell::new(Story {
-            echo,
+    pub fn new(verbosity: Verbosity) -> Self {
+        Self(Rc::new(RefCell::new(TraceState {
+            verbosity,
             lines: VecDeque::new(),
             fingerprint: 0,
         })))
@@ -45,7 +45,7 @@ impl Trace {
         let line = format!("{:>12.3} ms  {what}", milliseconds(now_ns));
         let mut state = self.0.borrow_mut();
         state.fingerprint = xxh3_64_with_seed(line.as_bytes(), state.fingerprint);
-        if state.echo == Echo::Loud {
+        if state.verbosity == Verbosity::Verbose {
             eprintln!("{line}");
         }
         state.lines.push_back(line);

@@ -11,7 +11,7 @@ use margay_engine::codes::Code;
 use margay_engine::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX};
 use margay_engine::storage::record;
 use margay_machine::{CommandView, Outline, Stream, era_of};
-use margay_simulation::disk_fault::{FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
 use margay_types::{GroupId, Index, OperationId, Rules};
 use margay_wire::admin::backup::{
     BackupAction, BackupAnswer, BackupStep, Blob, KeyspaceRestore, KeyspaceRestored, RestoreAction,
@@ -507,7 +507,7 @@ fn no_power_cut_during_a_restore_leaves_a_part_of_the_state() {
             assert!(crash_after > 10, "{crash_after}");
             break;
         }
-        world.node(0).disk = disk.crash(&Loss::Drawn(crash_after));
+        world.node(0).disk = disk.crash(&CrashLoss::Drawn(crash_after));
         world.start(0);
         let early = shelves.sizes(0);
         assert!(

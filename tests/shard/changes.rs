@@ -8,7 +8,7 @@ use crate::replacing::{self, replace_node};
 use crate::upgrades::finalize;
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, NodeId, Rules};
 use margay_wire::admin::{
     Cause, Change, ChangeListRequest, ChangeRefusal, ChangeRequest, ClusterSetting, Intent,
@@ -505,7 +505,7 @@ fn demand_missed_and_replaced(world: &mut World, from: usize, to: usize) {
     move_unmissed(world, from, to);
     count(world, 1);
     world.crash(to);
-    world.nodes[to].disk = copy.crash(&Loss::All(Fate::Lost));
+    world.nodes[to].disk = copy.crash(&CrashLoss::All(CrashOutcome::Lost));
     world.start(to);
     world.until("it is missed", |world| is_missed(world, to).then_some(()));
     assert!(group(world, to, GROUP).is_none(), "it could vote twice");

@@ -6,7 +6,7 @@ use crate::world::{World, log_options};
 use margay_engine::codes::Code;
 use margay_engine::limits::{RESERVE_SEGMENTS, STAMPS_PER_FRAME_MAX};
 use margay_engine::storage::record::{RecordKind, RecordView};
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, Rules, Stamp};
 use margay_wire::Splitter;
 use margay_wire::admin::{
@@ -182,7 +182,7 @@ fn no_group_is_filled_by_another_one_of_its_number() {
         assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
     }
     world.crash(0);
-    world.node(0).disk = older.crash(&Loss::All(Fate::Lost));
+    world.node(0).disk = older.crash(&CrashLoss::All(CrashOutcome::Lost));
     world.cuts.clear();
     world.isolate(1);
     world.start(0);

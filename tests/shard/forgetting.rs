@@ -4,7 +4,7 @@ use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_raft::Standing;
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::GroupId;
 use margay_wire::admin::{HealthReason, StatusRequest};
 use margay_wire::client::QueryLevel;
@@ -71,7 +71,7 @@ impl Scene {
         count(&mut world, &mut client, session, 1..6);
         world.steps(2 * SECOND);
         world.crash(forgetful);
-        world.nodes[forgetful].disk = copy.crash(&Loss::All(Fate::Lost));
+        world.nodes[forgetful].disk = copy.crash(&CrashLoss::All(CrashOutcome::Lost));
         Self {
             world,
             leader,

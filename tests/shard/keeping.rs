@@ -8,7 +8,7 @@ use margay_engine::codes::Code;
 use margay_engine::limits::REBUILDS_MAX;
 use margay_engine::storage::SpaceLevel;
 use margay_machine::StopReason;
-use margay_simulation::disk_fault::{FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{LogsRequest, Raise, StatusRequest, UpgradeRequest};
 use margay_wire::refusal::Refusal;
@@ -156,7 +156,7 @@ fn no_power_cut_during_cleaning_loses_a_kept_entry() {
             break;
         }
         cuts_behind_copies += u32::from(has_copied);
-        shelves.world.node(0).disk = disk.crash(&Loss::Drawn(crash_after));
+        shelves.world.node(0).disk = disk.crash(&CrashLoss::Drawn(crash_after));
         shelves.world.start(0);
         shelves.demand_whole();
         shelves.world.crash(0);

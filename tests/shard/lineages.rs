@@ -6,7 +6,7 @@ use crate::world::World;
 use margay_engine::codes::Code;
 use margay_raft::{Replica, Standing};
 use margay_simulation::disk::VirtualDisk;
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{Index, Rules};
 use margay_wire::admin::{GroupAcknowledge, StatusRequest};
 
@@ -123,7 +123,8 @@ impl Scene {
         let last = replica(&mut self.world, self.remembers).last_index();
         self.world.crash(self.remembers);
         self.world.crash(self.forgetful);
-        self.world.nodes[self.forgetful].disk = self.copy.crash(&Loss::All(Fate::Lost));
+        self.world.nodes[self.forgetful].disk =
+            self.copy.crash(&CrashLoss::All(CrashOutcome::Lost));
         self.world.start(self.forgetful);
         self.world.start(self.away);
         self.write(20, 0);

@@ -11,7 +11,7 @@ use crate::world::World;
 use margay_engine::shard::ReplicaView;
 use margay_engine::storage::node_manifest::format_of;
 use margay_raft::Configuration;
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{
     Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Revision, Rules, Stamp,
 };
@@ -512,7 +512,7 @@ fn older_copies_of_former_members_are_set_aside_although_they_lead() {
         scene.write(3, 10);
         for (place, copy) in former.iter().zip(copies) {
             scene.world.crash(*place);
-            scene.world.node(*place).disk = copy.crash(&Loss::All(Fate::Lost));
+            scene.world.node(*place).disk = copy.crash(&CrashLoss::All(CrashOutcome::Lost));
         }
         present.iter().for_each(|it| scene.world.isolate(*it));
         former.iter().for_each(|it| scene.world.start(*it));

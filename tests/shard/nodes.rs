@@ -6,7 +6,7 @@ use crate::recovering::recover;
 use crate::replacing::{begin, finish, replace_node};
 use crate::world::World;
 use margay_engine::shard::ShardError;
-use margay_simulation::disk_fault::{FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeAddress, NodeChange, NodeChangeAnswer,
@@ -213,7 +213,7 @@ fn the_copy_of_the_table_survives_a_power_cut_at_any_time() {
         disk.set_plan(FaultPlan::crash_at(disk.operation_count() + operations));
         Client::operate(&mut world, 2, 7).send_admin(&mut world, &set);
         world.steps(10);
-        world.node(2).disk = world.nodes[2].disk.crash(&Loss::Drawn(operations));
+        world.node(2).disk = world.nodes[2].disk.crash(&CrashLoss::Drawn(operations));
         world.crash(2);
         world.start(2);
         let found = known(&mut world, 2).table.rows[2].clone();

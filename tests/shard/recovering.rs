@@ -4,7 +4,7 @@ use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::histories::{await_aside, drop_replica};
 use crate::world::World;
 use margay_raft::Standing;
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
@@ -149,7 +149,7 @@ fn a_split_group_continues_with_the_history_that_the_operator_keeps() {
     world.steps(200);
     world.crash(forgetful);
     world.crash(first);
-    world.nodes[forgetful].disk = copy.crash(&Loss::All(Fate::Lost));
+    world.nodes[forgetful].disk = copy.crash(&CrashLoss::All(CrashOutcome::Lost));
     world.start(forgetful);
     world.start(away);
     let second = world.until("the others go on", |world| leader_of(world, GROUP));

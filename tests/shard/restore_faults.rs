@@ -6,7 +6,7 @@ use crate::client::{Client, GROUP, Told};
 use crate::restores::saved_counter;
 use crate::shelf::view;
 use crate::world::World;
-use margay_simulation::disk_fault::{FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
 use margay_types::Random;
 use margay_wire::admin::backup::{RestoreAction, RestoreStage, RestoreStep};
 use margay_wire::admin::read_answer;
@@ -107,7 +107,9 @@ impl Play<'_> {
         for (place, was_up) in were_up.into_iter().enumerate() {
             if was_up && !self.is_up(place) {
                 let node = self.world.node(place);
-                node.disk = node.disk.crash(&Loss::Drawn(self.random.next_number()));
+                node.disk = node
+                    .disk
+                    .crash(&CrashLoss::Drawn(self.random.next_number()));
                 self.world.crash(place);
             }
         }

@@ -1,10 +1,10 @@
 //! A machine loses power while groups are born on several of its shards, and one of its writes takes long.
 
 use margay_simulation::disk_fault::{Fault, FaultPlan};
-use margay_simulation::errand::Errand;
-use margay_simulation::making::make_world;
+use margay_simulation::job::Job;
 use margay_simulation::run::RunOptions;
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::setup::make_world;
+use margay_simulation::trace::{Trace, Verbosity};
 use margay_wire::admin::KeyspaceCreate;
 use std::time::Duration;
 
@@ -39,8 +39,8 @@ fn a_power_cut_between_the_records_of_two_shards_loses_no_birth() {
             has_faults: false,
             ..RunOptions::of_seed(5, BIRTHS_NS / 1_000_000)
         };
-        let mut world = make_world(&options, Trace::new(Echo::Quiet));
-        world.operator.add(0, Errand::Keyspace(wide()));
+        let mut world = make_world(&options, Trace::new(Verbosity::Quiet));
+        world.operator.add(0, Job::Keyspace(wide()));
         while world.offered.is_empty() {
             world.step(u64::MAX).unwrap();
         }
@@ -48,10 +48,10 @@ fn a_power_cut_between_the_records_of_two_shards_loses_no_birth() {
         let slow_at = disk.operation_count() + operation;
         disk.set_plan(FaultPlan::crash_at(slow_at + behind).with(slow_at, Fault::Slow(LONG)));
         let until_ns = world.now_ns + BIRTHS_NS;
-        while world.now_ns < until_ns && world.nodes[0].life == 1 {
+        while world.now_ns < until_ns && world.nodes[0].start_count == 1 {
             world.step(until_ns).unwrap();
         }
-        cuts += usize::from(world.nodes[0].life > 1);
+        cuts += usize::from(world.nodes[0].start_count > 1);
         let settled = world.settle();
         assert_eq!(
             settled,

@@ -1,10 +1,16 @@
 //! The work of a command on nodes with many shards.
 
-use margay_simulation::run::cores::{COLUMNS, Counted, measure};
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::run::cores::{COLUMNS, WorkCounts, measure};
+use margay_simulation::trace::{Trace, Verbosity};
 
-fn counted(shard_count: u16, names_shards: bool) -> Counted {
-    measure(1, [shard_count; 3], names_shards, &Trace::new(Echo::Quiet)).expect("a calm run ends")
+fn counted(shard_count: u16, names_shards: bool) -> WorkCounts {
+    measure(
+        1,
+        [shard_count; 3],
+        names_shards,
+        &Trace::new(Verbosity::Quiet),
+    )
+    .expect("a calm run ends")
 }
 
 /// A fifth more is allowed, because the leaders of a shard are not spread over the nodes alike. Hops must stay zero.

@@ -1,11 +1,11 @@
 //! A run demands no progress where its own faults leave no quorum.
 
-use margay_simulation::disk_fault::{Fate, Loss};
-use margay_simulation::errand::Errand;
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_simulation::faults::trials::{Trial, Trials};
-use margay_simulation::making::make_world;
+use margay_simulation::job::Job;
 use margay_simulation::run::RunOptions;
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::setup::make_world;
+use margay_simulation::trace::{Trace, Verbosity};
 use margay_simulation::world::world::World;
 use margay_wire::admin::{KeyspaceCreate, NodeState};
 use margay_wire::frame::HEADER_BYTES;
@@ -20,7 +20,7 @@ fn calm_world(seed: u64, node_count: usize, trials: Trials) -> World {
         trials,
         ..RunOptions::of_seed(seed, 1_000)
     };
-    make_world(&options, Trace::new(Echo::Quiet))
+    make_world(&options, Trace::new(Verbosity::Quiet))
 }
 
 /// A bit that is still to flip when the faults end does so at once.
@@ -30,7 +30,7 @@ fn no_node_stays_broken_beside_one_whose_bit_flips_at_the_last_moment() {
         let mut world = calm_world(*seed, 3, Trials::default());
         world.run_for(2 * SECOND_NS).unwrap();
         world.plan_flip(0);
-        assert_eq!(world.limp(*seed), Ok(()), "seed {seed}");
+        assert_eq!(world.run_degraded(*seed), Ok(()), "seed {seed}");
         let (is_flipped, has_limped) = (world.nodes[0].is_flipped, world.now_ns > 2 * SECOND_NS);
         assert!(!(is_flipped && has_limped), "seed {seed}");
         assert_eq!(world.settle(), Ok(()), "seed {seed}");
@@ -60,7 +60,7 @@ fn a_keyspace_is_refused_while_the_nodes_that_joined_are_down_and_created_later(
             world.step(u64::MAX).unwrap();
         }
         for place in 1..world.nodes.len() {
-            world.crash(place, &Loss::All(Fate::Kept));
+            world.crash(place, &CrashLoss::All(CrashOutcome::Kept));
         }
         let create = KeyspaceCreate {
             name: "grown".to_owned(),
@@ -72,7 +72,7 @@ fn a_keyspace_is_refused_while_the_nodes_that_joined_are_down_and_created_later(
         };
         world
             .operator
-            .add(world.now_ns + SECOND_NS, Errand::Keyspace(create));
+            .add(world.now_ns + SECOND_NS, Job::Keyspace(create));
         assert_eq!(world.run_for(2 * SECOND_NS), Ok(()), "seed {seed}");
         assert_eq!(world.settle(), Ok(()), "seed {seed}");
         world.operator.lack_count > 0

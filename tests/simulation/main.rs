@@ -10,7 +10,7 @@ mod successions;
 mod trials;
 mod upgrade;
 
-use margay_simulation::users::history::Readings;
+use margay_simulation::users::history::ReadCounters;
 use seeds::demand_kept;
 
 const FAULTY_MS: u64 = 2_000;
@@ -26,7 +26,7 @@ fn a_hundred_seeds_keep_every_promise() {
         commands > 5_000,
         "only {commands} commands were done: the seeds prove little"
     );
-    let counts: [fn(&Readings) -> u64; 6] = [
+    let counts: [fn(&ReadCounters) -> u64; 6] = [
         |it| it.follower_reads,
         |it| it.linearizable_follower_reads,
         |it| it.follower_events,

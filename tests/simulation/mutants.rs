@@ -5,15 +5,15 @@
 //! order, short runs before long ones. Rules that no whole cluster shows have other tests; `.ci/mutants`
 //! fails for a rule that none of them notices.
 
-use margay_simulation::finder::{Noticed, complaint};
+use margay_simulation::finder::{Detection, complaint};
 use margay_types::mutant;
 use std::collections::BTreeSet;
 
 /// Written by the simulator.
 const NOTICED: &str = include_str!("noticed.txt");
 
-fn noticed() -> Vec<Noticed> {
-    NOTICED.lines().filter_map(Noticed::of_line).collect()
+fn noticed() -> Vec<Detection> {
+    NOTICED.lines().filter_map(Detection::of_line).collect()
 }
 
 /// One test, because the choice of a rule is the process's.
@@ -25,7 +25,7 @@ fn a_broken_rule_is_noticed_and_nobody_complains_without_one() {
         assert_eq!(innocent, None, "seed {seed} fails with no rule broken");
     }
     let mut unnoticed = Vec::new();
-    for Noticed {
+    for Detection {
         mutant,
         seed,
         faulty_ms,

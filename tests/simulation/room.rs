@@ -1,8 +1,8 @@
 //! A log that one hot group fills is cleaned although the others in it are led where there is room.
 
-use margay_simulation::making::make_world;
 use margay_simulation::run::RunOptions;
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::setup::make_world;
+use margay_simulation::trace::{Trace, Verbosity};
 use margay_types::{GroupId, Index};
 
 const BUSY_NS: u64 = 6_000_000_000;
@@ -15,7 +15,7 @@ fn an_idle_group_that_is_led_elsewhere_lets_go_of_the_log_of_a_hot_one() {
         has_faults: false,
         ..RunOptions::of_seed(1339, BUSY_NS / 1_000_000)
     };
-    let mut world = make_world(&options, Trace::new(Echo::Quiet));
+    let mut world = make_world(&options, Trace::new(Verbosity::Quiet));
     let shards: Vec<u16> = world.nodes.iter().map(|node| node.shard_count).collect();
     assert_eq!(shards, [1, 3, 1], "the seed tells another story");
     while world.now_ns < BUSY_NS {

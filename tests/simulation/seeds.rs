@@ -2,7 +2,7 @@
 
 use margay_simulation::faults::trials::{Trial, Trials};
 use margay_simulation::run::{Report, RunOptions, run_caught};
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::trace::{Trace, Verbosity};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{iter, thread};
 
@@ -48,7 +48,7 @@ fn run_seed(trials: &[Trial], faulty_ms: u64, seed: u64) -> Result<Report, Strin
         },
         ..usual
     };
-    let trace = Trace::new(Echo::Quiet);
+    let trace = Trace::new(Verbosity::Quiet);
     run_caught(&options, &trace).map_err(|what| {
         let story = trace.last_lines(60).join("\n");
         let tried: String = trials.iter().map(|it| format!(" --try {}", it.name())).collect();

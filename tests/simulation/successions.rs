@@ -1,8 +1,8 @@
 //! Leaders follow each other, and what an earlier one did meets what a later one does.
 
-use margay_simulation::making::make_world;
 use margay_simulation::run::RunOptions;
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::setup::make_world;
+use margay_simulation::trace::{Trace, Verbosity};
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -16,7 +16,7 @@ fn a_follower_goes_on_behind_an_entry_whose_term_is_lower_than_the_one_before_it
             has_faults: false,
             ..RunOptions::of_seed(*seed, 1_000)
         };
-        let mut world = make_world(&options, Trace::new(Echo::Quiet));
+        let mut world = make_world(&options, Trace::new(Verbosity::Quiet));
         while world.fall_count < 2 && world.now_ns < 60 * SECOND_NS {
             world.begin_succession();
             world.step(u64::MAX).unwrap();

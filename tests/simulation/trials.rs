@@ -3,7 +3,7 @@
 use crate::seeds::demand_kept;
 use margay_simulation::faults::trials::Trial;
 use margay_simulation::run::scale;
-use margay_simulation::trace::{Echo, Trace};
+use margay_simulation::trace::{Trace, Verbosity};
 
 /// Each deletion of a keyspace reaches every node, and no promise is broken meanwhile.
 #[test]
@@ -59,7 +59,7 @@ fn older_disks_are_put_back_under_all_faults() {
 /// Idle sessions cost few writes, and logs give back the segments that the faults made them take.
 #[test]
 fn logs_at_rest_write_and_keep_little() {
-    demand_kept(&[Trial::Rest], 2_000, 1..=8);
+    demand_kept(&[Trial::Quiescence], 2_000, 1..=8);
 }
 
 /// Two operators recover what is left of a cluster. No survivor loses committed entries, and all groups serve.
@@ -82,7 +82,7 @@ fn clusters_are_recovered_under_all_faults() {
 /// The run that counts what grows with a cluster, in a small size.
 #[test]
 fn a_cluster_grows_and_is_counted() {
-    let counted = scale::measure(1, (8, 100), &Trace::new(Echo::Quiet)).unwrap();
+    let counted = scale::measure(1, (8, 100), &Trace::new(Verbosity::Quiet)).unwrap();
     assert!(counted.contains("28 connections"), "{counted}");
 }
 

@@ -5,7 +5,7 @@ use crate::workload::Workload;
 use crate::world::{World, directory, formatted, recovery_options, try_recover};
 use margay_engine::storage::recovery::recover;
 use margay_simulation::disk::VirtualDisk;
-use margay_simulation::disk_fault::{Fate, FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome, FaultPlan};
 use margay_types::Random;
 
 const SEED: u64 = 20_26;
@@ -33,21 +33,21 @@ fn operation_count(seed: u64) -> u64 {
     world.disk.operation_count() - before
 }
 
-fn losses(at: u64) -> Vec<Loss> {
+fn losses(at: u64) -> Vec<CrashLoss> {
     let fate = match at % 3 {
-        0 => Fate::Kept,
-        1 => Fate::Lost,
-        _ => Fate::Readable,
+        0 => CrashOutcome::Kept,
+        1 => CrashOutcome::Lost,
+        _ => CrashOutcome::Readable,
     };
     vec![
-        Loss::All(fate),
-        Loss::Drawn(at * 2),
-        Loss::Drawn(at * 2 + 1),
+        CrashLoss::All(fate),
+        CrashLoss::Drawn(at * 2),
+        CrashLoss::Drawn(at * 2 + 1),
     ]
 }
 
 /// Recovers, continues the workload, cuts the power again, and recovers again.
-fn goes_on(disk: VirtualDisk, world: &World, seed: u64, loss: &Loss) -> Result<(), String> {
+fn goes_on(disk: VirtualDisk, world: &World, seed: u64, loss: &CrashLoss) -> Result<(), String> {
     let mut second = World::next(disk, world.model.clone(), 2)?;
     Workload::new(seed + 1).run(&mut second, 12);
     let third = second.disk.crash(loss);
@@ -55,7 +55,11 @@ fn goes_on(disk: VirtualDisk, world: &World, seed: u64, loss: &Loss) -> Result<(
     if !third.settle() {
         return Err(String::from("the third life cannot write"));
     }
-    World::next(third.disk.crash(&Loss::All(Fate::Lost)), third.model, 4)?;
+    World::next(
+        third.disk.crash(&CrashLoss::All(CrashOutcome::Lost)),
+        third.model,
+        4,
+    )?;
     Ok(())
 }
 
@@ -70,7 +74,7 @@ fn a_power_cut_at_any_operation_loses_nothing_acknowledged() {
         let world = crashed_at(SEED, at).expect("the same seed makes the same operations");
         for loss in losses(at) {
             let disk = world.disk.fork().crash(&loss);
-            let result = goes_on(disk, &world, SEED + at, &Loss::All(Fate::Lost));
+            let result = goes_on(disk, &world, SEED + at, &CrashLoss::All(CrashOutcome::Lost));
             assert!(
                 result.is_ok(),
                 "seed {SEED}, crash at {at}, {loss:?}: {result:?}"
@@ -94,7 +98,7 @@ fn every_subset_of_sectors_of_an_unacknowledged_write_is_survived() {
         for subset in 0..subsets {
             // The low bits take all values. The other bits follow a pattern that changes with them.
             let mask = subset | subset.wrapping_mul(0x9E37_79B9_7F4A_7C15) << 5;
-            let disk = world.disk.fork().crash(&Loss::Mask(mask));
+            let disk = world.disk.fork().crash(&CrashLoss::Mask(mask));
             let result = World::next(disk, world.model.clone(), 2);
             let error = result.err();
             assert!(
@@ -113,7 +117,7 @@ fn a_power_cut_at_any_operation_of_recovery_changes_nothing() {
     let count = operation_count(SEED);
     for at in (0..count).step_by(29) {
         let world = crashed_at(SEED, at).expect("the same seed makes the same operations");
-        let crashed = world.disk.crash(&Loss::Drawn(at));
+        let crashed = world.disk.crash(&CrashLoss::Drawn(at));
         let whole = crashed.fork();
         try_recover(&whole, 2).unwrap();
         let operations = whole.operation_count();
@@ -127,9 +131,9 @@ fn a_power_cut_at_any_operation_of_recovery_changes_nothing() {
                 "crash at {at}, then {within}"
             );
             for loss in [
-                Loss::All(Fate::Lost),
-                Loss::All(Fate::Kept),
-                Loss::Drawn(within),
+                CrashLoss::All(CrashOutcome::Lost),
+                CrashLoss::All(CrashOutcome::Kept),
+                CrashLoss::Drawn(within),
             ] {
                 let again = disk.fork().crash(&loss);
                 let error = World::next(again, world.model.clone(), 3).err();
@@ -152,9 +156,9 @@ fn power_cuts_at_drawn_operations_of_many_workloads_lose_nothing() {
             continue;
         };
         for draw in 0..3 {
-            let loss = Loss::Drawn(seed * 8 + draw);
+            let loss = CrashLoss::Drawn(seed * 8 + draw);
             let disk = world.disk.fork().crash(&loss);
-            let result = goes_on(disk, &world, seed + 1000, &Loss::Drawn(seed + draw));
+            let result = goes_on(disk, &world, seed + 1000, &CrashLoss::Drawn(seed + draw));
             assert!(
                 result.is_ok(),
                 "seed {seed}, crash at {at}, {loss:?}: {result:?}"
@@ -175,11 +179,11 @@ fn many_lives_in_a_row_lose_nothing_acknowledged() {
             workload.run(&mut world, usize::try_from(random.below(300)).unwrap());
             let failure = world.log.failure();
             assert!(failure.is_none(), "seed {seed}, life {life}: {failure:?}");
-            let mut disk = world.disk.crash(&Loss::Drawn(random.below(u64::MAX)));
+            let mut disk = world.disk.crash(&CrashLoss::Drawn(random.below(u64::MAX)));
             if random.chance(1, 3) {
                 disk.set_plan(FaultPlan::crash_at(random.below(60)));
                 let _ = try_recover(&disk, life);
-                disk = disk.crash(&Loss::Drawn(random.below(u64::MAX)));
+                disk = disk.crash(&CrashLoss::Drawn(random.below(u64::MAX)));
             }
             let next = World::next(disk, world.model, life);
             world = next.unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));

@@ -9,7 +9,7 @@ use margay_engine::storage::segment::segment_path;
 use margay_engine::storage::{NewEntry, StorageError};
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
-use margay_simulation::disk_fault::{Fate, Fault, FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome, Fault, FaultPlan};
 use margay_types::{GroupId, Index, LogTime, Random, ReplicaNumber, Term};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn covered(seed: u64, plan: FaultPlan) -> Option<(VirtualDisk, Model)> {
     let is_settled = world.settle();
     let is_covered =
         is_settled && world.log.on_idle(Duration::from_millis(9)).is_ok() && world.settle();
-    let disk = world.disk.crash(&Loss::All(Fate::Kept));
+    let disk = world.disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     is_covered.then_some((disk, world.model))
 }
 
@@ -96,7 +96,7 @@ fn a_lost_segment_is_named() {
             let result = check(&damaged, &model);
             assert!(result.is_ok(), "seed {seed}, without {path:?}: {result:?}");
             let damaged = disk.fork();
-            damaged.cut(&path, 20_480).unwrap();
+            damaged.truncate(&path, 20_480).unwrap();
             let result = check(&damaged, &model);
             assert!(result.is_ok(), "seed {seed}, {path:?} cut: {result:?}");
         }
@@ -166,7 +166,7 @@ fn damage_stays_named_in_the_lives_that_follow() {
                 }
                 let first = check(&damaged.fork(), &model);
                 work_beside(&damaged);
-                let again = damaged.crash(&Loss::All(Fate::Lost));
+                let again = damaged.crash(&CrashLoss::All(CrashOutcome::Lost));
                 let second = check(&again, &model);
                 assert_eq!(first, second, "seed {seed}, {path:?}, damage {damage}");
                 named += second.unwrap_or_default();
@@ -246,7 +246,7 @@ fn a_failed_write_ends_the_life_and_loses_nothing_acknowledged() {
             let mut world = World::new(3);
             world.disk.set_plan(FaultPlan::none().with(at, fault));
             Workload::new(3).run(&mut world, 160);
-            let disk = world.disk.crash(&Loss::Drawn(at));
+            let disk = world.disk.crash(&CrashLoss::Drawn(at));
             let error = World::next(disk, world.model, 2).err();
             assert!(error.is_none(), "seed 3, {fault:?} at {at}: {error:?}");
         }

@@ -4,7 +4,7 @@ use crate::workload::Workload;
 use crate::world::{World, formatted_as, try_recover};
 use margay_engine::storage::FileAccess;
 use margay_simulation::disk::DiskOptions;
-use margay_simulation::disk_fault::{Fate, Fault, FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome, Fault, FaultPlan};
 use margay_types::mutant::{self, Guard, Mutant};
 
 /// One operation fails and the process ends; the next start may fail, too. A later one writes, and loses its power.
@@ -33,7 +33,11 @@ fn what_a_failed_sync_left_in_the_cache_is_not_built_on() {
         let went_on = World::next(disk, world.model, 3).and_then(|mut next| {
             Workload::new(seed + 1).run(&mut next, 40);
             next.settle();
-            World::next(next.disk.crash(&Loss::All(Fate::Lost)), next.model, 4)
+            World::next(
+                next.disk.crash(&CrashLoss::All(CrashOutcome::Lost)),
+                next.model,
+                4,
+            )
         });
         assert_eq!(went_on.err(), None, "seed {seed}, error at {at}");
     }
@@ -60,7 +64,7 @@ fn without_fallocate_every_segment_has_its_room_before_it_is_used() {
         Workload::new(seed).run(&mut world, 400);
         assert!(world.log.failure().is_none(), "seed {seed}");
         world.disk.set_capacity_bytes(kind.capacity_bytes);
-        let next = World::next(world.disk.crash(&Loss::Drawn(seed)), world.model, 2);
+        let next = World::next(world.disk.crash(&CrashLoss::Drawn(seed)), world.model, 2);
         assert_eq!(next.err(), None, "seed {seed}");
     }
 }

@@ -11,7 +11,7 @@ use margay_engine::storage::{LogOptions, NewEntry};
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::booting::write_blank;
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Incarnation, Index, LogTime, ProcessLife, ReplicaNumber, Term};
 use std::path::Path;
 
@@ -26,7 +26,7 @@ fn start(disk: &VirtualDisk, life: u64) -> RecoveredLog<VirtualDisk> {
 }
 
 /// Cuts the power while the only entry of a new node is written. Returns the disk, and the log that was recovered.
-fn interrupted(payload: &[u8], loss: &Loss) -> (VirtualDisk, RecoveredLog<VirtualDisk>) {
+fn interrupted(payload: &[u8], loss: &CrashLoss) -> (VirtualDisk, RecoveredLog<VirtualDisk>) {
     let disk = VirtualDisk::new(DiskOptions::default());
     disk.run(write_blank(disk.clone(), Incarnation::new([1; 16])))
         .unwrap();
@@ -103,12 +103,12 @@ fn forged(segment: SegmentName, offset: usize) -> Vec<u8> {
 fn a_payload_that_looks_like_a_batch_makes_no_damage_of_a_power_cut() {
     let mut payload = vec![0; 2 * UNIT];
     payload[..8].copy_from_slice(b"find me!");
-    let (disk, _) = interrupted(&payload, &Loss::All(Fate::Kept));
+    let (disk, _) = interrupted(&payload, &CrashLoss::All(CrashOutcome::Kept));
     let (segment, start) = find(&disk, b"find me!");
     let offset = start.next_multiple_of(UNIT);
     let at = offset - start;
     payload.splice(at..at + 96, forged(segment, offset));
-    let (_, torn) = interrupted(&payload, &Loss::Mask(!1));
+    let (_, torn) = interrupted(&payload, &CrashLoss::Mask(!1));
     assert_eq!(torn.report.unidentified_count, 0);
     assert_eq!(torn.groups.len(), 1);
     assert_eq!(torn.groups[0].last, Position::ZERO, "nobody was told of it");

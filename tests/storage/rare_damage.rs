@@ -8,7 +8,7 @@ use margay_engine::storage::segment::segment_path;
 use margay_engine::storage::{Log, LogOptions, NewEntry};
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Term};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -113,7 +113,7 @@ fn with_large_batches() -> (VirtualDisk, Log<VirtualDisk>) {
 #[test]
 fn the_only_batch_of_a_segment_is_read_although_its_header_is_bad() {
     let (disk, _) = with_large_batches();
-    let disk = disk.crash(&Loss::All(Fate::Kept));
+    let disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let (path, _) = find(&disk, is_second);
     let bytes = disk.bytes(&path).unwrap();
     let mut served = 0;
@@ -133,7 +133,7 @@ fn the_only_batch_of_a_segment_is_read_although_its_header_is_bad() {
 #[test]
 fn a_sector_that_cannot_be_read_marks_its_segment_as_damaged() {
     let (disk, _) = with_large_batches();
-    let disk = disk.crash(&Loss::All(Fate::Kept));
+    let disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let log = start(&disk, 2).log;
     let (path, offset) = find(&disk, is_second);
     disk.fail_reads(&path, offset..offset + 512).unwrap();
@@ -174,7 +174,7 @@ fn a_tail_that_a_stream_has_cut_stays_cut_when_its_pointer_is_damaged() {
     };
     log.write_pointer(GROUP, &own, Index::ZERO).unwrap();
     cover(&disk, &mut log);
-    let disk = disk.crash(&Loss::All(Fate::Kept));
+    let disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let (path, offset) = find(&disk, |it| it.kind() == RecordKind::CheckpointPointer);
     disk.flip_bit(&path, offset + 60, 1).unwrap();
     assert_eq!(start(&disk, 2).groups[0].last, at(2, 60));

@@ -8,7 +8,7 @@ use margay_engine::storage::recovery::GroupStatus;
 use margay_engine::storage::segment::segment_path;
 use margay_raft::{EntryKind, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Term};
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ fn a_segment_that_is_missing_is_held_against_the_log_once() {
     append(&mut log, GROUP);
     rest(&mut log, &disk);
     drive(&mut log, &disk, 200);
-    disk = disk.crash(&Loss::All(Fate::Kept));
+    disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let files = (1..32).map(|number| segment_path(&directory(), number));
     let mut newest_first = files.rev();
     let spare = newest_first.find(|path| disk.bytes(path).is_ok());
@@ -109,7 +109,7 @@ fn a_segment_that_is_missing_is_held_against_the_log_once() {
         append(&mut log, GROUP);
         rest(&mut log, &disk);
         drive(&mut log, &disk, 200);
-        disk = disk.crash(&Loss::All(Fate::Kept));
+        disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     }
 }
 
@@ -135,7 +135,7 @@ fn batches_that_were_freed_are_not_counted_one_by_one() {
     }
     rest(&mut log, &disk);
     drive(&mut log, &disk, 100);
-    let disk = disk.crash(&Loss::All(Fate::Kept));
+    let disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     for number in 2..5 {
         let path = segment_path(&directory(), number);
         let damaged = disk.fork();

@@ -11,7 +11,7 @@ use margay_engine::storage::recovery::{GroupStatus, RecoveryError};
 use margay_engine::storage::{Log, NewEntry};
 use margay_raft::{EntryKind, HardState, Position, WriteId};
 use margay_simulation::disk::VirtualDisk;
-use margay_simulation::disk_fault::{Fate, Fault, FaultPlan, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome, Fault, FaultPlan};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Term};
 use std::time::Duration;
 
@@ -29,7 +29,12 @@ fn recycled(seed: u64, plan: FaultPlan) -> Option<(VirtualDisk, Model)> {
     Workload::new(seed).run(&mut world, 1200);
     let is_covered =
         world.settle() && world.log.on_idle(Duration::from_millis(9)).is_ok() && world.settle();
-    is_covered.then(|| (world.disk.crash(&Loss::All(Fate::Kept)), world.model))
+    is_covered.then(|| {
+        (
+            world.disk.crash(&CrashLoss::All(CrashOutcome::Kept)),
+            world.model,
+        )
+    })
 }
 
 #[test]
@@ -77,7 +82,7 @@ fn a_full_disk_recovers_and_goes_on_when_there_is_room() {
             "life {life}: {:?}",
             world.log.failure()
         );
-        let disk = world.disk.crash(&Loss::Drawn(life));
+        let disk = world.disk.crash(&CrashLoss::Drawn(life));
         world = World::next(disk, world.model, life).unwrap();
     }
     world
@@ -115,17 +120,17 @@ fn a_log_without_a_spare_starts_again_when_the_disk_has_room() {
         }
         promised = term;
     }
-    let disk = world.disk.crash(&Loss::All(Fate::Kept));
+    let disk = world.disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let refused = try_recover(&disk, 2).map(|recovered| recovered.report);
     assert!(
         matches!(refused, Err(RecoveryError::NoSpare { .. })),
         "{refused:?}"
     );
     disk.set_capacity_bytes(used + 4 * options().segment_bytes);
-    let disk = disk.crash(&Loss::All(Fate::Kept));
+    let disk = disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let recovered = try_recover(&disk, 3).unwrap();
     assert_eq!(recovered.groups[0].hard_state.term, Term::new(promised));
-    let again = try_recover(&disk.crash(&Loss::All(Fate::Lost)), 4).unwrap();
+    let again = try_recover(&disk.crash(&CrashLoss::All(CrashOutcome::Lost)), 4).unwrap();
     assert_eq!(again.groups[0].hard_state.term, Term::new(promised));
 }
 
@@ -178,7 +183,7 @@ fn promises_outlast_the_making_of_a_spare() {
         }
         assert!(promised > 50, "seed {seed}: {promised} promises");
         assert!(index > 5, "seed {seed}: {index} entries");
-        disk.end();
+        disk.drop_tasks();
     }
 }
 
@@ -201,12 +206,12 @@ fn a_recovery_of_a_group_outlives_the_segments_around_it() {
             }
             write_checkpoint(&disk, &mut log, !restarts || !(3..6).contains(&round));
             if restarts && round == 5 {
-                disk = disk.crash(&Loss::All(Fate::Lost));
+                disk = disk.crash(&CrashLoss::All(CrashOutcome::Lost));
                 log = try_recover(&disk, 2).unwrap().log;
             }
         }
         assert!(log.used_segments() < 8, "nothing was freed");
-        let recovered = try_recover(&disk.crash(&Loss::All(Fate::Lost)), 3).unwrap();
+        let recovered = try_recover(&disk.crash(&CrashLoss::All(CrashOutcome::Lost)), 3).unwrap();
         let found = &recovered.groups[0];
         assert_eq!(found.status, GroupStatus::Serves, "restarts: {restarts}");
         assert_eq!(found.identity.unwrap().recovery_number, 1);

@@ -5,7 +5,7 @@ use crate::model::Told;
 use crate::world::{World, created};
 use margay_engine::storage::NewEntry;
 use margay_raft::{EntryKind, Position, WriteId};
-use margay_simulation::disk_fault::{Fate, Loss};
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Term};
 use std::rc::Rc;
 
@@ -43,7 +43,7 @@ fn an_entry_that_replaced_one_of_a_later_term_reads_back_after_a_restart() {
     append(&mut world, (2, 2));
     append(&mut world, (4, 3));
     assert!(world.settle());
-    let disk = world.disk.crash(&Loss::All(Fate::Kept));
+    let disk = world.disk.crash(&CrashLoss::All(CrashOutcome::Kept));
     let error = World::next(disk, world.model, 2).err();
     assert!(error.is_none(), "{error:?}");
 }

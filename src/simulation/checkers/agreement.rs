@@ -8,10 +8,10 @@
 //!
 //! Replicas are checked after each of their turns.
 
-use crate::checkers::keeping::KeptStates;
-use crate::faults::mistaken::{AS_CHARTED, Chart, Mistake};
-use crate::network::Place;
-use crate::node::seams::VirtualSeams;
+use crate::checkers::kept_entries::KeptStates;
+use crate::faults::faulty_machine::{Chart, Mistake, PLANNED_PANIC};
+use crate::network::NetworkSlot;
+use crate::node::environment::VirtualEnvironment;
 use margay_engine::shard::{ReplicaView, Shard};
 use margay_engine::storage::record;
 use margay_machine::{Host, StopReason, Stopped};
@@ -35,7 +35,7 @@ pub struct KnownEntry {
 
 /// What the logs and machines of one group have shown so far.
 #[derive(Debug, Default)]
-pub struct Agreed {
+pub struct ObservedGroup {
     /// All entries that any log held, committed or not.
     pub entries: BTreeMap<(Index, Term), KnownEntry>,
     /// The term of each committed entry.
@@ -53,10 +53,10 @@ pub struct Agreed {
     /// Has that machine passed on its state while no majority could compare it? Other chains may then be wrong, too.
     is_mistake_copied: bool,
     /// The node of each replica that a committed configuration has named.
-    homes: BTreeMap<ReplicaNumber, NodeId>,
+    replica_nodes: BTreeMap<ReplicaNumber, NodeId>,
 }
 
-impl Agreed {
+impl ObservedGroup {
     fn note_first_rules(&mut self, view: &ReplicaView<'_>) {
         if view.host.applied_index() == Index::ZERO {
             self.first_rules = self.first_rules.max(Some(view.host.rules()));
@@ -97,7 +97,7 @@ impl Agreed {
             .members()
             .filter(|_| configuration.history.is_first());
         for Member { number, node } in members {
-            let first = *self.homes.entry(number).or_insert(node);
+            let first = *self.replica_nodes.entry(number).or_insert(node);
             if first != node {
                 return Err(format!(
                     "replica {number} is on node {node}, and was on node {first}"
@@ -135,7 +135,7 @@ impl Agreed {
 
 /// The end of a session, as a leader proposes it.
 #[derive(Clone, Copy, Debug)]
-pub struct End {
+pub struct SessionExpiry {
     /// The group of the session.
     pub group: GroupId,
     /// The session that ends.
@@ -146,36 +146,36 @@ pub struct End {
 
 /// The progress of a replica when it was last checked. None of it goes back within a life.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct ReplicaProgress {
     /// Another replica may have taken the place of the last one.
     replica: ReplicaNumber,
     commit: Index,
     last: (Term, Index),
     applied: Index,
     /// The term in which it leads, if it does.
-    led: Option<Term>,
+    leader_term: Option<Term>,
     /// The index at which its state was compared, if it keeps entries and is not being rebuilt.
     compared: Option<Index>,
 }
 
 /// What all groups have shown, on all nodes.
 #[derive(Debug, Default)]
-pub struct Agreement {
+pub struct AgreementChecker {
     /// The entries and effect chains of each group.
-    pub groups: BTreeMap<GroupId, Agreed>,
+    pub groups: BTreeMap<GroupId, ObservedGroup>,
     /// The planned mistakes of machines, for the groups that have any.
-    pub charts: BTreeMap<GroupId, Chart>,
+    pub mistake_plans: BTreeMap<GroupId, Chart>,
     /// Ends of sessions that were seen for the first time since this list was last taken.
-    pub ends: Vec<End>,
+    pub expiries: Vec<SessionExpiry>,
     /// The replicas that have dropped their state for lack of memory.
-    pub unloaded: BTreeSet<(Place, GroupId)>,
+    pub unloaded: BTreeSet<(NetworkSlot, GroupId)>,
     /// How often a machine that had applied entries was built again.
     pub repacks: u64,
-    seen: BTreeMap<(Place, GroupId), Seen>,
-    flipped: BTreeSet<Place>,
+    seen: BTreeMap<(NetworkSlot, GroupId), ReplicaProgress>,
+    flipped: BTreeSet<NetworkSlot>,
 }
 
-impl Seen {
+impl ReplicaProgress {
     fn of(replica: ReplicaNumber) -> Self {
         Self {
             replica,
@@ -184,69 +184,75 @@ impl Seen {
     }
 }
 
-impl Agreement {
+impl AgreementChecker {
     /// The process of a node ended. Its next life is checked from the start.
-    pub fn on_crash(&mut self, place: Place) {
-        self.seen.retain(|(node, _), _| *node != place);
+    pub fn on_crash(&mut self, slot: NetworkSlot) {
+        self.seen.retain(|(node, _), _| *node != slot);
     }
 
     /// A bit has flipped on the disk of this node.
-    pub(crate) fn on_flip(&mut self, place: Place) {
-        self.flipped.insert(place);
+    pub(crate) fn on_flip(&mut self, slot: NetworkSlot) {
+        self.flipped.insert(slot);
     }
 
     /// Whether some machine may stop. Entries that it has not applied stay in the log.
     #[must_use]
     pub fn may_keep_entries(&self) -> bool {
-        self.charts.values().any(Chart::stops_somewhere)
+        self.mistake_plans.values().any(Chart::stops_somewhere)
     }
 
     /// Whether logs may stay full for good. A large state needs as much room again before its old copy is reclaimed.
     #[must_use]
     pub fn may_stay_full(&self) -> bool {
-        let mut charts = self.charts.values();
-        self.may_keep_entries() || charts.any(|chart| chart.ballast_kib > 0)
+        let mut mistake_plans = self.mistake_plans.values();
+        self.may_keep_entries() || mistake_plans.any(|mistake_plan| mistake_plan.ballast_kib > 0)
     }
 
     /// Checks all replicas of a node.
     ///
     /// # Errors
     /// A promise that is broken, in words.
-    pub fn look(&mut self, place: Place, shard: &Shard<VirtualSeams>) -> Result<(), String> {
+    pub fn check_shard(
+        &mut self,
+        slot: NetworkSlot,
+        shard: &Shard<VirtualEnvironment>,
+    ) -> Result<(), String> {
         let mut views = shard.replicas();
-        views.try_for_each(|view| self.look_at_replica(place, shard, &view))
+        views.try_for_each(|view| self.check_replica(slot, shard, &view))
     }
 
     /// Checks one replica.
-    pub(crate) fn look_at_replica(
+    pub(crate) fn check_replica(
         &mut self,
-        place: Place,
-        shard: &Shard<VirtualSeams>,
+        slot: NetworkSlot,
+        shard: &Shard<VirtualEnvironment>,
         view: &ReplicaView<'_>,
     ) -> Result<(), String> {
         let group = view.group;
-        let chart = self.charts.get(&group);
-        let may_stop = chart.is_some_and(|chart| chart.may_stop(place));
+        let mistake_plan = self.mistake_plans.get(&group);
+        let may_stop = mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(slot));
         // If one machine differs and too few others are heard, nobody can tell which is right, and all of them
         // stop.
-        let differs = chart.is_some_and(|chart| chart.mistake == Some(Mistake::Differs));
+        let differs =
+            mistake_plan.is_some_and(|mistake_plan| mistake_plan.mistake == Some(Mistake::Differs));
         let may_stop_with = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
         // The client that created the keyspace may not have heard of it yet.
-        let is_unheard = |it: &&Stopped| chart.is_none() && it.message.contains(AS_CHARTED);
+        let is_unannounced =
+            |it: &&Stopped| mistake_plan.is_none() && it.message.contains(PLANNED_PANIC);
         // A new replica may wait for the state of the others.
-        let is_unborn = |it: &&Stopped| {
+        let is_uninitialized = |it: &&Stopped| {
             it.reason == StopReason::Refused && view.host.applied_index() == Index::ZERO
         };
         // The others may have released a kept entry that is damaged here. Their state must come before the run ends.
         let is_damaged = |it: &&Stopped| {
             it.reason == StopReason::Unreadable
                 && view.host.next_to_reinstate().is_some()
-                && self.flipped.contains(&place)
+                && self.flipped.contains(&slot)
         };
         let is_excused = |it: &&Stopped| {
             may_stop
-                || is_unheard(it)
-                || is_unborn(it)
+                || is_unannounced(it)
+                || is_uninitialized(it)
                 || is_damaged(it)
                 || it.lacks_memory()
                 || it.is_being_built()
@@ -254,7 +260,7 @@ impl Agreement {
         let stopped = view.stopped.filter(|it| !is_excused(it));
         if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
             return Err(format!(
-                "the machine of group {group} on node {place} has stopped: {stopped:?}"
+                "the machine of group {group} on node {slot} has stopped: {stopped:?}"
             ));
         }
         if view.waiters_count > WAITERS_MAX {
@@ -264,17 +270,17 @@ impl Agreement {
             ));
         }
         self.groups.entry(group).or_default().note_first_rules(view);
-        self.look_at(place, shard, view)
-            .map_err(|what| format!("group {group} on node {place}: {what}"))
+        self.check_progress(slot, shard, view)
+            .map_err(|what| format!("group {group} on node {slot}: {what}"))
     }
 
     /// Notes when an end was proposed, and how long its leader had not heard the session then.
-    pub fn note_end(&mut self, end: End, at_ns: u64, silence_ns: Option<u64>) {
-        if let Some(agreed) = self.groups.get_mut(&end.group) {
-            let (index, term) = end.entry;
-            agreed.proposed_ns.insert(end.entry, at_ns);
-            let silence = silence_ns.map(|it| ((index, term, end.session), it));
-            agreed.silences.extend(silence);
+    pub fn note_expiry(&mut self, expiry: SessionExpiry, at_ns: u64, silence_ns: Option<u64>) {
+        if let Some(observed) = self.groups.get_mut(&expiry.group) {
+            let (index, term) = expiry.entry;
+            observed.proposed_ns.insert(expiry.entry, at_ns);
+            let silence = silence_ns.map(|it| ((index, term, expiry.session), it));
+            observed.silences.extend(silence);
         }
     }
 
@@ -282,39 +288,43 @@ impl Agreement {
     ///
     /// # Errors
     /// A promise that is broken, in words.
-    pub fn note_logs(&mut self, place: Place, shard: &Shard<VirtualSeams>) -> Result<(), String> {
+    pub fn note_logs(
+        &mut self,
+        slot: NetworkSlot,
+        shard: &Shard<VirtualEnvironment>,
+    ) -> Result<(), String> {
         for view in shard.replicas() {
             let number = view.replica.number();
-            let seen = self.seen.entry((place, view.group)).or_default();
+            let seen = self.seen.entry((slot, view.group)).or_default();
             if seen.replica != number {
-                *seen = Seen::of(number);
+                *seen = ReplicaProgress::of(number);
             }
-            let agreed = self.groups.entry(view.group).or_default();
+            let observed = self.groups.entry(view.group).or_default();
             let first = seen.commit.max(view.replica.log_floor().index).next();
             let last = view.replica.last_index();
             if first <= last {
-                let ends = &mut self.ends;
-                note_entries(agreed, ends, shard, view.group, first, last)?;
+                let expiries = &mut self.expiries;
+                note_entries(observed, expiries, shard, view.group, first, last)?;
             }
         }
         Ok(())
     }
 
-    fn look_at(
+    fn check_progress(
         &mut self,
-        place: Place,
-        shard: &Shard<VirtualSeams>,
+        slot: NetworkSlot,
+        shard: &Shard<VirtualEnvironment>,
         view: &ReplicaView<'_>,
     ) -> Result<(), String> {
         let number = view.replica.number();
-        let seen = self.seen.entry((place, view.group)).or_default();
+        let seen = self.seen.entry((slot, view.group)).or_default();
         if number < seen.replica {
             return Err(format!("replica {number} is back, behind {}", seen.replica));
         }
         if seen.replica != number {
-            *seen = Seen::of(number);
+            *seen = ReplicaProgress::of(number);
         }
-        let agreed = self.groups.entry(view.group).or_default();
+        let observed = self.groups.entry(view.group).or_default();
         // A state that was dropped for lack of memory, or is not read yet, begins again at its checkpoint.
         let is_built = view.stopped.is_some_and(Stopped::is_being_built);
         let is_unloaded = is_built || view.stopped.is_some_and(Stopped::lacks_memory);
@@ -323,7 +333,7 @@ impl Agreement {
             seen.applied = Index::ZERO;
         }
         if view.stopped.is_some_and(Stopped::lacks_memory) {
-            self.unloaded.insert((place, view.group));
+            self.unloaded.insert((slot, view.group));
         }
         let commit = view.replica.commit_index();
         let applied = if is_unloaded {
@@ -339,41 +349,48 @@ impl Agreement {
             ));
         }
         if commit > seen.commit {
-            agreed.note_members(view.replica.committed_configuration())?;
+            observed.note_members(view.replica.committed_configuration())?;
         }
-        let led = view.replica.is_leader().then(|| view.replica.term());
-        let is_own = view.replica.term_at(commit) == led;
+        let leader_term = view.replica.is_leader().then(|| view.replica.term());
+        let is_own = view.replica.term_at(commit) == leader_term;
         let mut members = view.replica.progress();
         let is_everywhere = members.all(|member| member.match_index >= commit);
-        if commit > seen.commit && led.is_some() && led == seen.led && !is_own && !is_everywhere {
+        if commit > seen.commit
+            && leader_term.is_some()
+            && leader_term == seen.leader_term
+            && !is_own
+            && !is_everywhere
+        {
             return Err(format!(
                 "the leader of term {:?} commits up to {commit}, an entry of another term",
-                led
+                leader_term
             ));
         }
         if last != seen.last {
             let first = seen.commit.max(view.replica.log_floor().index).next();
             if first <= last.1 {
-                let ends = &mut self.ends;
-                note_entries(agreed, ends, shard, view.group, first, last.1)?;
+                let expiries = &mut self.expiries;
+                note_entries(observed, expiries, shard, view.group, first, last.1)?;
             }
         }
-        agreed.note_committed(view, seen.commit)?;
-        let chart = self.charts.get(&view.group);
-        if !is_unloaded && chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
-            agreed.mistaken_chains.insert(applied, view.host.chain());
-            agreed.is_mistake_copied |= view.awaits_witness;
-        } else if !is_unloaded && !agreed.is_mistake_copied {
-            agreed.note_chain(view.host)?;
+        observed.note_committed(view, seen.commit)?;
+        let mistake_plan = self.mistake_plans.get(&view.group);
+        if !is_unloaded
+            && mistake_plan.is_some_and(|mistake_plan| mistake_plan.is_at(Mistake::Differs, slot))
+        {
+            observed.mistaken_chains.insert(applied, view.host.chain());
+            observed.is_mistake_copied |= view.awaits_witness;
+        } else if !is_unloaded && !observed.is_mistake_copied {
+            observed.note_chain(view.host)?;
         }
         let is_known = seen.compared == Some(applied) && view.host.next_to_reinstate().is_none();
-        let compared = (is_known || agreed.kept.compare(view.host)?).then_some(applied);
-        *seen = Seen {
+        let compared = (is_known || observed.kept.compare(view.host)?).then_some(applied);
+        *seen = ReplicaProgress {
             replica: number,
             commit,
             last,
             applied,
-            led,
+            leader_term,
             compared,
         };
         Ok(())
@@ -381,9 +398,9 @@ impl Agreement {
 }
 
 fn note_entries(
-    agreed: &mut Agreed,
-    ends: &mut Vec<End>,
-    shard: &Shard<VirtualSeams>,
+    observed: &mut ObservedGroup,
+    expiries: &mut Vec<SessionExpiry>,
+    shard: &Shard<VirtualEnvironment>,
     group: GroupId,
     first: Index,
     last: Index,
@@ -395,14 +412,18 @@ fn note_entries(
             break;
         }
         for piece in pieces {
-            note_records(agreed, ends, &piece)?;
+            note_records(observed, expiries, &piece)?;
         }
         index = index.previous();
     }
     Ok(())
 }
 
-fn note_records(agreed: &mut Agreed, ends: &mut Vec<End>, piece: &[u8]) -> Result<(), String> {
+fn note_records(
+    observed: &mut ObservedGroup,
+    expiries: &mut Vec<SessionExpiry>,
+    piece: &[u8],
+) -> Result<(), String> {
     for view in record::records(piece) {
         let view = view.map_err(|error| format!("a record in memory is damaged: {error}"))?;
         let (Some(entry), Some(log_time)) = (view.entry(), view.log_time()) else {
@@ -414,16 +435,19 @@ fn note_records(agreed: &mut Agreed, ends: &mut Vec<End>, piece: &[u8]) -> Resul
             payload: entry.payload.to_vec(),
         };
         let name = (view.index(), view.term());
-        let is_new = !agreed.entries.contains_key(&name);
+        let is_new = !observed.entries.contains_key(&name);
         if is_new && entry.kind == EntryKind::Expire {
             let ids = entry.payload.chunks_exact(8);
-            ends.extend(ids.map(|id| End {
+            expiries.extend(ids.map(|id| SessionExpiry {
                 group: view.group(),
                 session: SessionId::new(u64::from_le_bytes(id.try_into().expect("8 bytes"))),
                 entry: name,
             }));
         }
-        let first = agreed.entries.entry(name).or_insert_with(|| known.clone());
+        let first = observed
+            .entries
+            .entry(name)
+            .or_insert_with(|| known.clone());
         if *first != known {
             return Err(format!(
                 "two different entries have index and term {name:?}"

@@ -1,4 +1,4 @@
-//! A model of events and timers for the machine `herald`. It shares no code with the host, and judges what clients
+//! A model of events and timers for the machine `publisher`. It shares no code with the host, and judges what clients
 //! heard:
 //!
 //! * Each event is the model's, by number, index and content. So timers fire once, on time and in order.
@@ -7,8 +7,8 @@
 //! * A query stands behind all that it saw.
 //! * If an answer says that all have received its events, they had arrived, or their sessions had ended.
 
-use crate::users::ears::{Ears, Heard, Receipt};
-use crate::users::herald::{Deed, Said, is_last_repeat};
+use crate::users::deliveries::{Deliveries, Delivery, Receipt};
+use crate::users::publisher::{EventPayload, SideEffect, is_last_repeat};
 use margay_types::{Index, LogTime, SessionId};
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const PENDING_MAX: u64 = 1_024;
 
 #[derive(Debug, Default)]
 struct Listener {
-    events: Vec<(Index, LogTime, Said)>,
+    events: Vec<(Index, LogTime, EventPayload)>,
     timeout_ns: u64,
     /// The events up to this one were too many or too old at some time.
     droppable: u64,
@@ -38,7 +38,7 @@ pub(crate) struct EventModel {
 
 impl EventModel {
     /// An entry begins: due timers fire.
-    pub(crate) fn enter(&mut self, index: Index, now: LogTime) {
+    pub(crate) fn begin_entry(&mut self, index: Index, now: LogTime) {
         (self.index, self.now) = (index, now);
         while let Some(timer) = self
             .timers
@@ -75,16 +75,20 @@ impl EventModel {
     pub(crate) fn on_received(&mut self, session: SessionId, received: u64) {
         if let Some(listener) = self.listeners.get_mut(&session) {
             listener.received = listener.received.max(received);
-            listener.bound(self.now);
+            listener.update_droppable(self.now);
         }
     }
 
     pub(crate) fn on_command(&mut self, session: SessionId, payload: &[u8]) {
-        match Deed::of(payload) {
-            Deed::Own(count) => (0..count).for_each(|it| self.publish(Some(session), ('o', it, 0))),
-            Deed::All => self.publish(None, ('a', session.number(), 0)),
-            Deed::Set(timer, after_ms, period_ms) => self.set(timer, after_ms, period_ms),
-            Deed::Cancel(timer) => self.timers.retain(|it| it.0 != timer),
+        match SideEffect::of(payload) {
+            SideEffect::PublishToSession(count) => {
+                (0..count).for_each(|it| self.publish(Some(session), ('o', it, 0)))
+            }
+            SideEffect::PublishToAll => self.publish(None, ('a', session.number(), 0)),
+            SideEffect::SetTimer(timer, after_ms, period_ms) => {
+                self.set(timer, after_ms, period_ms)
+            }
+            SideEffect::CancelTimer(timer) => self.timers.retain(|it| it.0 != timer),
         }
     }
 
@@ -97,33 +101,34 @@ impl EventModel {
         ));
     }
 
-    fn publish(&mut self, to: Option<SessionId>, said: Said) {
+    fn publish(&mut self, to: Option<SessionId>, event: EventPayload) {
         for (session, listener) in &mut self.listeners {
             if listener.ended.is_none() && to.is_none_or(|to| to == *session) {
-                listener.events.push((self.index, self.now, said));
-                listener.bound(self.now);
+                listener.events.push((self.index, self.now, event));
+                listener.update_droppable(self.now);
             }
         }
     }
 
     /// # Errors
     /// A promise that is broken, in words.
-    pub(crate) fn judge(&self, ears: &Ears) -> Result<(), String> {
-        for (session, heard) in &ears.sessions {
+    pub(crate) fn check(&self, deliveries: &Deliveries) -> Result<(), String> {
+        for (session, delivered) in &deliveries.sessions {
             let listener = self
                 .listeners
                 .get(session)
                 .ok_or("a session heard events, and never opened")?;
             listener
-                .judge(heard)
+                .check(delivered)
                 .map_err(|what| format!("session {session}: {what}"))?;
         }
-        ears.receipts
+        deliveries
+            .receipts
             .iter()
-            .try_for_each(|receipt| self.judge_receipt(receipt))
+            .try_for_each(|receipt| self.check_receipt(receipt))
     }
 
-    fn judge_receipt(&self, receipt: &Receipt) -> Result<(), String> {
+    fn check_receipt(&self, receipt: &Receipt) -> Result<(), String> {
         for (session, listener) in &self.listeners {
             let (before, last) = (
                 listener.before_command(receipt.index),
@@ -145,7 +150,7 @@ impl EventModel {
 }
 
 impl Listener {
-    fn bound(&mut self, now: LogTime) {
+    fn update_droppable(&mut self, now: LogTime) {
         let old = self
             .events
             .partition_point(|it| now.since_ns(it.1) > self.timeout_ns) as u64;
@@ -166,32 +171,32 @@ impl Listener {
             .partition_point(|it| it.0 < index || (it.0 == index && it.2.0 == 't')) as u64
     }
 
-    fn judge(&self, heard: &[Heard]) -> Result<(), String> {
+    fn check(&self, delivered: &[Delivery]) -> Result<(), String> {
         // The last event that was heard, and the last one that must not be heard any more.
         let (mut last, mut passed) = (0, 0);
-        for &heard in heard {
-            let is_right = match heard {
-                Heard::Event(number, index, said) => {
+        for &delivered in delivered {
+            let is_right = match delivered {
+                Delivery::Event(number, index, event) => {
                     let known = usize::try_from(number - 1)
                         .ok()
                         .and_then(|at| self.events.get(at));
                     let follows = number == last + 1 || number - 1 <= self.droppable;
                     number > passed
                         && follows
-                        && known.is_some_and(|it| (it.0, it.2) == (index, said))
+                        && known.is_some_and(|it| (it.0, it.2) == (index, event))
                 }
-                Heard::Answer(index) => last <= self.before_command(index),
-                Heard::QueryAnswer(_) => true,
+                Delivery::Answer(index) => last <= self.before_command(index),
+                Delivery::QueryAnswer(_) => true,
             };
             if !is_right {
                 return Err(format!(
-                    "{heard:?} is wrong, or out of order behind event {last}"
+                    "{delivered:?} is wrong, or out of order behind event {last}"
                 ));
             }
-            match heard {
-                Heard::Event(number, ..) => (last, passed) = (number, number),
-                Heard::Answer(index) => passed = passed.max(self.before_command(index)),
-                Heard::QueryAnswer(index) => passed = passed.max(self.up_to(index)),
+            match delivered {
+                Delivery::Event(number, ..) => (last, passed) = (number, number),
+                Delivery::Answer(index) => passed = passed.max(self.before_command(index)),
+                Delivery::QueryAnswer(index) => passed = passed.max(self.up_to(index)),
             }
         }
         Ok(())

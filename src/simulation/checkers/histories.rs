@@ -1,11 +1,11 @@
 //! Checks groups that are recovered by force, so that their logs go back or fork.
 //!
-//! * Within one history of a group, all of [`Agreement`] holds.
+//! * Within one history of a group, all of [`AgreementChecker`] holds.
 //! * What a survivor had committed stays in some replica of a survivor, until an operator drops the last one.
 //! * An entry that was made after two histories parted is in only one of them.
 
-use crate::checkers::agreement::Agreement;
-use crate::network::Place;
+use crate::checkers::agreement::AgreementChecker;
+use crate::network::NetworkSlot;
 use crate::node::node::Node;
 use margay_engine::shard::ReplicaView;
 use margay_raft::{EntryKind, Lineage};
@@ -13,19 +13,19 @@ use margay_types::{GroupId, History, Index, ReplicaNumber, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A recovered group 0 may give a number again, so the stamp belongs to the name.
-type Name = (GroupId, Stamp);
+type StampedGroup = (GroupId, Stamp);
 
 /// Tells a replica from those that its node had before: its history, and its number in that.
 type Identity = (Stamp, u32, ReplicaNumber);
 
 /// A log up to an index.
 #[derive(Clone, Debug)]
-struct Prefix {
+struct LogPrefix {
     last: Index,
     lineage: Lineage,
 }
 
-impl Prefix {
+impl LogPrefix {
     fn includes(&self, other: &Self) -> bool {
         self.last >= other.last && self.lineage.contradiction(&other.lineage).is_none()
     }
@@ -33,42 +33,42 @@ impl Prefix {
 
 /// What all histories of all groups have shown.
 #[derive(Debug, Default)]
-pub struct Histories {
+pub struct HistoryChecker {
     /// The nodes that are lost. What only they have may be lost, too.
-    pub(crate) lost: BTreeSet<Place>,
+    pub(crate) lost: BTreeSet<NetworkSlot>,
     /// By stamp, and by the number of the history.
-    agreements: BTreeMap<(Stamp, u32), Agreement>,
+    agreements: BTreeMap<(Stamp, u32), AgreementChecker>,
     /// The recoveries of each history that a configuration has named.
-    lists: BTreeMap<(Name, u32), History>,
+    lists: BTreeMap<(StampedGroup, u32), History>,
     /// The durable log of each replica, when it was last seen.
-    logs: BTreeMap<(Place, GroupId), (Identity, Prefix)>,
+    logs: BTreeMap<(NetworkSlot, GroupId), (Identity, LogPrefix)>,
     /// The most that each replica has had both committed and durable, also after it has ended.
-    committed: BTreeMap<(Place, GroupId, Identity), Prefix>,
+    committed: BTreeMap<(NetworkSlot, GroupId, Identity), LogPrefix>,
     /// The replicas that an operator has dropped.
-    dropped: BTreeSet<(Place, GroupId, Identity)>,
+    dropped: BTreeSet<(NetworkSlot, GroupId, Identity)>,
 }
 
-impl Histories {
+impl HistoryChecker {
     /// The process of a node ended.
-    pub(crate) fn on_crash(&mut self, place: Place) {
+    pub(crate) fn on_crash(&mut self, slot: NetworkSlot) {
         let agreements = self.agreements.values_mut();
-        agreements.for_each(|it| it.on_crash(place));
+        agreements.for_each(|it| it.on_crash(slot));
     }
 
     /// These nodes are lost, with all that only they have.
-    pub(crate) fn on_lost(&mut self, lost: BTreeSet<Place>) {
+    pub(crate) fn on_lost(&mut self, lost: BTreeSet<NetworkSlot>) {
         self.lost = lost;
         let committed = std::mem::take(&mut self.committed).into_iter();
-        let kept = committed.filter(|((place, group, identity), prefix)| {
-            !self.lost.contains(place) && self.is_kept((*group, identity.0), prefix)
+        let kept = committed.filter(|((slot, group, identity), prefix)| {
+            !self.lost.contains(slot) && self.is_kept((*group, identity.0), prefix)
         });
         self.committed = kept.collect();
     }
 
     /// An operator is about to drop a replica, and accepts the loss of what only that one has.
-    pub(crate) fn on_drop(&mut self, place: Place, group: GroupId) {
-        if let Some((identity, log)) = self.logs.remove(&(place, group)) {
-            self.dropped.insert((place, group, identity));
+    pub(crate) fn on_drop(&mut self, slot: NetworkSlot, group: GroupId) {
+        if let Some((identity, log)) = self.logs.remove(&(slot, group)) {
+            self.dropped.insert((slot, group, identity));
             let committed = std::mem::take(&mut self.committed).into_iter();
             let kept = committed.filter(|((_, id, identity), prefix)| {
                 *id != group || !log.includes(prefix) || self.is_kept((group, identity.0), prefix)
@@ -78,70 +78,70 @@ impl Histories {
     }
 
     /// Checks the replicas of a node after its turn.
-    pub(crate) fn look(&mut self, node: &Node) -> Result<(), String> {
-        let (place, mut present) = (node.place, node.damaged_groups());
+    pub(crate) fn check_node(&mut self, node: &Node) -> Result<(), String> {
+        let (slot, mut present) = (node.place, node.damaged_groups());
         let mut has_ended = false;
         for shard in node.shards() {
             for view in shard.replicas() {
                 let agreement = self.agreements.entry((view.stamp, view.history));
                 let agreement = agreement.or_default();
                 if node.is_flipped {
-                    agreement.on_flip(place);
+                    agreement.on_flip(slot);
                 }
-                agreement.look_at_replica(place, shard, &view)?;
-                agreement.ends.clear();
-                has_ended |= self.note(place, &view);
+                agreement.check_replica(slot, shard, &view)?;
+                agreement.expiries.clear();
+                has_ended |= self.note(slot, &view);
                 present.push(view.group);
             }
         }
         let count = self.logs.len();
         if node.is_listening() {
             self.logs
-                .retain(|(at, group), _| *at != place || present.contains(group));
+                .retain(|(at, group), _| *at != slot || present.contains(group));
         }
         match has_ended || self.logs.len() < count {
-            true => self.demand_kept(),
+            true => self.require_committed_kept(),
             false => Ok(()),
         }
     }
 
     /// Returns whether the node had another replica before.
-    fn note(&mut self, place: Place, view: &ReplicaView<'_>) -> bool {
+    fn note(&mut self, slot: NetworkSlot, view: &ReplicaView<'_>) -> bool {
         let (replica, group) = (view.replica, view.group);
         let identity = (view.stamp, view.history, replica.number());
         let history = &replica.configuration().history;
         let list = self.lists.entry(((group, view.stamp), history.number()));
         list.or_insert_with(|| history.clone());
-        if self.dropped.contains(&(place, group, identity)) {
+        if self.dropped.contains(&(slot, group, identity)) {
             return false;
         }
         let (commit, durable) = (replica.commit_index(), replica.durable_index());
-        let known = self.committed.get(&(place, group, identity));
+        let known = self.committed.get(&(slot, group, identity));
         let is_more = commit > known.map_or(Index::ZERO, |it| it.last);
-        if is_more && commit <= durable && !self.lost.contains(&place) {
+        if is_more && commit <= durable && !self.lost.contains(&slot) {
             let (last, lineage) = (commit, replica.committed_lineage());
             self.committed
-                .insert((place, group, identity), Prefix { last, lineage });
+                .insert((slot, group, identity), LogPrefix { last, lineage });
         }
         let (last, lineage) = (durable, replica.lineage());
-        let log = (identity, Prefix { last, lineage });
-        let before = self.logs.insert((place, group), log);
+        let log = (identity, LogPrefix { last, lineage });
+        let before = self.logs.insert((slot, group), log);
         before.is_some_and(|it| it.0 != identity)
     }
 
-    fn is_kept(&self, name: Name, prefix: &Prefix) -> bool {
+    fn is_kept(&self, name: StampedGroup, prefix: &LogPrefix) -> bool {
         let mut logs = self.logs.iter();
-        logs.any(|((place, group), (identity, log))| {
-            (*group, identity.0) == name && !self.lost.contains(place) && log.includes(prefix)
+        logs.any(|((slot, group), (identity, log))| {
+            (*group, identity.0) == name && !self.lost.contains(slot) && log.includes(prefix)
         })
     }
 
-    fn demand_kept(&self) -> Result<(), String> {
+    fn require_committed_kept(&self) -> Result<(), String> {
         // Before the loss, a replica may end whose entries are still on their way to other disks.
         let mut committed = self.committed.iter().filter(|_| !self.lost.is_empty());
         match committed.find(|((_, group, it), prefix)| !self.is_kept((*group, it.0), prefix)) {
-            Some(((place, group, identity), prefix)) => Err(format!(
-                "no survivor has group {group} up to entry {} any more, which {identity:?} on node {place} committed",
+            Some(((slot, group, identity), prefix)) => Err(format!(
+                "no survivor has group {group} up to entry {} any more, which {identity:?} on node {slot} committed",
                 prefix.last
             )),
             None => Ok(()),
@@ -149,10 +149,10 @@ impl Histories {
     }
 
     /// The checks at the end of a run.
-    pub(crate) fn judge(&self) -> Result<(), String> {
-        let entries = |(name, number): &(Name, u32)| {
-            let agreed = self.agreements.get(&(name.1, *number))?.groups.get(&name.0);
-            Some(&agreed?.entries)
+    pub(crate) fn check_at_end(&self) -> Result<(), String> {
+        let entries = |(name, number): &(StampedGroup, u32)| {
+            let observed = self.agreements.get(&(name.1, *number))?.groups.get(&name.0);
+            Some(&observed?.entries)
         };
         for (own, other) in self.pairs() {
             let parted = own.1.kept_since(own.1.common_count(other.1));
@@ -172,11 +172,11 @@ impl Histories {
                 ));
             }
         }
-        self.demand_kept()
+        self.require_committed_kept()
     }
 
     /// Each two histories of one group, in both orders.
-    fn pairs(&self) -> impl Iterator<Item = (Listed<'_>, Listed<'_>)> {
+    fn pairs(&self) -> impl Iterator<Item = (HistoryEntry<'_>, HistoryEntry<'_>)> {
         let all = || self.lists.iter();
         let pairs = all().flat_map(move |own| all().map(move |other| (own, other)));
         pairs.filter(|(own, other)| own.0.0 == other.0.0 && own.0.1 != other.0.1)
@@ -200,4 +200,4 @@ impl Histories {
     }
 }
 
-type Listed<'a> = (&'a (Name, u32), &'a History);
+type HistoryEntry<'a> = (&'a (StampedGroup, u32), &'a History);

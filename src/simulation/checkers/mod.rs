@@ -1,11 +1,11 @@
 //! Checkers of what must be true in every run: one promise per file.
 
 pub mod agreement;
+pub(crate) mod commit_timeline;
 pub mod durability;
 pub(crate) mod events;
-pub mod hearing;
 pub mod histories;
-pub(crate) mod keeping;
-pub(crate) mod moments;
+pub(crate) mod kept_entries;
 pub mod replay;
+pub mod session_activity;
 pub mod votes;

@@ -9,10 +9,10 @@
 //! acknowledged operation is missing, none took effect twice, and a session expires only after its timeout in log
 //! time.
 
-use crate::checkers::agreement::{Agreed, KnownEntry};
+use crate::checkers::agreement::{KnownEntry, ObservedGroup};
 use crate::checkers::events::EventModel;
-use crate::checkers::keeping::KeeperModel;
-use crate::users::history::{AnsweredQuery, DoneCommand, GroupHistory, Question};
+use crate::checkers::kept_entries::KeeperModel;
+use crate::users::history::{AnsweredQuery, ClientQuery, DoneCommand, GroupHistory};
 use crate::users::workload::{MachineKind, bench_output};
 use margay_machine::{CommandView, Settings};
 use margay_raft::EntryKind;
@@ -24,7 +24,7 @@ use margay_types::{Index, LogTime, Rules, SequenceNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
 /// Allowance for clocks that jump: log time jumps with them, by a few heartbeats each time.
-const CLOCKS_NS: u64 = 500_000_000;
+const CLOCK_JUMP_ALLOWANCE_NS: u64 = 500_000_000;
 /// The operation that marks a command as given up.
 const SKIP: u16 = u16::MAX;
 
@@ -33,7 +33,7 @@ const SKIP: u16 = u16::MAX;
 struct ModelSession {
     client: [u8; 16],
     timeout_ns: u64,
-    heard: LogTime,
+    last_active: LogTime,
     applied: SequenceNumber,
     count: u64,
     hash: u64,
@@ -56,7 +56,7 @@ struct Model {
     keys: BTreeMap<Vec<u8>, (u64, Vec<u8>)>,
     /// Those of a map.
     limits: Limits,
-    /// It is judged only for the machine `herald`.
+    /// It is judged only for the machine `publisher`.
     events: EventModel,
     /// `None` unless the machine keeps entries.
     keeper: Option<KeeperModel>,
@@ -73,12 +73,16 @@ struct Effect {
 ///
 /// # Errors
 /// The first promise that is broken, in words.
-pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Result<(), String> {
+pub fn replay(
+    kind: MachineKind,
+    observed: &ObservedGroup,
+    history: &GroupHistory,
+) -> Result<(), String> {
     let mut model = Model {
         kind,
         sessions: BTreeMap::new(),
         attempts: BTreeMap::new(),
-        rules: agreed.first_rules.unwrap_or(Rules::FIRST),
+        rules: observed.first_rules.unwrap_or(Rules::FIRST),
         time: LogTime::ZERO,
         floor: LogTime::ZERO,
         elected: LogTime::ZERO,
@@ -93,37 +97,37 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
     let mut queries = queries.into_iter().peekable();
     // A replica that has applied nothing may answer weak queries without a session.
     while let Some(query) = queries.next_if(|query| query.index == Index::ZERO) {
-        model.judge_query(query)?;
+        model.check_query(query)?;
     }
     let mut commands = history.commands.iter().peekable();
     let mut expected = Index::ZERO.next();
-    for (index, term) in &agreed.committed {
+    for (index, term) in &observed.committed {
         if *index != expected {
             return Err(format!("no replica was seen to commit index {expected}"));
         }
         expected = index.next();
-        let Some(entry) = agreed.entries.get(&(*index, *term)) else {
+        let Some(entry) = observed.entries.get(&(*index, *term)) else {
             return Err(format!(
                 "no log was seen with the committed entry {index} of term {term}"
             ));
         };
-        let before = ends_of(entry, &model);
+        let before = expired_by(entry, &model);
         let effect = model.apply(*index, entry)?;
         if let Some(keeper) = &model.keeper {
-            keeper.judge(*index, &agreed.kept)?;
+            keeper.check_live_parts(*index, &observed.kept)?;
         }
         for ended in before
             .iter()
             .filter(|it| !model.sessions.contains_key(&it.0))
         {
             let led_ns = entry.log_time.since_ns(model.elected);
-            judge_expiry(*index, *term, *ended, led_ns, agreed, history)?;
+            check_expiry(*index, *term, *ended, led_ns, observed, history)?;
         }
         if let Some((_, done)) = commands.next_if(|(at, _)| *at == index) {
-            judge(*index, done, effect.as_ref())?;
+            check_command(*index, done, effect.as_ref())?;
         }
         while let Some(query) = queries.next_if(|query| query.index == *index) {
-            model.judge_query(query)?;
+            model.check_query(query)?;
         }
     }
     if let Some((index, _)) = commands.next() {
@@ -134,25 +138,25 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
             "a query saw index {}, which was never committed",
             query.index
         )),
-        None => model.events.judge(&history.ears),
+        None => model.events.check(&history.deliveries),
     }
 }
 
 /// A session must not expire while a leader hears it, nor while its client counts it as open. No replica applies an
 /// entry before it is proposed, so that is the time to compare.
-fn judge_expiry(
+fn check_expiry(
     index: Index,
     term: Term,
     (session, timeout_ns): (SessionId, u64),
     led_ns: u64,
-    agreed: &Agreed,
+    observed: &ObservedGroup,
     history: &GroupHistory,
 ) -> Result<(), String> {
     // Early in a term only a session expires whose extension is used up. What an earlier leader heard of it, and could
     // not write down, does not save it.
-    if let Some(silence_ns) = agreed.silences.get(&(index, term, session))
+    if let Some(silence_ns) = observed.silences.get(&(index, term, session))
         && led_ns >= timeout_ns
-        && silence_ns + CLOCKS_NS < timeout_ns
+        && silence_ns + CLOCK_JUMP_ALLOWANCE_NS < timeout_ns
     {
         return Err(format!(
             "session {session} expired at {index}; a leader had heard it {} ms before, and its timeout is {} ms",
@@ -160,7 +164,7 @@ fn judge_expiry(
             timeout_ns / 1_000_000
         ));
     }
-    let proposed_ns = agreed.proposed_ns.get(&(index, term));
+    let proposed_ns = observed.proposed_ns.get(&(index, term));
     match proposed_ns.zip(history.open_until_ns.get(&session)) {
         Some((proposed_ns, until_ns)) if proposed_ns < until_ns => Err(format!(
             "session {session} expired at {index}, {} ms before its client counted it as suspended",
@@ -171,7 +175,7 @@ fn judge_expiry(
 }
 
 /// The sessions that this entry would end, with their timeouts in nanoseconds.
-fn ends_of(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
+fn expired_by(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
     if entry.kind != EntryKind::Expire {
         return Vec::new();
     }
@@ -183,7 +187,7 @@ fn ends_of(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
     known.collect()
 }
 
-fn judge(index: Index, done: &DoneCommand, effect: Option<&Effect>) -> Result<(), String> {
+fn check_command(index: Index, done: &DoneCommand, effect: Option<&Effect>) -> Result<(), String> {
     let Some(effect) = effect else {
         return Err(format!(
             "command {} of session {} was answered at {index}, where it had no effect",
@@ -213,9 +217,9 @@ fn judge(index: Index, done: &DoneCommand, effect: Option<&Effect>) -> Result<()
 impl Model {
     fn apply(&mut self, index: Index, entry: &KnownEntry) -> Result<Option<Effect>, String> {
         let (now, payload) = (entry.log_time, entry.payload.as_slice());
-        self.events.enter(index, now);
+        self.events.begin_entry(index, now);
         if let Some(keeper) = &mut self.keeper {
-            keeper.enter(now);
+            keeper.begin_entry(now);
         }
         let before = std::mem::replace(&mut self.time, now);
         match entry.kind {
@@ -248,7 +252,7 @@ impl Model {
                     let id = SessionId::new(number(payload, 24 * at));
                     self.events.on_received(id, number(payload, 24 * at + 16));
                     if let Some(session) = self.sessions.get_mut(&id) {
-                        session.heard = session.heard.max(now);
+                        session.last_active = session.last_active.max(now);
                     }
                 }
                 Ok(None)
@@ -275,10 +279,10 @@ impl Model {
         let timeout_ms = number(payload, 24) & u64::from(u32::MAX);
         if let Some(known) = self.attempts.get(&client).filter(|it| **it >= attempt) {
             // A client that repeats its opening is alive.
-            let is_heard = *known == attempt && self.rules > Rules::FIRST;
+            let is_active = *known == attempt && self.rules > Rules::FIRST;
             let own = self.sessions.values_mut().find(|it| it.client == client);
-            if let Some(session) = own.filter(|_| is_heard) {
-                session.heard = session.heard.max(now);
+            if let Some(session) = own.filter(|_| is_active) {
+                session.last_active = session.last_active.max(now);
             }
             return;
         }
@@ -291,7 +295,7 @@ impl Model {
         let session = ModelSession {
             client,
             timeout_ns: timeout_ms * 1_000_000,
-            heard: now,
+            last_active: now,
             applied: SequenceNumber::new(0),
             count: 0,
             hash: 0,
@@ -311,7 +315,7 @@ impl Model {
 
     fn expire(&mut self, now: LogTime, id: SessionId) {
         let is_over = |session: &ModelSession| {
-            let silence_ns = now.since_ns(session.heard.max(self.floor));
+            let silence_ns = now.since_ns(session.last_active.max(self.floor));
             let is_term_old = now.since_ns(self.elected) >= session.timeout_ns;
             silence_ns >= session.timeout_ns * if is_term_old { 1 } else { 2 }
         };
@@ -334,7 +338,7 @@ impl Model {
         let Some(session) = self.sessions.get_mut(&id) else {
             return Ok(None);
         };
-        session.heard = session.heard.max(now);
+        session.last_active = session.last_active.max(now);
         self.events
             .on_received(id, command.events_received.unwrap_or(0));
         if command.sequence != session.applied.next() {
@@ -344,13 +348,13 @@ impl Model {
         if command.operation.number() == SKIP {
             return Ok(None);
         }
-        if self.kind == MachineKind::Herald {
+        if self.kind == MachineKind::Publisher {
             self.events.on_command(id, command.bytes);
         }
         let operation = command.operation.number();
         let undecodable = |error| format!("the operation at {index} does not decode: {error}");
         let output = match self.kind {
-            MachineKind::Bench | MachineKind::Herald => {
+            MachineKind::Bench | MachineKind::Publisher => {
                 self.total += 1;
                 session.count += 1;
                 session.hash = bench::next_hash(session.hash, command.bytes);
@@ -436,15 +440,15 @@ impl Model {
         }
     }
 
-    fn judge_query(&self, query: &AnsweredQuery) -> Result<(), String> {
-        let expected = match &query.question {
-            Question::Total => self.total.to_le_bytes().to_vec(),
-            Question::Mine => {
+    fn check_query(&self, query: &AnsweredQuery) -> Result<(), String> {
+        let expected = match &query.query {
+            ClientQuery::Total => self.total.to_le_bytes().to_vec(),
+            ClientQuery::Mine => {
                 let session = query.session.and_then(|id| self.sessions.get(&id));
                 let (count, hash) = session.map_or((0, 0), |it| (it.count, it.hash));
                 [count.to_le_bytes(), hash.to_le_bytes()].concat()
             }
-            Question::Get(key) => {
+            ClientQuery::Get(key) => {
                 let found = self.keys.get(key).map(|(version, value)| Found {
                     version: *version,
                     value,
@@ -458,7 +462,7 @@ impl Model {
         }
         Err(format!(
             "{:?} of session {:?} at index {} was answered {:?}; the model says {expected:?}",
-            query.question, query.session, query.index, query.output
+            query.query, query.session, query.index, query.output
         ))
     }
 }

@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 
 /// The votes and the leaders of each group, by term.
 #[derive(Debug, Default)]
-pub struct Votes {
+pub struct VoteChecker {
     votes: BTreeMap<(GroupId, ReplicaNumber, Term), ReplicaNumber>,
     leaders: BTreeMap<(GroupId, Term), ReplicaNumber>,
 }
 
-impl Votes {
+impl VoteChecker {
     /// Reads the votes and leaders from bytes that leave for a peer.
     ///
     /// # Errors
@@ -28,7 +28,7 @@ impl Votes {
             if frame.kind == AnyKind::PeerAppend {
                 let (envelope, append, _) = peer::append(frame.body)
                     .map_err(|error| format!("a shard sends a broken append: {error}"))?;
-                self.lead(&envelope, append.term)?;
+                self.note_leader(&envelope, append.term)?;
                 continue;
             }
             // Other frames say nothing about votes.
@@ -46,11 +46,11 @@ impl Votes {
 
     fn on_message(&mut self, envelope: &Envelope, message: &Message) -> Result<(), String> {
         match message {
-            Message::RequestVote(asked) => self.vote(envelope, asked.term, envelope.from),
+            Message::RequestVote(request) => self.note_vote(envelope, request.term, envelope.from),
             Message::RequestVoteResponse(answer) if answer.granted => {
-                self.vote(envelope, answer.term, envelope.to)
+                self.note_vote(envelope, answer.term, envelope.to)
             }
-            Message::Heartbeat(beat) => self.lead(envelope, beat.term),
+            Message::Heartbeat(heartbeat) => self.note_leader(envelope, heartbeat.term),
             Message::RequestVoteResponse(_)
             | Message::PreVote(_)
             | Message::PreVoteResponse(_)
@@ -67,7 +67,7 @@ impl Votes {
         }
     }
 
-    fn vote(
+    fn note_vote(
         &mut self,
         envelope: &Envelope,
         term: Term,
@@ -84,7 +84,7 @@ impl Votes {
         ))
     }
 
-    fn lead(&mut self, envelope: &Envelope, term: Term) -> Result<(), String> {
+    fn note_leader(&mut self, envelope: &Envelope, term: Term) -> Result<(), String> {
         let leader = envelope.from;
         let known = *self.leaders.entry((envelope.group, term)).or_insert(leader);
         if known == leader {

@@ -11,29 +11,29 @@
 //! stays *readable* counts as written in the next life: the next sync makes it durable, but another power cut may lose
 //! it.
 
-use crate::disk::fault::{Fate, Judge};
+use crate::disk::fault::{CrashOutcome, CrashOutcomes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
 /// The stage of a write that is not durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum WriteStage {
     InFlight,
     Written,
-    Doomed,
+    SyncFailed,
 }
 
 /// A write that is not durable yet.
 #[derive(Clone, Debug)]
-struct Pending {
+struct PendingWrite {
     number: u64,
     offset: usize,
     bytes: Vec<u8>,
-    stage: Stage,
+    stage: WriteStage,
 }
 
-impl Pending {
+impl PendingWrite {
     fn range(&self) -> Range<usize> {
         self.offset..self.offset + self.bytes.len()
     }
@@ -41,15 +41,15 @@ impl Pending {
 
 /// The contents of one file. Its names are kept elsewhere.
 #[derive(Clone, Debug)]
-pub(crate) struct Contents {
+pub(crate) struct FileContents {
     sector_bytes: usize,
     visible: Vec<u8>,
     durable: Vec<u8>,
-    pending: Vec<Pending>,
+    pending: Vec<PendingWrite>,
     unreadable: BTreeSet<usize>,
 }
 
-impl Contents {
+impl FileContents {
     pub(crate) fn new(sector_bytes: usize) -> Self {
         Self {
             sector_bytes,
@@ -92,11 +92,11 @@ impl Contents {
     }
 
     pub(crate) fn begin_write(&mut self, number: u64, offset: usize, bytes: Vec<u8>) {
-        self.pending.push(Pending {
+        self.pending.push(PendingWrite {
             number,
             offset,
             bytes,
-            stage: Stage::InFlight,
+            stage: WriteStage::InFlight,
         });
     }
 
@@ -110,9 +110,9 @@ impl Contents {
             return;
         };
         let pending = &mut self.pending[at];
-        pending.stage = Stage::Written;
+        pending.stage = WriteStage::Written;
         let (range, bytes) = (pending.range(), pending.bytes.clone());
-        self.show(range, &bytes);
+        self.make_visible(range, &bytes);
     }
 
     /// The write reached the medium: it is durable, and can be read.
@@ -125,8 +125,8 @@ impl Contents {
             return;
         };
         let pending = self.pending.remove(at);
-        self.show(pending.range(), &pending.bytes);
-        self.harden(pending.range());
+        self.make_visible(pending.range(), &pending.bytes);
+        self.make_durable(pending.range());
         self.supersede(&pending.range());
     }
 
@@ -137,19 +137,19 @@ impl Contents {
         let split = std::mem::take(&mut self.pending)
             .into_iter()
             .flat_map(|pending| {
-                let whole = pending.stage == Stage::InFlight
+                let whole = pending.stage == WriteStage::InFlight
                     || is_left(pending.offset, pending.bytes.len());
                 if whole {
                     return vec![pending];
                 }
-                let Pending {
+                let PendingWrite {
                     number,
                     offset,
                     bytes,
                     stage,
                 } = pending;
                 let sectors = bytes.chunks(sector_bytes).enumerate();
-                let sectors = sectors.map(|(at, sector)| Pending {
+                let sectors = sectors.map(|(at, sector)| PendingWrite {
                     number,
                     offset: offset + at * sector_bytes,
                     bytes: sector.to_vec(),
@@ -165,10 +165,10 @@ impl Contents {
     pub(crate) fn sync(&mut self) {
         let (written, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
-            .partition(|pending| pending.stage == Stage::Written);
+            .partition(|pending| pending.stage == WriteStage::Written);
         self.pending = rest;
         for pending in written {
-            self.harden(pending.range());
+            self.make_durable(pending.range());
         }
         if self.durable.len() < self.visible.len() {
             self.durable.resize(self.visible.len(), 0);
@@ -178,23 +178,23 @@ impl Contents {
     /// A sync failed: written bytes stay readable, but will never be durable.
     pub(crate) fn fail_sync(&mut self) {
         for pending in &mut self.pending {
-            if pending.stage == Stage::Written {
-                pending.stage = Stage::Doomed;
+            if pending.stage == WriteStage::Written {
+                pending.stage = WriteStage::SyncFailed;
             }
         }
     }
 
     /// Cuts the power. The judge gives the fate of the length first, then of each sector, in the order of the writes.
-    pub(crate) fn crash(&mut self, judge: &mut Judge) {
+    pub(crate) fn crash(&mut self, outcomes: &mut CrashOutcomes) {
         let mut size = self.durable.len();
         if self.visible.len() > size {
-            match judge.next_fate() {
-                Fate::Kept => {
+            match outcomes.next_outcome() {
+                CrashOutcome::Kept => {
                     size = self.visible.len();
                     self.durable.resize(size, 0);
                 }
-                Fate::Readable => size = self.visible.len(),
-                Fate::Lost => {}
+                CrashOutcome::Readable => size = self.visible.len(),
+                CrashOutcome::Lost => {}
             }
         }
         if self.pending.is_empty() && size == self.visible.len() {
@@ -205,31 +205,33 @@ impl Contents {
         for pending in std::mem::take(&mut self.pending) {
             for (number, sector) in pending.bytes.chunks(self.sector_bytes).enumerate() {
                 let offset = pending.offset + number * self.sector_bytes;
-                let fate = match pending.stage {
-                    Stage::Doomed => Fate::Lost,
-                    Stage::InFlight | Stage::Written => judge.next_fate(),
+                let outcome = match pending.stage {
+                    WriteStage::SyncFailed => CrashOutcome::Lost,
+                    WriteStage::InFlight | WriteStage::Written => outcomes.next_outcome(),
                 };
-                match fate {
-                    Fate::Kept if offset + sector.len() <= self.durable.len() => {
+                match outcome {
+                    CrashOutcome::Kept if offset + sector.len() <= self.durable.len() => {
                         readable.remove(&offset);
                         self.durable[offset..offset + sector.len()].copy_from_slice(sector);
                     }
-                    Fate::Kept | Fate::Readable if offset + sector.len() <= size => {
+                    CrashOutcome::Kept | CrashOutcome::Readable
+                        if offset + sector.len() <= size =>
+                    {
                         readable.insert(offset, sector.to_vec());
                     }
-                    Fate::Kept | Fate::Readable | Fate::Lost => {}
+                    CrashOutcome::Kept | CrashOutcome::Readable | CrashOutcome::Lost => {}
                 }
             }
         }
         self.visible = self.durable.clone();
         self.visible.resize(size, 0);
         for (offset, bytes) in readable {
-            self.show(offset..offset + bytes.len(), &bytes);
-            self.pending.push(Pending {
+            self.make_visible(offset..offset + bytes.len(), &bytes);
+            self.pending.push(PendingWrite {
                 number: u64::MAX,
                 offset,
                 bytes,
-                stage: Stage::Written,
+                stage: WriteStage::Written,
             });
         }
     }
@@ -239,7 +241,7 @@ impl Contents {
         let sectors = self
             .pending
             .iter()
-            .filter(|pending| pending.stage != Stage::Doomed);
+            .filter(|pending| pending.stage != WriteStage::SyncFailed);
         sectors
             .map(|pending| pending.bytes.len().div_ceil(self.sector_bytes))
             .sum::<usize>()
@@ -258,8 +260,8 @@ impl Contents {
     /// Replaces bytes on the medium, as a replaced or misdirected sector does.
     pub(crate) fn overwrite(&mut self, offset: usize, bytes: &[u8]) {
         for target in [&mut self.visible, &mut self.durable] {
-            if let Some(place) = target.get_mut(offset..offset + bytes.len()) {
-                place.copy_from_slice(bytes);
+            if let Some(range) = target.get_mut(offset..offset + bytes.len()) {
+                range.copy_from_slice(bytes);
             }
         }
     }
@@ -271,12 +273,12 @@ impl Contents {
     }
 
     /// Cuts the file to this length on the medium.
-    pub(crate) fn cut(&mut self, size_bytes: usize) {
+    pub(crate) fn truncate(&mut self, size_bytes: usize) {
         self.visible.truncate(size_bytes);
         self.durable.truncate(size_bytes);
     }
 
-    fn show(&mut self, range: Range<usize>, bytes: &[u8]) {
+    fn make_visible(&mut self, range: Range<usize>, bytes: &[u8]) {
         self.extend(range.end);
         for sector in range.start.div_ceil(self.sector_bytes)..range.end / self.sector_bytes {
             self.unreadable.remove(&sector);
@@ -285,7 +287,7 @@ impl Contents {
     }
 
     /// Makes the visible bytes in `range` durable, and the length that they need.
-    fn harden(&mut self, range: Range<usize>) {
+    fn make_durable(&mut self, range: Range<usize>) {
         if self.durable.len() < range.end {
             self.durable.resize(range.end, 0);
         }
@@ -296,10 +298,10 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::fault::Loss;
+    use crate::disk::fault::CrashLoss;
 
-    fn written(fills: &[u8]) -> Contents {
-        let mut contents = Contents::new(4);
+    fn written(fills: &[u8]) -> FileContents {
+        let mut contents = FileContents::new(4);
         contents.extend(4 * fills.len());
         contents.sync();
         for (number, fill) in fills.iter().enumerate() {
@@ -314,7 +316,7 @@ mod tests {
     fn a_power_cut_decides_sector_by_sector() {
         let mut contents = written(&[1, 2, 3]);
         assert_eq!(contents.undecided_count(), 3);
-        contents.crash(&mut Loss::Mask(0b101).judge());
+        contents.crash(&mut CrashLoss::Mask(0b101).outcomes());
         assert_eq!(contents.visible(), &[1, 1, 1, 1, 0, 0, 0, 0, 3, 3, 3, 3]);
         assert_eq!(contents.undecided_count(), 0);
     }
@@ -322,13 +324,13 @@ mod tests {
     #[test]
     fn what_is_readable_is_lost_at_the_second_cut_unless_synced() {
         let mut contents = written(&[7]);
-        contents.crash(&mut Loss::All(Fate::Readable).judge());
+        contents.crash(&mut CrashLoss::All(CrashOutcome::Readable).outcomes());
         assert_eq!(contents.visible(), &[7; 4]);
         let mut synced = contents.clone();
         synced.sync();
-        synced.crash(&mut Loss::All(Fate::Lost).judge());
+        synced.crash(&mut CrashLoss::All(CrashOutcome::Lost).outcomes());
         assert_eq!(synced.visible(), &[7; 4]);
-        contents.crash(&mut Loss::All(Fate::Lost).judge());
+        contents.crash(&mut CrashLoss::All(CrashOutcome::Lost).outcomes());
         assert_eq!(contents.visible(), &[0; 4]);
     }
 
@@ -338,13 +340,13 @@ mod tests {
         contents.fail_sync();
         contents.sync();
         assert_eq!(contents.visible(), &[7; 4]);
-        contents.crash(&mut Loss::All(Fate::Kept).judge());
+        contents.crash(&mut CrashLoss::All(CrashOutcome::Kept).outcomes());
         assert_eq!(contents.visible(), &[0; 4]);
     }
 
     #[test]
     fn an_older_write_that_stays_readable_never_hides_a_newer_one_that_is_kept() {
-        let mut contents = Contents::new(4);
+        let mut contents = FileContents::new(4);
         contents.extend(4);
         contents.sync();
         contents.begin_write(1, 0, vec![1; 4]);
@@ -352,7 +354,7 @@ mod tests {
         contents.begin_write(2, 0, vec![2; 4]);
         contents.finish_durable(2);
         contents.sync();
-        contents.crash(&mut Loss::All(Fate::Lost).judge());
+        contents.crash(&mut CrashLoss::All(CrashOutcome::Lost).outcomes());
         assert_eq!(contents.visible(), &[2; 4]);
     }
 
@@ -361,7 +363,7 @@ mod tests {
         let mut contents = written(&[1, 2]);
         contents.begin_write(9, 0, vec![8; 4]);
         contents.finish_durable(9);
-        contents.crash(&mut Loss::All(Fate::Kept).judge());
+        contents.crash(&mut CrashLoss::All(CrashOutcome::Kept).outcomes());
         assert_eq!(contents.visible(), &[8, 8, 8, 8, 2, 2, 2, 2]);
     }
 

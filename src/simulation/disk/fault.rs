@@ -1,8 +1,8 @@
 //! What goes wrong on a virtual disk, and when. Faults are planned per operation, drawn from a seed or chosen by a
 //! test.
 //!
-//! The operations of one life are counted from 0. A [`FaultPlan`] says which of them fail, and how. A [`Loss`] says
-//! what a power cut leaves of the writes that were not durable.
+//! The operations of one life are counted from 0. A [`FaultPlan`] says which of them fail, and how. A [`CrashLoss`]
+//! says what a power cut leaves of the writes that were not durable.
 
 use margay_types::Random;
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ impl FaultPlan {
 
 /// What a power cut does to one sector, name or length that was not durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum CrashOutcome {
     /// The new bytes were already on the disk.
     Kept,
     /// The old bytes are still there.
@@ -75,18 +75,18 @@ pub enum Fate {
 /// The fates of everything that was not durable at a power cut: sectors, names and lengths, in the order of their
 /// writes.
 #[derive(Clone, Debug)]
-pub enum Loss {
+pub enum CrashLoss {
     /// The same fate for all.
-    All(Fate),
+    All(CrashOutcome),
     /// Item k is kept if bit k is set, and lost otherwise. Items after the first 64 follow bit 63.
     Mask(u64),
     /// Each fate is drawn from this seed.
     Drawn(u64),
 }
 
-impl Loss {
-    pub(crate) fn judge(&self) -> Judge {
-        Judge {
+impl CrashLoss {
+    pub(crate) fn outcomes(&self) -> CrashOutcomes {
+        CrashOutcomes {
             loss: self.clone(),
             at: 0,
             random: Random::new(self.seed()),
@@ -103,24 +103,24 @@ impl Loss {
 
 /// Gives the fates of a loss, one after the other.
 #[derive(Debug)]
-pub(crate) struct Judge {
-    loss: Loss,
+pub(crate) struct CrashOutcomes {
+    loss: CrashLoss,
     at: u32,
     random: Random,
 }
 
-impl Judge {
-    pub(crate) fn next_fate(&mut self) -> Fate {
+impl CrashOutcomes {
+    pub(crate) fn next_outcome(&mut self) -> CrashOutcome {
         let at = self.at.min(63);
         self.at = self.at.saturating_add(1);
         match self.loss {
-            Loss::All(fate) => fate,
-            Loss::Mask(mask) if mask >> at & 1 == 1 => Fate::Kept,
-            Loss::Mask(_) => Fate::Lost,
-            Loss::Drawn(_) => match self.random.below(3) {
-                0 => Fate::Kept,
-                1 => Fate::Lost,
-                _ => Fate::Readable,
+            CrashLoss::All(outcome) => outcome,
+            CrashLoss::Mask(mask) if mask >> at & 1 == 1 => CrashOutcome::Kept,
+            CrashLoss::Mask(_) => CrashOutcome::Lost,
+            CrashLoss::Drawn(_) => match self.random.below(3) {
+                0 => CrashOutcome::Kept,
+                1 => CrashOutcome::Lost,
+                _ => CrashOutcome::Readable,
             },
         }
     }
@@ -132,20 +132,32 @@ mod tests {
 
     #[test]
     fn a_mask_names_the_sectors_that_are_kept() {
-        let mut judge = Loss::Mask(0b101).judge();
-        let fates: Vec<Fate> = (0..4).map(|_| judge.next_fate()).collect();
-        assert_eq!(fates, vec![Fate::Kept, Fate::Lost, Fate::Kept, Fate::Lost]);
+        let mut outcomes = CrashLoss::Mask(0b101).outcomes();
+        let fates: Vec<CrashOutcome> = (0..4).map(|_| outcomes.next_outcome()).collect();
+        assert_eq!(
+            fates,
+            vec![
+                CrashOutcome::Kept,
+                CrashOutcome::Lost,
+                CrashOutcome::Kept,
+                CrashOutcome::Lost
+            ]
+        );
     }
 
     #[test]
     fn drawn_fates_are_repeated_by_their_seed() {
         let draw = |seed| {
-            let mut judge = Loss::Drawn(seed).judge();
-            (0..32).map(|_| judge.next_fate()).collect::<Vec<_>>()
+            let mut outcomes = CrashLoss::Drawn(seed).outcomes();
+            (0..32).map(|_| outcomes.next_outcome()).collect::<Vec<_>>()
         };
         assert_eq!(draw(9), draw(9));
-        for fate in [Fate::Kept, Fate::Lost, Fate::Readable] {
-            assert!(draw(9).contains(&fate), "{fate:?} never drawn");
+        for outcome in [
+            CrashOutcome::Kept,
+            CrashOutcome::Lost,
+            CrashOutcome::Readable,
+        ] {
+            assert!(draw(9).contains(&outcome), "{outcome:?} never drawn");
         }
     }
 }

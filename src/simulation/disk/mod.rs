@@ -8,13 +8,13 @@
 
 pub(crate) mod contents;
 pub mod fault;
-pub mod flight;
-pub(crate) mod names;
+pub mod in_flight_write;
+pub(crate) mod namespace;
 pub mod options;
 pub(crate) mod state;
 pub mod tasks;
 pub mod virtual_disk;
 
-pub use flight::Completion;
+pub use in_flight_write::Completion;
 pub use options::DiskOptions;
 pub use virtual_disk::VirtualDisk;

@@ -1,9 +1,9 @@
 //! The state of a virtual disk: its files and names, the writes under way, the time, and the planned faults.
 
-use crate::disk::contents::Contents;
-use crate::disk::fault::{Fault, FaultPlan, Loss};
-use crate::disk::flight::{Completion, Ending, Flight};
-use crate::disk::names::{FileId, Names};
+use crate::disk::contents::FileContents;
+use crate::disk::fault::{CrashLoss, Fault, FaultPlan};
+use crate::disk::in_flight_write::{Completion, InFlightWrite, WriteOutcome};
+use crate::disk::namespace::{FileId, Namespace};
 use crate::disk::options::DiskOptions;
 use crate::disk::tasks::Task;
 use margay_engine::limits::MemoryUse;
@@ -21,16 +21,16 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// The state of one disk, over all its lives.
-pub(crate) struct State {
+pub(crate) struct DiskState {
     pub(crate) options: DiskOptions,
-    pub(crate) life: u64,
+    pub(crate) process_epoch: u64,
     pub(crate) is_dead: bool,
     pub(crate) plan: FaultPlan,
     pub(crate) operation_count: u64,
     pub(crate) now: Duration,
-    pub(crate) names: Names,
-    pub(crate) files: Vec<Contents>,
-    pub(crate) flights: Vec<Flight>,
+    pub(crate) names: Namespace,
+    pub(crate) files: Vec<FileContents>,
+    pub(crate) in_flight: Vec<InFlightWrite>,
     pub(crate) spawned: Vec<Task>,
     waiting: Vec<(Duration, Waker)>,
     write_count: u64,
@@ -42,7 +42,7 @@ pub(crate) struct State {
     random: Random,
 }
 
-impl State {
+impl DiskState {
     pub(crate) fn new(options: DiskOptions) -> Self {
         assert!(
             options.latency_min <= options.latency_max,
@@ -51,14 +51,14 @@ impl State {
         assert!(options.sector_bytes > 0, "a sector holds something");
         Self {
             options,
-            life: 1,
+            process_epoch: 1,
             is_dead: false,
             plan: FaultPlan::none(),
             operation_count: 0,
             now: Duration::ZERO,
-            names: Names::default(),
+            names: Namespace::default(),
             files: Vec::new(),
-            flights: Vec::new(),
+            in_flight: Vec::new(),
             spawned: Vec::new(),
             waiting: Vec::new(),
             write_count: 0,
@@ -75,7 +75,7 @@ impl State {
             plan: self.plan.clone(),
             names: self.names.clone(),
             files: self.files.clone(),
-            flights: self.flights.clone(),
+            in_flight: self.in_flight.clone(),
             spawned: Vec::new(),
             waiting: Vec::new(),
             random: self.random.clone(),
@@ -85,8 +85,8 @@ impl State {
     }
 
     /// Counts an operation. Fails if this life is over, or ends with this operation.
-    pub(crate) fn begin(&mut self, life: u64) -> io::Result<Option<Fault>> {
-        let fault = self.count(life)?;
+    pub(crate) fn begin(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
+        let fault = self.count(process_epoch)?;
         if self.is_dead {
             Err(power_is_off())
         } else {
@@ -96,12 +96,12 @@ impl State {
 
     /// Counts an operation that writes. It does not fail if the power goes off during it, because parts of the write
     /// may still arrive.
-    pub(crate) fn begin_write(&mut self, life: u64) -> io::Result<Option<Fault>> {
-        self.count(life)
+    pub(crate) fn begin_write(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
+        self.count(process_epoch)
     }
 
-    fn count(&mut self, life: u64) -> io::Result<Option<Fault>> {
-        if self.is_dead || self.life != life {
+    fn count(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
+        if self.is_dead || self.process_epoch != process_epoch {
             return Err(power_is_off());
         }
         let fault = self.plan.fault(self.operation_count);
@@ -141,17 +141,17 @@ impl State {
         offset_bytes: u64,
         bytes: &[u8],
         fault: Option<Fault>,
-    ) -> Ending {
-        let (offset, reported) = (bytes_in(offset_bytes), bytes.len());
+    ) -> WriteOutcome {
+        let (offset, reported) = (to_usize(offset_bytes), bytes.len());
         let growth = (offset + reported).saturating_sub(self.files[file.0].size_bytes());
         if growth as u64 > self.free_bytes() {
-            return Ending::Fails(io::ErrorKind::StorageFull);
+            return WriteOutcome::Failed(io::ErrorKind::StorageFull);
         }
         let (offset, bytes) = match fault {
-            Some(Fault::Full) => return Ending::Fails(io::ErrorKind::StorageFull),
-            Some(Fault::Lost) => return Ending::Vanishes { reported },
+            Some(Fault::Full) => return WriteOutcome::Failed(io::ErrorKind::StorageFull),
+            Some(Fault::Lost) => return WriteOutcome::Lost { reported },
             Some(Fault::Short(count)) => (offset, &bytes[..count.min(reported)]),
-            Some(Fault::Misdirected(further)) => (offset + bytes_in(further), bytes),
+            Some(Fault::Misdirected(further)) => (offset + to_usize(further), bytes),
             Some(Fault::Crash | Fault::Error | Fault::Slow(_)) | None => (offset, bytes),
         };
         self.write_count += 1;
@@ -163,13 +163,13 @@ impl State {
             self.files[file.0].fail_sync();
         }
         match fault {
-            Some(Fault::Error) => Ending::Fails(io::ErrorKind::Other),
-            Some(Fault::Short(_)) => Ending::Reaches {
+            Some(Fault::Error) => WriteOutcome::Failed(io::ErrorKind::Other),
+            Some(Fault::Short(_)) => WriteOutcome::Written {
                 file,
                 number,
                 reported: bytes.len(),
             },
-            _ => Ending::Reaches {
+            _ => WriteOutcome::Written {
                 file,
                 number,
                 reported,
@@ -178,9 +178,9 @@ impl State {
     }
 
     /// Ends a write that is not durable.
-    pub(crate) fn finish_write(&mut self, ending: Ending) -> io::Result<usize> {
-        match ending {
-            Ending::Reaches {
+    pub(crate) fn finish_write(&mut self, outcome: WriteOutcome) -> io::Result<usize> {
+        match outcome {
+            WriteOutcome::Written {
                 file,
                 number,
                 reported,
@@ -188,8 +188,8 @@ impl State {
                 self.files[file.0].finish_write(number);
                 Ok(reported)
             }
-            Ending::Vanishes { reported } => Ok(reported),
-            Ending::Fails(kind) => Err(kind.into()),
+            WriteOutcome::Lost { reported } => Ok(reported),
+            WriteOutcome::Failed(kind) => Err(kind.into()),
         }
     }
 
@@ -197,17 +197,20 @@ impl State {
         if self.is_dead {
             return Vec::new();
         }
-        let (mut ended, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut self.flights)
+        let (mut ended, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut self.in_flight)
             .into_iter()
             .partition(|it| it.due <= self.now);
-        self.flights = rest;
-        ended.sort_by_key(|flight| flight.due);
-        ended.into_iter().map(|flight| self.land(flight)).collect()
+        self.in_flight = rest;
+        ended.sort_by_key(|write| write.due);
+        ended
+            .into_iter()
+            .map(|write| self.complete(write))
+            .collect()
     }
 
-    fn land(&mut self, flight: Flight) -> Completion {
-        let result = match flight.ending {
-            Ending::Reaches {
+    fn complete(&mut self, write: InFlightWrite) -> Completion {
+        let result = match write.outcome {
+            WriteOutcome::Written {
                 file,
                 number,
                 reported,
@@ -215,12 +218,12 @@ impl State {
                 self.files[file.0].finish_durable(number);
                 Ok(reported)
             }
-            Ending::Vanishes { reported } => Ok(reported),
-            Ending::Fails(kind) => Err(kind.into()),
+            WriteOutcome::Lost { reported } => Ok(reported),
+            WriteOutcome::Failed(kind) => Err(kind.into()),
         };
         Completion {
-            shard: flight.shard,
-            token: flight.token,
+            shard: write.shard,
+            token: write.token,
             result,
         }
     }
@@ -228,7 +231,8 @@ impl State {
     pub(crate) fn create_file(&mut self, path: &Path) -> io::Result<FileId> {
         let id = FileId(self.files.len());
         self.names.create_file(path, id)?;
-        self.files.push(Contents::new(self.options.sector_bytes));
+        self.files
+            .push(FileContents::new(self.options.sector_bytes));
         Ok(id)
     }
 
@@ -240,7 +244,7 @@ impl State {
         if growth > self.free_bytes() {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.files[file.0].extend(bytes_in(size_bytes));
+        self.files[file.0].extend(to_usize(size_bytes));
         Ok(())
     }
 
@@ -279,8 +283,8 @@ impl State {
     }
 
     pub(crate) fn next_event(&self) -> Option<Duration> {
-        let flights = self.flights.iter().map(|flight| flight.due);
-        flights.chain(self.next_timer()).min()
+        let in_flight = self.in_flight.iter().map(|write| write.due);
+        in_flight.chain(self.next_timer()).min()
     }
 
     /// When the next waiting future can go on.
@@ -288,41 +292,41 @@ impl State {
         self.waiting.iter().map(|(due, _)| *due).min()
     }
 
-    pub(crate) fn crash(&mut self, loss: &Loss) {
-        let mut judge = loss.judge();
-        self.names.crash(&mut judge);
+    pub(crate) fn crash(&mut self, loss: &CrashLoss) {
+        let mut outcomes = loss.outcomes();
+        self.names.crash(&mut outcomes);
         for contents in &mut self.files {
-            contents.crash(&mut judge);
+            contents.crash(&mut outcomes);
         }
-        self.end_life();
+        self.end_process();
     }
 
     /// Ends the process. The power stays on, so writes in flight reach the cache.
     pub(crate) fn kill(&mut self) {
-        for flight in std::mem::take(&mut self.flights) {
-            let _unheard = self.finish_write(flight.ending);
+        for write in std::mem::take(&mut self.in_flight) {
+            let _unreported = self.finish_write(write.outcome);
         }
-        self.end_life();
+        self.end_process();
     }
 
-    fn end_life(&mut self) {
-        self.life += 1;
+    fn end_process(&mut self) {
+        self.process_epoch += 1;
         self.is_dead = false;
         self.plan = FaultPlan::none();
         self.operation_count = 0;
-        self.flights.clear();
+        self.in_flight.clear();
         self.spawned.clear();
         self.waiting.clear();
     }
 }
 
 /// Waits until the disk's clock reaches `due`, or the life is over.
-pub(crate) struct Wait {
-    pub(crate) state: Rc<RefCell<State>>,
+pub(crate) struct DiskTimer {
+    pub(crate) state: Rc<RefCell<DiskState>>,
     pub(crate) due: Duration,
 }
 
-impl Future for Wait {
+impl Future for DiskTimer {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -341,6 +345,6 @@ pub(crate) fn power_is_off() -> io::Error {
 }
 
 /// Offsets fit into `usize`, because the files are kept in memory.
-pub(crate) fn bytes_in(offset_bytes: u64) -> usize {
+pub(crate) fn to_usize(offset_bytes: u64) -> usize {
     usize::try_from(offset_bytes).expect("files of a virtual disk fit in memory")
 }

@@ -15,9 +15,9 @@ pub type Task = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Raised when a task can go on.
 #[derive(Debug)]
-pub(crate) struct Flag(AtomicBool);
+pub(crate) struct WakeFlag(AtomicBool);
 
-impl Flag {
+impl WakeFlag {
     /// A flag that is already up, because a new task needs its first poll.
     pub(crate) fn raised() -> Arc<Self> {
         Arc::new(Self(AtomicBool::new(true)))
@@ -29,21 +29,21 @@ impl Flag {
     }
 }
 
-impl Wake for Flag {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
 /// A task, and the flag that its waker raises.
-struct Slot {
+struct TaskSlot {
     task: Task,
-    flag: Arc<Flag>,
+    flag: Arc<WakeFlag>,
 }
 
 /// The tasks of one life of a disk.
 pub struct Tasks {
-    slots: Vec<Slot>,
+    slots: Vec<TaskSlot>,
     random: Random,
 }
 
@@ -59,9 +59,9 @@ impl Tasks {
 
     /// Adds a task. It is polled in the next turn.
     pub fn push(&mut self, task: Task) {
-        self.slots.push(Slot {
+        self.slots.push(TaskSlot {
             task,
-            flag: Flag::raised(),
+            flag: WakeFlag::raised(),
         });
     }
 

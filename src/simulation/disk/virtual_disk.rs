@@ -19,13 +19,13 @@
 //! * For everything that was written but not synced, the power cut decides what remains. This includes names and
 //!   lengths.
 
-use crate::disk::contents::Contents;
-use crate::disk::fault::{Fault, FaultPlan, Loss};
-use crate::disk::flight::{Completion, Flight};
-use crate::disk::names::FileId;
+use crate::disk::contents::FileContents;
+use crate::disk::fault::{CrashLoss, Fault, FaultPlan};
+use crate::disk::in_flight_write::{Completion, InFlightWrite};
+use crate::disk::namespace::FileId;
 use crate::disk::options::DiskOptions;
-use crate::disk::state::{State, Wait, bytes_in, power_is_off};
-use crate::disk::tasks::{Flag, Task, Tasks};
+use crate::disk::state::{DiskState, DiskTimer, power_is_off, to_usize};
+use crate::disk::tasks::{Task, Tasks, WakeFlag};
 use margay_engine::limits::MemoryUse;
 use margay_engine::storage::BackgroundIo;
 use margay_engine::storage::DiskBudget;
@@ -50,9 +50,9 @@ pub struct VirtualFile(FileId);
 /// The handle that one life has of a virtual disk.
 #[derive(Clone)]
 pub struct VirtualDisk {
-    state: Rc<RefCell<State>>,
+    state: Rc<RefCell<DiskState>>,
     tasks: Rc<RefCell<Tasks>>,
-    life: u64,
+    process_epoch: u64,
     shard: ShardId,
 }
 
@@ -60,16 +60,16 @@ impl VirtualDisk {
     /// A blank disk, in its first life.
     #[must_use]
     pub fn new(options: DiskOptions) -> Self {
-        Self::of(State::new(options))
+        Self::of(DiskState::new(options))
     }
 
-    fn of(state: State) -> Self {
-        let life = state.life;
-        let tasks = Rc::new(RefCell::new(Tasks::new(state.options.seed ^ life)));
+    fn of(state: DiskState) -> Self {
+        let process_epoch = state.process_epoch;
+        let tasks = Rc::new(RefCell::new(Tasks::new(state.options.seed ^ process_epoch)));
         Self {
             state: Rc::new(RefCell::new(state)),
             tasks,
-            life,
+            process_epoch,
             shard: ShardId::FIRST,
         }
     }
@@ -115,7 +115,7 @@ impl VirtualDisk {
     #[must_use]
     pub fn is_crashed(&self) -> bool {
         let state = self.state.borrow();
-        state.is_dead || state.life != self.life
+        state.is_dead || state.process_epoch != self.process_epoch
     }
 
     /// How many sectors and lengths a power cut would decide about now. Names are not counted.
@@ -125,39 +125,41 @@ impl VirtualDisk {
             .borrow()
             .files
             .iter()
-            .map(Contents::undecided_count)
+            .map(FileContents::undecided_count)
             .sum()
     }
 
     /// Cuts the power if it is still on, decides by `loss` what remains, and starts the next life. Returns the handle
     /// of the new life; older handles fail from now on.
     #[must_use]
-    pub fn crash(&self, loss: &Loss) -> Self {
-        self.next_life(|state| state.crash(loss))
+    pub fn crash(&self, loss: &CrashLoss) -> Self {
+        self.next_process(|state| state.crash(loss))
     }
 
     /// Starts the next life without a power cut: what was written can be read, and is no more durable than before.
     #[must_use]
     pub fn kill(&self) -> Self {
-        self.next_life(State::kill)
+        self.next_process(DiskState::kill)
     }
 
-    fn next_life(&self, end: impl FnOnce(&mut State)) -> Self {
+    fn next_process(&self, end: impl FnOnce(&mut DiskState)) -> Self {
         self.tasks.borrow_mut().clear();
         let mut state = self.state.borrow_mut();
         end(&mut state);
-        let tasks = Rc::new(RefCell::new(Tasks::new(state.options.seed ^ state.life)));
+        let tasks = Rc::new(RefCell::new(Tasks::new(
+            state.options.seed ^ state.process_epoch,
+        )));
         Self {
             state: Rc::clone(&self.state),
             tasks,
-            life: state.life,
+            process_epoch: state.process_epoch,
             shard: self.shard,
         }
     }
 
     /// Drops all tasks. They hold handles of the disk, and the disk holds them: without this call, the memory is never
     /// freed.
-    pub fn end(&self) {
+    pub fn drop_tasks(&self) {
         let spawned = std::mem::take(&mut self.state.borrow_mut().spawned);
         drop(spawned);
         self.tasks.borrow_mut().clear();
@@ -215,7 +217,7 @@ impl VirtualDisk {
     /// If the future waits for something that no operation will bring.
     pub fn run<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
-        let flag = Flag::raised();
+        let flag = WakeFlag::raised();
         let waker = Waker::from(flag.clone());
         loop {
             if flag.take()
@@ -234,27 +236,27 @@ impl VirtualDisk {
 
     /// Changes one bit of a file on the medium. This does not count as an operation.
     pub fn flip_bit(&self, path: &Path, offset_bytes: u64, bit: u32) -> io::Result<()> {
-        self.decay(path, |contents| {
-            contents.flip_bit(bytes_in(offset_bytes), bit)
+        self.corrupt(path, |contents| {
+            contents.flip_bit(to_usize(offset_bytes), bit)
         })
     }
 
     /// Replaces bytes of a file on the medium.
     pub fn overwrite(&self, path: &Path, offset_bytes: u64, bytes: &[u8]) -> io::Result<()> {
-        self.decay(path, |contents| {
-            contents.overwrite(bytes_in(offset_bytes), bytes)
+        self.corrupt(path, |contents| {
+            contents.overwrite(to_usize(offset_bytes), bytes)
         })
     }
 
     /// Makes reads of this part of a file fail until it is written again.
     pub fn fail_reads(&self, path: &Path, range: Range<u64>) -> io::Result<()> {
-        let range = bytes_in(range.start)..bytes_in(range.end);
-        self.decay(path, |contents| contents.fail_reads(range))
+        let range = to_usize(range.start)..to_usize(range.end);
+        self.corrupt(path, |contents| contents.fail_reads(range))
     }
 
     /// Cuts the file to this length on the medium.
-    pub fn cut(&self, path: &Path, size_bytes: u64) -> io::Result<()> {
-        self.decay(path, |contents| contents.cut(bytes_in(size_bytes)))
+    pub fn truncate(&self, path: &Path, size_bytes: u64) -> io::Result<()> {
+        self.corrupt(path, |contents| contents.truncate(to_usize(size_bytes)))
     }
 
     /// Removes a file, durably.
@@ -289,7 +291,7 @@ impl VirtualDisk {
         self.state.borrow_mut().budget = DiskBudget::new(iops, bytes_per_second).map(Arc::new);
     }
 
-    fn decay(&self, path: &Path, change: impl FnOnce(&mut Contents)) -> io::Result<()> {
+    fn corrupt(&self, path: &Path, change: impl FnOnce(&mut FileContents)) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         let FileId(at) = state.names.file(path)?;
         change(&mut state.files[at]);
@@ -297,10 +299,10 @@ impl VirtualDisk {
     }
 
     /// Counts one operation and waits until it ends. Returns the planned fault, if the caller has to apply it.
-    async fn operate(&self) -> io::Result<Option<Fault>> {
+    async fn run_operation(&self) -> io::Result<Option<Fault>> {
         let (due, fault) = {
             let mut state = self.state.borrow_mut();
-            let fault = state.begin(self.life)?;
+            let fault = state.begin(self.process_epoch)?;
             (state.due(fault), fault)
         };
         self.wait_until(due).await?;
@@ -312,13 +314,13 @@ impl VirtualDisk {
     }
 
     async fn wait_until(&self, due: Duration) -> io::Result<()> {
-        Wait {
+        DiskTimer {
             state: Rc::clone(&self.state),
             due,
         }
         .await;
         let state = self.state.borrow();
-        if state.is_dead || state.life != self.life {
+        if state.is_dead || state.process_epoch != self.process_epoch {
             Err(power_is_off())
         } else {
             Ok(())
@@ -342,23 +344,23 @@ impl Disk for VirtualDisk {
     ) {
         let mut state = self.state.borrow_mut();
         // A life that is over receives no completions, because its process is gone.
-        let Ok(fault) = state.begin_write(self.life) else {
+        let Ok(fault) = state.begin_write(self.process_epoch) else {
             return;
         };
-        let ending = state.start_write(file.0, offset_bytes, &bytes, fault);
+        let outcome = state.start_write(file.0, offset_bytes, &bytes, fault);
         let due = state.due(fault);
         if !state.is_dead {
-            state.flights.push(Flight {
+            state.in_flight.push(InFlightWrite {
                 shard: self.shard,
                 token,
                 due,
-                ending,
+                outcome,
             });
         }
     }
 
     async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<VirtualFile> {
-        self.operate().await?;
+        self.run_operation().await?;
         let mut state = self.state.borrow_mut();
         match mode {
             OpenMode::Existing => state.names.file(path).map(VirtualFile),
@@ -367,13 +369,13 @@ impl Disk for VirtualDisk {
     }
 
     async fn size_bytes(&self, file: &VirtualFile) -> io::Result<u64> {
-        self.operate().await?;
+        self.run_operation().await?;
         let state = self.state.borrow();
         Ok(state.files[file.0.0].size_bytes() as u64)
     }
 
     async fn allocate(&self, file: &VirtualFile, size_bytes: u64) -> io::Result<()> {
-        self.operate().await?;
+        self.run_operation().await?;
         self.state.borrow_mut().grow(file.0, size_bytes)
     }
 
@@ -383,9 +385,9 @@ impl Disk for VirtualDisk {
         offset_bytes: u64,
         size_bytes: u64,
     ) -> io::Result<()> {
-        self.operate().await?;
+        self.run_operation().await?;
         let mut state = self.state.borrow_mut();
-        state.punch(file.0, bytes_in(offset_bytes), bytes_in(size_bytes));
+        state.punch(file.0, to_usize(offset_bytes), to_usize(size_bytes));
         Ok(())
     }
 
@@ -395,11 +397,11 @@ impl Disk for VirtualDisk {
         offset_bytes: u64,
         mut buffer: Block,
     ) -> (io::Result<usize>, Block) {
-        if let Err(error) = self.operate().await {
+        if let Err(error) = self.run_operation().await {
             return (Err(error), buffer);
         }
         let state = self.state.borrow();
-        let result = state.files[file.0.0].read(bytes_in(offset_bytes), buffer.bytes_mut());
+        let result = state.files[file.0.0].read(to_usize(offset_bytes), buffer.bytes_mut());
         (result, buffer)
     }
 
@@ -411,7 +413,7 @@ impl Disk for VirtualDisk {
     ) -> io::Result<usize> {
         let (due, ending) = {
             let mut state = self.state.borrow_mut();
-            let fault = state.begin_write(self.life)?;
+            let fault = state.begin_write(self.process_epoch)?;
             (
                 state.due(fault),
                 state.start_write(file.0, offset_bytes, &bytes, fault),
@@ -422,9 +424,9 @@ impl Disk for VirtualDisk {
     }
 
     async fn sync(&self, file: &VirtualFile) -> io::Result<()> {
-        let outcome = self.operate().await;
+        let outcome = self.run_operation().await;
         let mut state = self.state.borrow_mut();
-        let is_over = state.is_dead || state.life != self.life;
+        let is_over = state.is_dead || state.process_epoch != self.process_epoch;
         let contents = &mut state.files[file.0.0];
         match outcome {
             Ok(Some(Fault::Lost)) => Ok(()),
@@ -443,28 +445,28 @@ impl Disk for VirtualDisk {
     }
 
     async fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        self.operate().await?;
+        self.run_operation().await?;
         self.state.borrow_mut().names.sync_directory(path);
         Ok(())
     }
 
     async fn create_directory(&self, path: &Path) -> io::Result<()> {
-        self.operate().await?;
+        self.run_operation().await?;
         self.state.borrow_mut().names.create_directory(path)
     }
 
     async fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.operate().await?;
+        self.run_operation().await?;
         self.state.borrow().names.list(path)
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
-        self.operate().await?;
+        self.run_operation().await?;
         self.state.borrow_mut().names.remove(path)
     }
 
     async fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
-        self.operate().await?;
+        self.run_operation().await?;
         Ok(self.state.borrow().free_bytes())
     }
 

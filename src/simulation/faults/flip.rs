@@ -1,13 +1,13 @@
 //! A bit on a disk that will flip.
 
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use std::path::PathBuf;
 
 /// A bit that will flip, with the bytes around it.
 #[derive(Clone, Debug)]
 pub struct Flip {
     /// The node with the disk.
-    pub place: Place,
+    pub place: NetworkSlot,
     /// A file of its log.
     pub path: PathBuf,
     /// Where the bytes begin.

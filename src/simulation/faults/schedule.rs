@@ -77,13 +77,13 @@ const SUCCESSION_MS: u64 = 6_000;
 
 /// The faults of a world, and when each of them comes next.
 #[derive(Debug)]
-pub struct Schedule {
+pub struct FaultSchedule {
     random: Random,
     /// The kind, its mean pause in nanoseconds, and its next time.
     kinds: Vec<(FaultKind, u64, u64)>,
 }
 
-impl Schedule {
+impl FaultSchedule {
     /// Draws which kinds of faults come, and how often.
     #[must_use]
     pub fn draw(random: &mut Random, node_count: usize) -> Self {

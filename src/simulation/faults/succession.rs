@@ -17,28 +17,28 @@
 //! The two entries are never in the same batch of the follower's log. The follower refuses the first request of term
 //! 4, and that answer waits until the term is durable. By then, everything that was written before is durable too.
 
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use margay_types::{GroupId, Index, Term};
 
 /// The group, and the nodes that play a part.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cast {
     pub(crate) group: GroupId,
-    pub(crate) first: Place,
-    pub(crate) follower: Place,
+    pub(crate) first: NetworkSlot,
+    pub(crate) follower: NetworkSlot,
     /// The term of the first leader.
     pub(crate) term: Term,
 }
 
 /// The current act.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Act {
+pub(crate) enum SuccessionStage {
     /// Waits for a leader with an entry that no other replica has.
     Waits,
     /// The first leader is cut off.
     Alone(Cast),
     /// A second leader was elected, and only the follower hears it.
-    Between(Cast, Place),
+    Between(Cast, NetworkSlot),
     /// The follower has the second leader's entry, at this index and term. The first leader is connected again.
     Back(Cast, Index, Term),
     /// The follower holds the entry of the earlier term at this index. It is not durable yet.
@@ -48,7 +48,7 @@ pub(crate) enum Act {
 /// The adversary, while it is active.
 #[derive(Debug)]
 pub struct Succession {
-    pub(crate) act: Act,
+    pub(crate) stage: SuccessionStage,
     pub(crate) until_ns: u64,
-    pub(crate) cuts: Vec<(Place, Place)>,
+    pub(crate) cuts: Vec<(NetworkSlot, NetworkSlot)>,
 }

@@ -1,9 +1,9 @@
 //! Faults and checkers that can be turned on one by one.
 //!
-//! Every run has those of [`Trials::STANDING`]. The others make runs longer, so each seed draws some of them, unless
+//! Every run has those of [`Trials::ALWAYS_ON`]. The others make runs longer, so each seed draws some of them, unless
 //! some are named on the command line.
 
-use crate::faults::mistaken::Mistake;
+use crate::faults::faulty_machine::Mistake;
 use margay_types::Random;
 use std::fmt;
 
@@ -45,9 +45,9 @@ pub enum Trial {
     /// A fault: one node gets an older copy of its disk back.
     OlderDisk,
     /// A checker: a cluster at rest writes almost nothing, and its logs do not grow.
-    Rest,
+    Quiescence,
     /// A checker: a session that a leader heard within its timeout does not expire.
-    Heard,
+    SessionActivity,
     /// Clients have certificates, so their sessions have an owner, and the commands of operators are audited.
     Principals,
     /// A fault: all background work shares its budgets with 31 more shards, which are always busy.
@@ -84,13 +84,13 @@ impl Trial {
         Self::Mistake(Mistake::Unreadable),
         Self::Mistake(Mistake::Differs),
         Self::LargeState,
-        Self::Heard,
+        Self::SessionActivity,
         Self::Replacing,
         Self::Moving,
         Self::Flips,
         Self::Deleting,
         Self::OlderDisk,
-        Self::Rest,
+        Self::Quiescence,
         Self::Nodes,
         Self::Recovery,
         Self::Principals,
@@ -126,8 +126,8 @@ impl Trial {
             Self::Recovery => "recovery",
             Self::Flips => "flips",
             Self::OlderDisk => "older-disk",
-            Self::Rest => "rest",
-            Self::Heard => "heard",
+            Self::Quiescence => "rest",
+            Self::SessionActivity => "heard",
             Self::Principals => "principals",
             Self::BusyShards => "busy-shards",
             Self::DamagedFrames => "damaged-frames",
@@ -151,7 +151,7 @@ impl Trial {
     /// One seed in this many draws it. The dear ones are so rare that all add about half to the average run.
     const fn rarity(self) -> u64 {
         match self {
-            Self::Mistake(_) | Self::LargeState | Self::Heard => 1,
+            Self::Mistake(_) | Self::LargeState | Self::SessionActivity => 1,
             Self::Replacing
             | Self::Flips
             | Self::Principals
@@ -164,7 +164,7 @@ impl Trial {
             Self::Moving | Self::BusyShards | Self::DamagedFrames | Self::Holds => 5,
             Self::Deleting => 8,
             Self::Twins => 12,
-            Self::Rest | Self::Nodes => 20,
+            Self::Quiescence | Self::Nodes => 20,
             Self::OlderDisk => 32,
             Self::Recovery => 64,
         }
@@ -189,8 +189,8 @@ impl Trial {
             | Self::Recovery
             | Self::Flips
             | Self::OlderDisk
-            | Self::Rest
-            | Self::Heard => 0,
+            | Self::Quiescence
+            | Self::SessionActivity => 0,
         }
     }
 
@@ -206,12 +206,12 @@ pub struct Trials(u32);
 
 impl Trials {
     /// The trials that every run has.
-    pub const STANDING: [Trial; 10] = *Trial::ALL.first_chunk().expect("some of all");
+    pub const ALWAYS_ON: [Trial; 10] = *Trial::ALL.first_chunk().expect("some of all");
 
-    /// The set of [`Self::STANDING`].
+    /// The set of [`Self::ALWAYS_ON`].
     #[must_use]
-    pub fn standing() -> Self {
-        Self::STANDING.into_iter().fold(Self(0), Self::with)
+    pub fn always_on() -> Self {
+        Self::ALWAYS_ON.into_iter().fold(Self(0), Self::with)
     }
 
     /// The trials of an ordinary run of this seed. The random source is separate.
@@ -274,7 +274,7 @@ mod tests {
             let seeds = (trial.first_seed()..)
                 .take(1_000)
                 .filter(|seed| Trials::drawn(*seed).has(trial));
-            match Trials::STANDING.contains(&trial) {
+            match Trials::ALWAYS_ON.contains(&trial) {
                 true => assert_eq!(seeds.count(), 1_000, "{trial:?}"),
                 false => assert!((5..300).contains(&seeds.count()), "{trial:?}"),
             }

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The directory that holds a node's data.
-fn data() -> PathBuf {
+fn data_directory() -> PathBuf {
     PathBuf::from("data")
 }
 
@@ -20,15 +20,15 @@ pub(crate) async fn boot_all(
     process: Process,
     options: LogOptions,
 ) -> Result<Vec<RecoveredShard<VirtualDisk>>, BootError> {
-    let data = data();
+    let data = data_directory();
     let node = prepare(disk, &data, process, options).await?;
     let (manifest, mut files) = (node.manifest, Some(node.files));
     let mut restored = Vec::new();
     for shard in (0..process.shard_count).map(ShardId::new) {
-        let place = BootTarget { data: &data, shard };
+        let location = BootTarget { data: &data, shard };
         let disk = disk.of_shard(shard);
         let manifest = (manifest.clone(), files.take());
-        restored.push(boot(&disk, place, manifest, options).await?);
+        restored.push(boot(&disk, location, manifest, options).await?);
     }
     Ok(restored)
 }
@@ -43,14 +43,16 @@ pub async fn write_blank<D: Disk>(disk: D, incarnation: Incarnation) -> io::Resu
         body: NodeManifest::blank(incarnation).encode(),
     };
     let bytes = copy.encode(ManifestKind::Node);
-    disk.create_directory(&data()).await?;
+    disk.create_directory(&data_directory()).await?;
     for name in ["manifest.a", "manifest.b"] {
-        let file = disk.open(&data().join(name), OpenMode::New).await?;
+        let file = disk
+            .open(&data_directory().join(name), OpenMode::New)
+            .await?;
         disk.allocate(&file, bytes.len() as u64).await?;
         disk.write(&file, 0, Block::copy_of(&bytes).as_slice())
             .await?;
         disk.sync(&file).await?;
     }
-    disk.sync_directory(&data()).await?;
+    disk.sync_directory(&data_directory()).await?;
     disk.sync_directory(Path::new("")).await
 }

@@ -9,7 +9,7 @@ impl Node {
     pub(super) fn facts(&self, shard: ShardId) -> NodeFacts {
         NodeFacts {
             incarnation: self.incarnation,
-            boot_id: self.process_life(),
+            boot_id: self.current_boot_id(),
             address: self.address.clone(),
             version: "simulated".to_owned(),
             durability: Durability::Memory,
@@ -27,14 +27,14 @@ impl Node {
             services: margay_wire::admin::Services::default(),
             is_bare_metal: self.is_bare_metal,
             // A third of all lives move leadership very often.
-            rebalance_delay_ticks: match self.process_life().number() % 3 {
+            rebalance_delay_ticks: match self.current_boot_id().number() % 3 {
                 0 => 30,
                 1 => 300,
                 _ => margay_engine::limits::REBALANCE_DELAY_TICKS,
             },
             seed: self.seed
                 ^ self
-                    .process_life()
+                    .current_boot_id()
                     .number()
                     .wrapping_mul(0xD134_2543_DE82_EF95),
             shard,

@@ -2,26 +2,26 @@
 
 use crate::network::ConnectionNumber;
 use crate::node::node::{Node, Phase};
-use crate::node::sockets::{Own, Reaction};
+use crate::node::sockets::{LocalIdentity, ReceiveEffects};
 use margay_types::{ClusterId, ProcessLife, ShardId};
 use margay_wire::Checksums;
 
 impl Node {
     /// Identifies the current process in hellos.
     #[must_use]
-    pub fn process_life(&self) -> ProcessLife {
-        let own = ProcessLife::new(((self.place as u64 + 1) << 32) | self.life);
-        self.continued_life.unwrap_or(own)
+    pub fn current_boot_id(&self) -> ProcessLife {
+        let own_boot_id = ProcessLife::new(((self.place as u64 + 1) << 32) | self.start_count);
+        self.continued_boot_id.unwrap_or(own_boot_id)
     }
 
     /// What it says about itself.
-    pub(crate) fn own(&self) -> Own {
-        Own {
+    pub(crate) fn identity(&self) -> LocalIdentity {
+        LocalIdentity {
             cluster: self
                 .membership()
                 .map_or(ClusterId::ZERO, |(cluster, _)| cluster),
             incarnation: self.incarnation,
-            life: self.process_life(),
+            boot_id: self.current_boot_id(),
             wanted: self.wanted(),
         }
     }
@@ -32,19 +32,21 @@ impl Node {
         &mut self,
         connection: ConnectionNumber,
         bytes: &[u8],
-        own: &Own,
-        looks_for_twins: bool,
-    ) -> Reaction {
-        let mut admits = |shard: ShardId, peer, life| match &mut self.phase {
-            Phase::Running(cores) if looks_for_twins => {
+        identity: &LocalIdentity,
+        detects_twins: bool,
+    ) -> ReceiveEffects {
+        let mut admits = |shard: ShardId, peer, boot_id| match &mut self.phase {
+            Phase::Running(cores) if detects_twins => {
                 let core = &mut cores[usize::from(shard.number())];
                 core.shard
-                    .admit_peer(peer, life, margay_wire::hello::Counts::default())
+                    .admit_peer(peer, boot_id, margay_wire::hello::Counts::default())
                     .is_ok()
             }
             Phase::Running(_) | Phase::Booting(_) | Phase::Down => true,
         };
-        let mut reaction = self.sockets.on_bytes(connection, bytes, own, &mut admits);
+        let mut reaction = self
+            .sockets
+            .on_bytes(connection, bytes, identity, &mut admits);
         if reaction.is_introduced
             && let Some(first) = self.shards().next()
         {

@@ -1,6 +1,6 @@
 //! What arrives at a shard: frames, and news of connections.
 
-use crate::node::seams::VirtualSeams;
+use crate::node::environment::VirtualEnvironment;
 use margay_engine::shard::{ConnectionId, PeerId, Principal, Shard};
 use margay_types::ProcessLife;
 use margay_wire::{AnyFrame, AnyKind};
@@ -13,22 +13,22 @@ pub enum Input {
     /// The hello of an operator was accepted.
     OperatorOpen(ConnectionId),
     /// A frame arrived from a client or an operator.
-    ClientFrame(ConnectionId, WholeFrame),
+    ClientFrame(ConnectionId, OwnedFrame),
     /// The connection of a client or an operator ended.
     ClientClosed(ConnectionId),
     /// A peer is connected, in this life of its process.
     PeerUp(PeerId, ProcessLife),
     /// A frame arrived from a peer.
-    PeerFrame(PeerId, WholeFrame),
+    PeerFrame(PeerId, OwnedFrame),
     /// A frame arrived from a node of the cluster that is no peer.
-    Introduction(WholeFrame),
+    Introduction(OwnedFrame),
     /// The connection to a peer ended.
     PeerDown(PeerId),
 }
 
 /// A frame that owns its bytes.
 #[derive(Clone, Debug)]
-pub struct WholeFrame {
+pub struct OwnedFrame {
     /// The kind of the frame.
     pub kind: AnyKind,
     /// The number of the request. An answer has the number of its request.
@@ -37,7 +37,7 @@ pub struct WholeFrame {
     pub body: Vec<u8>,
 }
 
-impl WholeFrame {
+impl OwnedFrame {
     pub(crate) fn of(frame: &AnyFrame<'_>) -> Self {
         Self {
             kind: frame.kind,
@@ -48,7 +48,7 @@ impl WholeFrame {
 
     /// Borrows the frame.
     #[must_use]
-    pub fn lend(&self) -> AnyFrame<'_> {
+    pub fn as_frame(&self) -> AnyFrame<'_> {
         AnyFrame {
             kind: self.kind,
             flags: 0,
@@ -59,7 +59,11 @@ impl WholeFrame {
 }
 
 /// Gives an input to its shard.
-pub(crate) fn tell(shard: &mut Shard<VirtualSeams>, input: Input, principal: Option<&Principal>) {
+pub(crate) fn deliver(
+    shard: &mut Shard<VirtualEnvironment>,
+    input: Input,
+    principal: Option<&Principal>,
+) {
     match input {
         Input::ClientOpen(connection) => {
             shard.on_client_open(connection);
@@ -70,12 +74,12 @@ pub(crate) fn tell(shard: &mut Shard<VirtualSeams>, input: Input, principal: Opt
         }
         Input::OperatorOpen(connection) => shard.on_operator_open(connection),
         Input::ClientFrame(connection, frame) => {
-            shard.on_client_frame(connection, &frame.lend());
+            shard.on_client_frame(connection, &frame.as_frame());
         }
         Input::ClientClosed(connection) => shard.on_client_closed(connection),
-        Input::PeerUp(peer, life) => shard.on_peer_up(peer, life),
-        Input::PeerFrame(peer, frame) => shard.on_peer_frame(peer, &frame.lend()),
-        Input::Introduction(frame) => shard.on_introduction(&frame.lend()),
+        Input::PeerUp(peer, boot_id) => shard.on_peer_up(peer, boot_id),
+        Input::PeerFrame(peer, frame) => shard.on_peer_frame(peer, &frame.as_frame()),
+        Input::Introduction(frame) => shard.on_introduction(&frame.as_frame()),
         Input::PeerDown(peer) => shard.on_peer_down(peer),
     }
 }

@@ -7,7 +7,9 @@
 //! ```
 
 pub mod booting;
+pub mod environment;
 mod facts;
+mod health;
 mod hellos;
 pub mod input;
 pub(crate) mod mailboxes;
@@ -16,7 +18,5 @@ pub(crate) mod mailboxes;
     reason = "the folder and its main type have the same name"
 )]
 pub mod node;
-pub mod seams;
 pub mod sockets;
-mod wellness;
 pub(crate) mod work;

@@ -7,18 +7,18 @@
 //! The calls into a shard have the same order as in the core's loop: `begin_turn`, all inputs, `end_turn`. Then its
 //! output is sent.
 
-use crate::disk::fault::Loss;
-use crate::disk::flight::Completion;
+use crate::disk::fault::CrashLoss;
+use crate::disk::in_flight_write::Completion;
 use crate::disk::options::DiskOptions;
 use crate::disk::virtual_disk::VirtualDisk;
-use crate::faults::mistaken;
-use crate::network::{ConnectionNumber, Keep, Network, Place};
+use crate::faults::faulty_machine;
+use crate::network::{CloseMode, ConnectionNumber, Network, NetworkSlot};
 use crate::node::booting::{boot_all, write_blank};
-use crate::node::input::{Input, tell};
+use crate::node::environment::{Outgoing, VirtualClock, VirtualEnvironment, VirtualOutbox};
+use crate::node::input::{Input, deliver};
 use crate::node::mailboxes::Mailboxes;
-use crate::node::seams::{Outgoing, VirtualClock, VirtualOutbox, VirtualSeams};
 use crate::node::sockets::Sockets;
-use crate::node::work::Work;
+use crate::node::work::WorkCounters;
 use margay_engine::shard::{
     BootError, PeerId, Principal, Process, RecoveredShard, ReplicaView, Shard, ShardError,
 };
@@ -34,27 +34,27 @@ use std::time::Duration;
 const TICK_NS: u64 = 10_000_000;
 
 /// The result of recovering all shards; `None` until the recovery ends.
-type Booted = Rc<RefCell<Option<Result<Vec<RecoveredShard<VirtualDisk>>, BootError>>>>;
+type BootResult = Rc<RefCell<Option<Result<Vec<RecoveredShard<VirtualDisk>>, BootError>>>>;
 
 /// The state of a node's process.
 pub enum Phase {
     /// No process runs.
     Down,
     /// The process recovers its logs, and accepts no connections yet.
-    Booting(Booted),
+    Booting(BootResult),
     /// The process serves. These are its shards, by number.
     Running(Vec<Core>),
 }
 
 /// A shard of a running process, with the inputs for its next turn.
 pub struct Core {
-    pub(super) shard: Box<Shard<VirtualSeams>>,
+    pub(super) shard: Box<Shard<VirtualEnvironment>>,
     inputs: Vec<Input>,
 }
 
 /// The end of a process that was not killed from outside.
 #[derive(Debug)]
-pub struct Ended {
+pub struct ProcessExit {
     /// The reason, in words.
     pub reason: String,
     /// Whether an injected fault of the disk can explain it.
@@ -66,7 +66,7 @@ pub struct Ended {
 /// A simulated node, over all lives of its process.
 pub struct Node {
     /// Its place in the network, from 0.
-    pub place: Place,
+    pub place: NetworkSlot,
     /// Identifies its data directory.
     pub incarnation: Incarnation,
     /// Its address, as `host:port`.
@@ -76,9 +76,9 @@ pub struct Node {
     /// The state of its process.
     pub phase: Phase,
     /// The number of its current process, or of the last one.
-    pub life: u64,
+    pub start_count: u64,
     /// The process that this one continues, after a snapshot of its virtual machine.
-    pub continued_life: Option<ProcessLife>,
+    pub continued_boot_id: Option<ProcessLife>,
     /// Its connections to clients, operators and peers.
     pub sockets: Sockets,
     /// Its process is stopped until this time, and all its inputs wait.
@@ -102,12 +102,12 @@ pub struct Node {
     /// Bits of its disk have flipped, so its replicas may be damaged.
     pub is_flipped: bool,
     /// Whether its disk lacks what was promised in its name: it is an older copy, or a twin has acted.
-    pub is_put_back: bool,
+    pub is_rolled_back: bool,
     /// Whether its disk is full now.
     pub is_disk_full: bool,
     /// Whether all its replicas are checked after each turn.
     pub is_checked: bool,
-    pub(crate) work: BTreeMap<ShardId, Work>,
+    pub(crate) work: BTreeMap<ShardId, WorkCounters>,
     /// Who all clients are, if they have certificates.
     principal: Option<Principal>,
     /// Whether its process has not had its first turn yet.
@@ -115,7 +115,7 @@ pub struct Node {
     outboxes: Vec<VirtualOutbox>,
     clock: VirtualClock,
     next_tick_ns: u64,
-    early: Vec<Completion>,
+    early_completions: Vec<Completion>,
     mailboxes: Mailboxes,
     pub(super) seed: u64,
 }
@@ -157,27 +157,27 @@ impl Node {
     /// # Panics
     /// If the blank disk cannot be formatted.
     #[must_use]
-    pub fn format(place: Place, seed: u64, shard_count: u16, options: DiskOptions) -> Self {
+    pub fn format(slot: NetworkSlot, seed: u64, shard_count: u16, options: DiskOptions) -> Self {
         let disk = VirtualDisk::new(options);
         let mut bytes = [0_u8; 16];
         let (low, high) = bytes.split_at_mut(8);
         low.copy_from_slice(
-            &(seed ^ place as u64)
+            &(seed ^ slot as u64)
                 .wrapping_mul(0x9E37_79B9_7F4A_7C15)
                 .to_be_bytes(),
         );
-        high.copy_from_slice(&(place as u64 + 1).to_be_bytes());
+        high.copy_from_slice(&(slot as u64 + 1).to_be_bytes());
         let incarnation = Incarnation::new(bytes);
         disk.run(write_blank(disk.clone(), incarnation))
             .expect("a blank disk takes a manifest");
         Self {
-            place,
+            place: slot,
             incarnation,
-            address: format!("node-{place}:7400"),
+            address: format!("node-{slot}:7400"),
             disk,
             phase: Phase::Down,
-            life: 0,
-            continued_life: None,
+            start_count: 0,
+            continued_boot_id: None,
             sockets: Sockets::default(),
             paused_until_ns: 0,
             shard_count,
@@ -189,7 +189,7 @@ impl Node {
             is_bare_metal: false,
             is_disk_faulty: false,
             is_flipped: false,
-            is_put_back: false,
+            is_rolled_back: false,
             is_disk_full: false,
             is_checked: true,
             work: BTreeMap::new(),
@@ -198,7 +198,7 @@ impl Node {
             outboxes: Vec::new(),
             clock: VirtualClock::default(),
             next_tick_ns: 0,
-            early: Vec::new(),
+            early_completions: Vec::new(),
             mailboxes: Mailboxes::new(seed),
             seed,
         }
@@ -217,7 +217,7 @@ impl Node {
             matches!(self.phase, Phase::Down),
             "a node has one process at a time"
         );
-        self.life += 1;
+        self.start_count += 1;
         self.is_fresh = true;
         self.outboxes = self
             .shards_by_number()
@@ -227,10 +227,10 @@ impl Node {
         self.next_tick_ns = now_ns + TICK_NS;
         self.disk
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
-        let booted: Booted = Rc::default();
+        let booted: BootResult = Rc::default();
         let (disk, result) = (self.disk.clone(), Rc::clone(&booted));
         let log_options = self.log_options;
-        let boot_id = self.process_life();
+        let boot_id = self.current_boot_id();
         let process = Process {
             boot_id,
             shard_count: self.shard_count,
@@ -244,20 +244,20 @@ impl Node {
     }
 
     /// Ends the process. Its disk loses what `loss` says, and all its connections end.
-    pub fn crash(&mut self, now_ns: u64, loss: &Loss, network: &mut Network) {
+    pub fn crash(&mut self, now_ns: u64, loss: &CrashLoss, network: &mut Network) {
         self.phase = Phase::Down;
         self.disk = self.disk.crash(loss);
         self.inputs.clear();
-        self.early.clear();
+        self.early_completions.clear();
         self.paused_until_ns = 0;
         self.is_disk_faulty = false;
         for connection in self.sockets.take_all() {
-            network.close(now_ns, connection, self.place, Keep::SomeBytes);
+            network.close(now_ns, connection, self.place, CloseMode::SomeBytes);
         }
     }
 
     /// Its shards, by number. Empty while the process does not serve.
-    pub fn shards(&self) -> impl Iterator<Item = &Shard<VirtualSeams>> {
+    pub fn shards(&self) -> impl Iterator<Item = &Shard<VirtualEnvironment>> {
         let cores: &[Core] = match &self.phase {
             Phase::Running(cores) => cores,
             Phase::Down | Phase::Booting(_) => &[],
@@ -272,7 +272,7 @@ impl Node {
 
     /// Whether one of its logs is short of room.
     #[must_use]
-    pub fn has_little_room(&self) -> bool {
+    pub fn is_short_of_space(&self) -> bool {
         self.shards()
             .any(|shard| shard.space_level() > SpaceLevel::Free)
     }
@@ -329,12 +329,12 @@ impl Node {
         &mut self,
         now_ns: u64,
         registry: fn() -> Registry,
-    ) -> Result<Vec<(ShardId, Outgoing)>, Ended> {
+    ) -> Result<Vec<(ShardId, Outgoing)>, ProcessExit> {
         if now_ns < self.paused_until_ns || matches!(self.phase, Phase::Down) {
             return Ok(Vec::new());
         }
         self.is_fresh = false;
-        mistaken::enter(self.place);
+        faulty_machine::set_current_node(self.place);
         self.disk
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
         let fast_ns = now_ns / 1_000_000 * self.clock_fast_ppm;
@@ -344,15 +344,15 @@ impl Node {
         self.disk.turn();
         self.finish_boot(registry)?;
         if self.disk.is_crashed() {
-            return Err(self.ended("the power went off".to_owned()));
+            return Err(self.process_exit("the power went off".to_owned()));
         }
         let mut gathered = Vec::new();
-        let mut completions = std::mem::take(&mut self.early);
+        let mut completions = std::mem::take(&mut self.early_completions);
         let mut is_tick = now_ns >= self.next_tick_ns;
         loop {
             completions.extend(self.disk.take_completions());
             if !self.is_listening() {
-                self.early = completions;
+                self.early_completions = completions;
                 return Ok(gathered);
             }
             if is_tick {
@@ -360,7 +360,7 @@ impl Node {
                 self.next_tick_ns = (self.next_tick_ns + tick_ns).max(now_ns);
             }
             let returned = std::mem::take(&mut completions);
-            let has_more = self.turn_of_each(now_ns, is_tick, returned, &mut gathered)?;
+            let has_more = self.turn_all_shards(now_ns, is_tick, returned, &mut gathered)?;
             is_tick = false;
             let ran = self.disk.turn();
             if !ran && !has_more {
@@ -370,13 +370,13 @@ impl Node {
     }
 
     /// Runs one turn of every shard. Returns whether another turn should follow at once.
-    fn turn_of_each(
+    fn turn_all_shards(
         &mut self,
         now_ns: u64,
         is_tick: bool,
         mut completions: Vec<Completion>,
         gathered: &mut Vec<(ShardId, Outgoing)>,
-    ) -> Result<bool, Ended> {
+    ) -> Result<bool, ProcessExit> {
         let Phase::Running(cores) = &mut self.phase else {
             return Ok(false);
         };
@@ -406,7 +406,7 @@ impl Node {
             }
             for input in core.inputs.drain(..) {
                 work.on_input(&input);
-                tell(shard, input, self.principal.as_ref());
+                deliver(shard, input, self.principal.as_ref());
             }
             shard.end_turn();
             let has_worked = is_woken || *work != before;
@@ -418,50 +418,54 @@ impl Node {
             // An entry that has paused goes on at the next tick or input, so that faults fall into the pause.
             has_more |= shard.has_more() && !shard.replicas().any(|it| it.host.is_paused());
             failed = failed.or_else(|| shard.take_failure());
-            let mut put = self.outboxes[usize::from(number.number())].take();
-            for (to, message) in put.siblings.drain(..) {
+            let mut outgoing = self.outboxes[usize::from(number.number())].take();
+            for (to, message) in outgoing.siblings.drain(..) {
                 self.mailboxes.post(now_ns, (number, to), message);
             }
-            put.news = shard.take_notices();
-            gathered.push((number, put));
+            outgoing.notices = shard.take_notices();
+            gathered.push((number, outgoing));
         }
         if self.disk.is_crashed() {
-            return Err(self.ended("the power went off".to_owned()));
+            return Err(self.process_exit("the power went off".to_owned()));
         }
         if let Some(failure) = failed {
             let is_gone = matches!(failure, ShardError::Left | ShardError::Gone(_));
-            let ended = self.ended(format!("the shard stops: {failure}"));
-            return Err(Ended { is_gone, ..ended });
+            let process_exit = self.process_exit(format!("the shard stops: {failure}"));
+            return Err(ProcessExit {
+                is_gone,
+                ..process_exit
+            });
         }
         Ok(has_more || self.mailboxes.has_due(now_ns))
     }
 
-    fn ended(&self, reason: String) -> Ended {
+    fn process_exit(&self, reason: String) -> ProcessExit {
         let is_excused = self.is_disk_faulty || self.is_disk_full || self.disk.is_crashed();
-        Ended {
+        ProcessExit {
             reason,
             is_excused,
             is_gone: false,
         }
     }
 
-    fn finish_boot(&mut self, registry: fn() -> Registry) -> Result<(), Ended> {
+    fn finish_boot(&mut self, registry: fn() -> Registry) -> Result<(), ProcessExit> {
         let Phase::Booting(booted) = &self.phase else {
             return Ok(());
         };
         let Some(result) = booted.borrow_mut().take() else {
             return Ok(());
         };
-        let restored = result.map_err(|error| self.ended(format!("cannot boot: {error}")))?;
+        let restored =
+            result.map_err(|error| self.process_exit(format!("cannot boot: {error}")))?;
         let mut cores = Vec::new();
         for (number, restored) in self.shards_by_number().zip(restored) {
             if let Some(damaged) = restored.found.damaged.first()
                 && !self.is_flipped
             {
                 let reason = format!("group {} is damaged: {}", damaged.group, damaged.reason);
-                return Err(self.ended(reason));
+                return Err(self.process_exit(reason));
             }
-            let shard = Shard::<VirtualSeams>::new(
+            let shard = Shard::<VirtualEnvironment>::new(
                 self.facts(number),
                 registry(),
                 restored,

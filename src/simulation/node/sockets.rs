@@ -4,7 +4,7 @@
 //! an error is closed.
 
 use crate::network::ConnectionNumber;
-use crate::node::input::{Input, WholeFrame};
+use crate::node::input::{Input, OwnedFrame};
 use margay_engine::shard::{ConnectionId, PeerAddress, PeerId};
 use margay_types::{ClusterId, Incarnation, ProcessLife, ShardId};
 use margay_wire::hello::HELLO_BYTES;
@@ -14,22 +14,22 @@ use std::rc::Rc;
 
 /// What a node says about itself in its hellos.
 #[derive(Clone, Debug)]
-pub struct Own {
+pub struct LocalIdentity {
     /// Its cluster; zero while the node is blank.
     pub cluster: ClusterId,
     /// Identifies its data directory.
     pub incarnation: Incarnation,
     /// Identifies its process.
-    pub life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// The peers that each of its shards wants.
     pub wanted: Vec<Rc<[PeerAddress]>>,
 }
 
-impl Own {
+impl LocalIdentity {
     fn hello(&self, kind: HelloKind, shard: ShardId) -> Hello {
         Hello {
             sender: self.incarnation,
-            life: self.life,
+            life: self.boot_id,
             from_shard: shard,
             shard_count: u16::try_from(self.wanted.len()).expect("a node has few shards"),
             ..Hello::of_client(kind, self.cluster)
@@ -43,11 +43,11 @@ impl Own {
 }
 
 /// Asks a shard whether this process may connect as that peer.
-pub type Admits<'a> = &'a mut dyn FnMut(ShardId, PeerId, ProcessLife) -> bool;
+pub type AdmitPeer<'a> = &'a mut dyn FnMut(ShardId, PeerId, ProcessLife) -> bool;
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Other {
+enum RemoteEnd {
     /// It connected to us, and its hello is not complete yet.
     Unknown,
     /// We dialed this peer, and its answer is not complete yet.
@@ -65,14 +65,14 @@ enum Other {
 struct Socket {
     /// The shard that owns it: the one that dialed, or the one that the hello named.
     shard: ShardId,
-    other: Other,
+    remote: RemoteEnd,
     hello: Vec<u8>,
     splitter: Splitter,
 }
 
 /// The effects of bytes that arrived.
 #[derive(Debug, Default)]
-pub struct Reaction {
+pub struct ReceiveEffects {
     /// Inputs for the shards.
     pub inputs: Vec<(ShardId, Input)>,
     /// The hello to answer with, if any.
@@ -93,7 +93,7 @@ pub struct Sockets {
 impl Sockets {
     /// Accepts a connection. It belongs to the first shard until its hello names another.
     pub fn accept(&mut self, connection: ConnectionNumber) {
-        self.add(connection, ShardId::FIRST, Other::Unknown);
+        self.add(connection, ShardId::FIRST, RemoteEnd::Unknown);
     }
 
     /// Adds a connection on which a shard dialed a peer. Returns the hello to send.
@@ -101,21 +101,21 @@ impl Sockets {
         &mut self,
         connection: ConnectionNumber,
         (shard, to): (ShardId, &PeerAddress),
-        own: &Own,
+        identity: &LocalIdentity,
     ) -> Vec<u8> {
-        self.add(connection, shard, Other::Dialed(to.peer));
+        self.add(connection, shard, RemoteEnd::Dialed(to.peer));
         let hello = Hello {
             receiver: to.incarnation,
             to_shard: to.peer.shard,
-            ..own.hello(HelloKind::Peer, shard)
+            ..identity.hello(HelloKind::Peer, shard)
         };
         hello.encode().to_vec()
     }
 
-    fn add(&mut self, connection: ConnectionNumber, shard: ShardId, other: Other) {
+    fn add(&mut self, connection: ConnectionNumber, shard: ShardId, remote: RemoteEnd) {
         let socket = Socket {
             shard,
-            other,
+            remote,
             hello: Vec::new(),
             splitter: Splitter::default(),
         };
@@ -126,7 +126,7 @@ impl Sockets {
     #[must_use]
     pub fn is_dialing(&self, shard: ShardId, peer: PeerId) -> bool {
         let mut sockets = self.sockets.values();
-        sockets.any(|socket| socket.shard == shard && socket.other == Other::Dialed(peer))
+        sockets.any(|socket| socket.shard == shard && socket.remote == RemoteEnd::Dialed(peer))
     }
 
     /// The connection to a peer, if it is up.
@@ -157,10 +157,12 @@ impl Sockets {
             return Vec::new();
         };
         let shard = socket.shard;
-        match socket.other {
-            Other::Unknown | Other::Dialed(_) | Other::Introduced => Vec::new(),
-            Other::Client => vec![(shard, Input::ClientClosed(name_of(shard, connection)))],
-            Other::Peer(peer) => {
+        match socket.remote {
+            RemoteEnd::Unknown | RemoteEnd::Dialed(_) | RemoteEnd::Introduced => Vec::new(),
+            RemoteEnd::Client => {
+                vec![(shard, Input::ClientClosed(connection_id(shard, connection)))]
+            }
+            RemoteEnd::Peer(peer) => {
                 self.peers.remove(&(shard, peer));
                 vec![(shard, Input::PeerDown(peer))]
             }
@@ -172,90 +174,95 @@ impl Sockets {
         &mut self,
         connection: ConnectionNumber,
         bytes: &[u8],
-        own: &Own,
-        admits: Admits<'_>,
-    ) -> Reaction {
-        let mut reaction = Reaction::default();
+        identity: &LocalIdentity,
+        admits: AdmitPeer<'_>,
+    ) -> ReceiveEffects {
+        let mut effects = ReceiveEffects::default();
         let Some(socket) = self.sockets.get_mut(&connection) else {
-            return reaction;
+            return effects;
         };
         let mut rest = bytes;
-        if matches!(socket.other, Other::Unknown | Other::Dialed(_)) {
+        if matches!(socket.remote, RemoteEnd::Unknown | RemoteEnd::Dialed(_)) {
             let missing = (HELLO_BYTES - socket.hello.len()).min(rest.len());
             let (head, behind) = rest.split_at(missing);
             socket.hello.extend_from_slice(head);
             rest = behind;
             let Ok(hello) = <[u8; HELLO_BYTES]>::try_from(socket.hello.as_slice()) else {
-                return reaction;
+                return effects;
             };
-            let dialed = socket.other;
-            self.on_hello(connection, dialed, &hello, own, admits, &mut reaction);
+            let dialed = socket.remote;
+            self.on_hello(connection, dialed, &hello, identity, admits, &mut effects);
         }
         let Some(socket) = self.sockets.get_mut(&connection) else {
-            return reaction;
+            return effects;
         };
         for frame in socket.splitter.split_any(rest) {
             let Ok(frame) = frame else {
-                reaction.close.push(connection);
+                effects.close.push(connection);
                 break;
             };
-            let whole = WholeFrame::of(&frame);
+            let whole = OwnedFrame::of(&frame);
             let shard = socket.shard;
-            let input = match socket.other {
-                Other::Client => Input::ClientFrame(name_of(shard, connection), whole),
-                Other::Peer(peer) => Input::PeerFrame(peer, whole),
-                Other::Introduced => Input::Introduction(whole),
-                Other::Unknown | Other::Dialed(_) => continue,
+            let input = match socket.remote {
+                RemoteEnd::Client => Input::ClientFrame(connection_id(shard, connection), whole),
+                RemoteEnd::Peer(peer) => Input::PeerFrame(peer, whole),
+                RemoteEnd::Introduced => Input::Introduction(whole),
+                RemoteEnd::Unknown | RemoteEnd::Dialed(_) => continue,
             };
-            reaction.inputs.push((shard, input));
+            effects.inputs.push((shard, input));
         }
-        if reaction.close.contains(&connection) {
-            reaction.inputs.extend(self.on_end(connection));
+        if effects.close.contains(&connection) {
+            effects.inputs.extend(self.on_end(connection));
         }
-        reaction
+        effects
     }
 
     fn on_hello(
         &mut self,
         connection: ConnectionNumber,
-        dialed: Other,
+        dialed: RemoteEnd,
         bytes: &[u8; HELLO_BYTES],
-        own: &Own,
-        admits: Admits<'_>,
-        reaction: &mut Reaction,
+        identity: &LocalIdentity,
+        admits: AdmitPeer<'_>,
+        effects: &mut ReceiveEffects,
     ) {
-        let judged = Hello::decode(bytes).ok().ok_or(Code::BadRequest);
+        let decoded = Hello::decode(bytes).ok().ok_or(Code::BadRequest);
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return;
         };
-        if let Ok(hello) = &judged
-            && dialed == Other::Unknown
+        if let Ok(hello) = &decoded
+            && dialed == RemoteEnd::Unknown
             && hello.to_shard != ShardId::ANY
         {
             // The kernel accepts connections for shard 0. The socket then moves to the shard that the hello names.
             socket.shard = hello.to_shard;
         }
         let shard = socket.shard;
-        let arrived =
-            judged.and_then(|hello| Ok((hello, judge(&hello, shard, dialed, own, admits)?)));
+        let arrived = decoded.and_then(|hello| {
+            Ok((
+                hello,
+                validate_hello(&hello, shard, dialed, identity, admits)?,
+            ))
+        });
         if let Ok(hello) = Hello::decode(bytes)
-            && dialed == Other::Unknown
+            && dialed == RemoteEnd::Unknown
         {
             let answer = hello.answer(
-                own.hello(hello.kind, shard),
+                identity.hello(hello.kind, shard),
                 arrived.as_ref().err().copied(),
             );
-            reaction.answer = answer.encode().to_vec();
+            effects.answer = answer.encode().to_vec();
         }
         let (hello, peer) = match arrived {
             Ok(arrived) => arrived,
             Err(code) => {
-                let is_introduced = judged.is_ok_and(|it| it.is_introduced(own.cluster, code));
-                reaction.is_introduced = is_introduced;
-                socket.other = Other::Introduced;
+                let is_introduced =
+                    decoded.is_ok_and(|it| it.is_introduced(identity.cluster, code));
+                effects.is_introduced = is_introduced;
+                socket.remote = RemoteEnd::Introduced;
                 // The table of the one that accepts comes with its answer, so the one that dialed may close.
-                if !is_introduced || dialed != Other::Unknown {
-                    reaction.close.push(connection);
+                if !is_introduced || dialed != RemoteEnd::Unknown {
+                    effects.close.push(connection);
                 }
                 if !is_introduced {
                     self.sockets.remove(&connection);
@@ -264,43 +271,43 @@ impl Sockets {
             }
         };
         let Some(peer) = peer else {
-            socket.other = Other::Client;
-            let name = name_of(shard, connection);
+            socket.remote = RemoteEnd::Client;
+            let name = connection_id(shard, connection);
             let open = match hello.kind {
                 HelloKind::Admin => Input::OperatorOpen(name),
                 HelloKind::Client | HelloKind::Peer => Input::ClientOpen(name),
             };
-            reaction.inputs.push((shard, open));
+            effects.inputs.push((shard, open));
             return;
         };
-        socket.other = Other::Peer(peer);
+        socket.remote = RemoteEnd::Peer(peer);
         if let Some(old) = self.peers.insert((shard, peer), connection) {
             self.sockets.remove(&old);
-            reaction.close.push(old);
-            reaction.inputs.push((shard, Input::PeerDown(peer)));
+            effects.close.push(old);
+            effects.inputs.push((shard, Input::PeerDown(peer)));
         }
         let up = Input::PeerUp(peer, hello.life);
-        reaction.inputs.push((shard, up));
+        effects.inputs.push((shard, up));
     }
 }
 
 /// The id of a connection, as shards use it.
-const fn name_of(shard: ShardId, number: ConnectionNumber) -> ConnectionId {
+const fn connection_id(shard: ShardId, number: ConnectionNumber) -> ConnectionId {
     ConnectionId { shard, number }
 }
 
 /// The peer that a hello comes from; `None` for a client.
-fn judge(
+fn validate_hello(
     hello: &Hello,
     shard: ShardId,
-    dialed: Other,
-    own: &Own,
-    admits: Admits<'_>,
+    dialed: RemoteEnd,
+    identity: &LocalIdentity,
+    admits: AdmitPeer<'_>,
 ) -> Result<Option<PeerId>, Code> {
     let peer = match dialed {
-        Other::Dialed(peer) => judge_answer(hello, shard, peer, own)?,
-        Other::Unknown | Other::Client | Other::Peer(_) | Other::Introduced => {
-            judge_arrival(hello, shard, own)?
+        RemoteEnd::Dialed(peer) => validate_answer(hello, shard, peer, identity)?,
+        RemoteEnd::Unknown | RemoteEnd::Client | RemoteEnd::Peer(_) | RemoteEnd::Introduced => {
+            validate_incoming(hello, shard, identity)?
         }
     };
     // A code with which no tables are exchanged.
@@ -312,24 +319,28 @@ fn judge(
     }
 }
 
-fn judge_arrival(hello: &Hello, shard: ShardId, own: &Own) -> Result<Option<PeerId>, Code> {
+fn validate_incoming(
+    hello: &Hello,
+    shard: ShardId,
+    identity: &LocalIdentity,
+) -> Result<Option<PeerId>, Code> {
     if hello.common_version().is_none() {
         return Err(Code::VersionRefused);
     }
-    if !hello.receiver.is_zero() && hello.receiver != own.incarnation {
+    if !hello.receiver.is_zero() && hello.receiver != identity.incarnation {
         return Err(Code::OtherNode);
     }
-    if usize::from(shard.number()) >= own.wanted.len() {
+    if usize::from(shard.number()) >= identity.wanted.len() {
         return Err(Code::UnknownShard);
     }
     if hello.kind != HelloKind::Peer {
-        let is_ours = hello.cluster.is_zero() || hello.cluster == own.cluster;
+        let is_ours = hello.cluster.is_zero() || hello.cluster == identity.cluster;
         return is_ours.then_some(None).ok_or(Code::OtherCluster);
     }
-    if hello.cluster.is_zero() || hello.cluster != own.cluster {
+    if hello.cluster.is_zero() || hello.cluster != identity.cluster {
         return Err(Code::OtherCluster);
     }
-    let known = own.wanted_by(shard).iter().find(|address| {
+    let known = identity.wanted_by(shard).iter().find(|address| {
         address.incarnation == hello.sender && address.peer.shard == hello.from_shard
     });
     known
@@ -337,19 +348,19 @@ fn judge_arrival(hello: &Hello, shard: ShardId, own: &Own) -> Result<Option<Peer
         .ok_or(Code::UnknownPeer)
 }
 
-fn judge_answer(
+fn validate_answer(
     hello: &Hello,
     shard: ShardId,
     dialed: PeerId,
-    own: &Own,
+    identity: &LocalIdentity,
 ) -> Result<Option<PeerId>, Code> {
     if let Some(refusal) = hello.refusal {
         return Err(refusal);
     }
-    let mut wanted = own.wanted_by(shard).iter();
+    let mut wanted = identity.wanted_by(shard).iter();
     let wanted = wanted.find(|address| address.peer == dialed);
     let is_it = wanted.is_some_and(|address| address.incarnation == hello.sender)
-        && hello.cluster == own.cluster
+        && hello.cluster == identity.cluster
         && hello.from_shard == dialed.shard;
     is_it.then_some(Some(dialed)).ok_or(Code::OtherNode)
 }

@@ -5,7 +5,7 @@ use margay_wire::frame::HEADER_BYTES;
 
 /// What a shard has taken in, over all lives of its process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Work {
+pub(crate) struct WorkCounters {
     /// Only those with something to do. The simulator turns all shards of a node at once, but a real core would sleep.
     pub(crate) turns: u64,
     pub(crate) peer_frames: u64,
@@ -16,7 +16,7 @@ pub(crate) struct Work {
     pub(crate) written_bytes: u64,
 }
 
-impl Work {
+impl WorkCounters {
     pub(super) fn on_input(&mut self, input: &Input) {
         if let Input::PeerFrame(_, frame) = input {
             self.peer_frames += 1;

@@ -4,18 +4,18 @@
 //! * `idle`: no client uses it until the world is healed. It shares its logs with busy groups, and its state may be
 //!   larger than several segments.
 //! * `mistaken`: clients use it like any other, but its machine has a mistake.
-//! * `herald`: its machine has events and timers. Worlds have it that begin with the newest rules.
+//! * `publisher`: its machine has events and timers. Worlds have it that begin with the newest rules.
 //! * `shelf`, `pallets`, `rental`: their machines keep entries.
 
-use crate::faults::mistaken::{Chart, MISTAKEN, Mistake};
+use crate::faults::faulty_machine::{Chart, MISTAKEN, Mistake};
 use crate::faults::trials::Trial;
 use crate::network::between;
 use crate::plan::keepers::keepers_of;
 use crate::plan::options::RunOptions;
-use crate::users::errand::Errand;
-use crate::users::herald::HERALD;
+use crate::users::job::Job;
 use crate::users::keepers::Keeper;
 use crate::users::operator::Operator;
+use crate::users::publisher::PUBLISHER;
 use margay_machine::Encode;
 use margay_types::Random;
 use margay_wire::admin::KeyspaceCreate;
@@ -50,19 +50,19 @@ pub(crate) fn plan_usual(
             groups: u32::try_from(groups).unwrap_or(1),
             replicas: if is_everywhere { 5 } else { 0 },
         };
-        operator.add(at_ns, Errand::Keyspace(create));
+        operator.add(at_ns, Job::Keyspace(create));
     }
 }
 
 /// The options of the other keyspaces; `None` for one that the world does not have.
 #[derive(Clone, Debug)]
-pub(crate) struct Others {
+pub(crate) struct OptionalKeyspaces {
     idle: Option<Chart>,
     mistaken: Option<Chart>,
     keepers: Vec<Keeper>,
 }
 
-impl Others {
+impl OptionalKeyspaces {
     pub(crate) fn draw(options: &RunOptions, node_count: usize) -> Self {
         let mut random = Random::new(options.seed ^ 0x6F74_6865_7273);
         let is_large = options.trials.has(Trial::LargeState);
@@ -86,7 +86,10 @@ impl Others {
 
     /// Whether the world needs frequent checkpoints, because some of these problems show only then.
     pub(crate) fn wants_checkpoints(&self) -> bool {
-        self.mistaken.is_some() || self.idle.is_some_and(|chart| chart.ballast_kib > 0)
+        self.mistaken.is_some()
+            || self
+                .idle
+                .is_some_and(|mistake_plan| mistake_plan.ballast_kib > 0)
     }
 
     /// Whether the world has machines that keep entries. Its segments are small then, so that entries are copied.
@@ -98,10 +101,12 @@ impl Others {
         for keeper in &self.keepers {
             plan_plain(operator, keeper.name(), Vec::new());
         }
-        for (name, chart) in [(IDLE, self.idle), (MISTAKEN, self.mistaken)] {
-            let Some(chart) = chart else { continue };
+        for (name, mistake_plan) in [(IDLE, self.idle), (MISTAKEN, self.mistaken)] {
+            let Some(mistake_plan) = mistake_plan else {
+                continue;
+            };
             let mut options = Vec::new();
-            chart.encode(&mut options);
+            mistake_plan.encode(&mut options);
             let create = KeyspaceCreate {
                 name: name.to_owned(),
                 machine: MISTAKEN.to_owned(),
@@ -110,7 +115,7 @@ impl Others {
                 groups: 1,
                 replicas: 0,
             };
-            operator.add(0, Errand::Keyspace(create));
+            operator.add(0, Job::Keyspace(create));
         }
     }
 }
@@ -119,19 +124,19 @@ impl Others {
 /// needs another one to differ from. So these two mistakes are on one node only, and need a second node.
 fn draw_mistaken(random: &mut Random, mistakes: &[Mistake], node_count: usize) -> Option<Chart> {
     let mistake = *random.pick(mistakes);
-    let place = usize::try_from(random.below(node_count as u64)).unwrap_or(0);
+    let slot = usize::try_from(random.below(node_count as u64)).unwrap_or(0);
     let is_of_one = matches!(mistake, Mistake::New | Mistake::Differs);
-    let chart = Chart {
+    let mistake_plan = Chart {
         mistake: Some(mistake),
-        place: (is_of_one || random.chance(1, 2)).then_some(place),
+        place: (is_of_one || random.chance(1, 2)).then_some(slot),
         ballast_kib: 0,
     };
-    (node_count > 1 || !is_of_one).then_some(chart)
+    (node_count > 1 || !is_of_one).then_some(mistake_plan)
 }
 
 /// Plans the keyspace with events and timers.
-pub(crate) fn plan_herald(operator: &mut Operator, does_pause: bool) {
-    plan_plain(operator, HERALD, Vec::from_iter(does_pause.then_some(1)));
+pub(crate) fn plan_publisher(operator: &mut Operator, does_pause: bool) {
+    plan_plain(operator, PUBLISHER, Vec::from_iter(does_pause.then_some(1)));
 }
 
 /// Plans a keyspace of one group that is named like its machine.
@@ -144,5 +149,5 @@ fn plan_plain(operator: &mut Operator, machine: &str, options: Vec<u8>) {
         groups: 1,
         replicas: 0,
     };
-    operator.add(0, Errand::Keyspace(create));
+    operator.add(0, Job::Keyspace(create));
 }

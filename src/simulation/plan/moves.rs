@@ -2,8 +2,8 @@
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
-use crate::users::errand::Errand;
-use crate::users::moving::Moving;
+use crate::users::job::Job;
+use crate::users::move_job::MoveJob;
 use crate::users::operator::Operator;
 use margay_types::{GroupId, NodeId, Random};
 use margay_wire::admin::{Cause, Order};
@@ -38,8 +38,8 @@ pub(crate) fn plan_moves(operator: &mut Operator, options: &RunOptions, node_cou
                 (Order::Move { group, from, to }, Cause::Move(group))
             }
         };
-        let moving = Moving::new(order, random.chance(1, 3).then_some(cause));
+        let moving = MoveJob::new(order, random.chance(1, 3).then_some(cause));
         let at_ns = random.below(options.faulty_ns.max(1));
-        operator.add(at_ns, Errand::Moving(moving));
+        operator.add(at_ns, Job::Move(moving));
     }
 }

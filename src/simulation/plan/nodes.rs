@@ -1,19 +1,19 @@
 //! Draws which nodes join, drain, get new addresses, leave and are removed. The random source is separate.
 
 use crate::faults::trials::Trial;
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use crate::plan::options::RunOptions;
-use crate::plan::rulebook::Rulebook;
-use crate::users::errand::Errand;
+use crate::plan::rules_plan::RulesPlan;
+use crate::users::job::Job;
+use crate::users::node_change_job::{NodeChangeJob, Step};
 use crate::users::operator::Operator;
-use crate::users::reshaping::{Reshaping, Step};
 use margay_types::{NodeId, Random, Rules};
 use margay_wire::admin::{AddressesSet, MapNode, NodeAddress, NodeChange, NodeRow, NodeState};
 use margay_wire::genesis::GenesisNode;
 
 /// How many blank nodes stand beside the founders.
 pub(crate) fn spare_count(options: &RunOptions) -> usize {
-    let has_table = Rulebook::draw(options).at_last() >= Rules::MEMBERS;
+    let has_table = RulesPlan::draw(options).eventual() >= Rules::MEMBERS;
     2 * usize::from(has_table && options.trials.has(Trial::Nodes))
 }
 
@@ -27,14 +27,14 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
     operator.do_nodes_change = true;
     let mut random = Random::new(options.seed ^ 0x6E6F_6465);
     let mut steps = Vec::new();
-    for (place, node) in nodes.iter().enumerate().skip(founder_count) {
+    for (slot, node) in nodes.iter().enumerate().skip(founder_count) {
         let join = NodeChange::Join {
             incarnation: node.incarnation,
             address: node.address.clone(),
             shards: node.shards,
             zone: (*random.pick(&["", "a", "b"])).to_owned(),
         };
-        steps.push(Step::Join(place, join));
+        steps.push(Step::Join(slot, join));
     }
     let spares = nodes[founder_count..].iter();
     steps.extend(spares.map(|node| Step::Await(node.incarnation, NodeState::Joining)));
@@ -46,18 +46,18 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
     steps.push(Step::Change(NodeChange::Leave(leaving.incarnation)));
     steps.push(Step::Await(leaving.incarnation, NodeState::Leaving));
     // A group of one replica would be lost with its node.
-    let (place, removed) = draw(&mut random, nodes);
+    let (slot, removed) = draw(&mut random, nodes);
     if founder_count >= 3 && removed.incarnation != leaving.incarnation {
-        steps.push(Step::Remove(place, removed.incarnation));
+        steps.push(Step::Remove(slot, removed.incarnation));
     }
     let at_ns = random.below(options.faulty_ns / 2 + 1);
-    let reshaping = Reshaping::new(steps).expect("nodes join");
-    operator.add(at_ns, Errand::Reshaping(reshaping));
+    let reshaping = NodeChangeJob::new(steps).expect("nodes join");
+    operator.add(at_ns, Job::ChangeNodes(reshaping));
 }
 
 /// One node gets a new address, or all do.
 fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
-    let next = |(place, node): (Place, &GenesisNode)| {
+    let next = |(slot, node): (NetworkSlot, &GenesisNode)| {
         let row = NodeRow::from(&MapNode {
             node: NodeId::new(0),
             incarnation: node.incarnation,
@@ -65,19 +65,19 @@ fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
             shards: node.shards,
             shard_ports: Vec::new(),
         });
-        NodeAddress::next(&row, format!("node-{place}:7500"))
+        NodeAddress::next(&row, format!("node-{slot}:7500"))
     };
     if random.chance(1, 2) {
         let one = vec![next(draw(random, nodes))];
         return vec![Step::Change(NodeChange::Move(one))];
     }
     let all: Vec<NodeAddress> = nodes.iter().enumerate().map(next).collect();
-    let tell = |place: Place| Step::Addresses(place, AddressesSet(all.clone()));
+    let notify = |slot: NetworkSlot| Step::Addresses(slot, AddressesSet(all.clone()));
     let commit = Step::Change(NodeChange::Move(all.clone()));
-    (0..nodes.len()).map(tell).chain([commit]).collect()
+    (0..nodes.len()).map(notify).chain([commit]).collect()
 }
 
-fn draw<'a>(random: &mut Random, nodes: &'a [GenesisNode]) -> (Place, &'a GenesisNode) {
-    let place = usize::try_from(random.below(nodes.len() as u64)).expect("few nodes");
-    (place, &nodes[place])
+fn draw<'a>(random: &mut Random, nodes: &'a [GenesisNode]) -> (NetworkSlot, &'a GenesisNode) {
+    let slot = usize::try_from(random.below(nodes.len() as u64)).expect("few nodes");
+    (slot, &nodes[slot])
 }

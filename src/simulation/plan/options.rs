@@ -1,7 +1,7 @@
 //! The options of one run.
 
 use crate::faults::trials::Trials;
-use crate::trace::Echo;
+use crate::trace::Verbosity;
 
 const MS: u64 = 1_000_000;
 
@@ -21,7 +21,7 @@ pub struct RunOptions {
     /// The faults and checkers that not every seed needs to have.
     pub trials: Trials,
     /// Whether the trace is printed during the run.
-    pub echo: Echo,
+    pub echo: Verbosity,
 }
 
 impl RunOptions {
@@ -35,8 +35,8 @@ impl RunOptions {
             shard_count: None,
             faulty_ns: faulty_ms * MS,
             has_faults: true,
-            trials: Trials::standing(),
-            echo: Echo::Quiet,
+            trials: Trials::always_on(),
+            echo: Verbosity::Quiet,
         }
     }
 }

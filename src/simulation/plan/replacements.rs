@@ -2,7 +2,7 @@
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
-use crate::users::errand::Errand;
+use crate::users::job::Job;
 use crate::users::operator::Operator;
 use margay_types::{GroupId, NodeId, Random};
 use margay_wire::admin::{Intent, ReplicaReplace};
@@ -26,7 +26,7 @@ pub(crate) fn plan_replacements(operator: &mut Operator, options: &RunOptions, n
         };
         operator.add(
             random.below(options.faulty_ns.max(1)),
-            Errand::Replace(replace),
+            Job::Replace(replace),
         );
     }
 }

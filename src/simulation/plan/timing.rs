@@ -3,8 +3,8 @@
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
-use crate::plan::rulebook::Rulebook;
-use crate::users::errand::Errand;
+use crate::plan::rules_plan::RulesPlan;
+use crate::users::job::Job;
 use crate::users::operator::Operator;
 use margay_engine::limits::LEASE_PERCENT;
 use margay_types::{Random, Rules};
@@ -21,7 +21,7 @@ pub(crate) fn plan_timing(
     node_count: usize,
 ) -> Vec<u64> {
     let mut random = Random::new(options.seed ^ 0x6C65_6173);
-    if Rulebook::draw(options).at_last() < Rules::READERS || random.chance(1, 2) {
+    if RulesPlan::draw(options).eventual() < Rules::READERS || random.chance(1, 2) {
         return Vec::new();
     }
     let slow = (0..node_count).map(|_| *random.pick(&[0, SLOW_PPM_MAX / 10, SLOW_PPM_MAX]));
@@ -35,7 +35,7 @@ pub(crate) fn plan_timing(
         at_ns += random.below(options.faulty_ns / 2 + 1);
         operator.add(
             at_ns,
-            Errand::Set(ClusterSetting::ELECTION_TIMEOUT, timeout_ms),
+            Job::Set(ClusterSetting::ELECTION_TIMEOUT, timeout_ms),
         );
     }
     slow

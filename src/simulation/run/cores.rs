@@ -1,14 +1,14 @@
 //! Three nodes without faults, to count whether the work of a command grows with their shards.
 //!
 //! Each shard has the same load: `GROUPS_PER_SHARD` groups, each with one session that submits a command in every
-//! `PAUSE_NS`. One client has all sessions. Time moves in steps of `GRAIN_NS`, and each message and write takes one.
+//! `PAUSE_NS`. One client has all sessions. Time moves in steps of `STEP_NS`, and each message and write takes one.
 
 use crate::disk::options::DiskOptions;
 use crate::node::node::{Node, small_log_options};
-use crate::node::work::Work;
-use crate::run::making::draw_workload;
+use crate::node::work::WorkCounters;
 use crate::run::scale::{keyspaces, make_calm};
-use crate::run::terminal::{Terminal, play};
+use crate::run::setup::draw_workload;
+use crate::run::terminal::{Terminal, run_script};
 use crate::trace::Trace;
 use crate::users::client::Client;
 use crate::users::workload::WorkloadOptions;
@@ -19,7 +19,7 @@ use std::cell::RefCell;
 use std::fmt::Write;
 
 const MS: u64 = 1_000_000;
-const GRAIN_NS: u64 = MS;
+const STEP_NS: u64 = MS;
 const NODES: usize = 3;
 const GROUPS_PER_SHARD: u32 = 6;
 const PAUSE_NS: u64 = 10 * MS;
@@ -28,7 +28,7 @@ const ROUNDS: usize = 120;
 /// In this time, new groups elect their leaders.
 const CALM_NS: u64 = 1_000 * MS;
 /// How long the cluster may take to form, or to answer.
-const PATIENCE_NS: u64 = 20_000 * MS;
+const TIMEOUT_NS: u64 = 20_000 * MS;
 
 /// What is counted.
 pub const COLUMNS: [&str; 7] = [
@@ -46,7 +46,7 @@ pub type Row = [u64; COLUMNS.len()];
 
 /// The work that a run took.
 #[derive(Clone, Copy, Debug)]
-pub struct Counted {
+pub struct WorkCounts {
     /// Of all shards.
     pub all: Row,
     /// Of shard 0, for its share of the commands.
@@ -76,16 +76,19 @@ pub fn table(seed: u64, most: u16, trace: &Trace) -> Result<String, String> {
             measure(seed, [count; NODES], true, trace)?.all,
         );
     }
-    let counted = measure(seed, [most; NODES], true, trace)?;
-    add(&most.to_string(), counted.all);
-    add(&format!("{most}, shard 0 alone"), counted.first);
+    let counts = measure(seed, [most; NODES], true, trace)?;
+    add(&most.to_string(), counts.all);
+    add(&format!("{most}, shard 0 alone"), counts.first);
     let unequal = measure(seed, [most, most, most - 1], true, trace)?;
     add(
         &format!("{most}, but {} on one node", most - 1),
         unequal.all,
     );
-    let hopping = measure(seed, [most; NODES], false, trace)?;
-    add(&format!("{most}, the client names no shard"), hopping.all);
+    let forwarding = measure(seed, [most; NODES], false, trace)?;
+    add(
+        &format!("{most}, the client names no shard"),
+        forwarding.all,
+    );
     Ok(text)
 }
 
@@ -99,11 +102,11 @@ pub fn measure(
     shard_counts: [u16; NODES],
     names_shards: bool,
     trace: &Trace,
-) -> Result<Counted, String> {
+) -> Result<WorkCounts, String> {
     let mut random = Random::new(seed);
-    let make = |(place, shard_count)| {
+    let make = |(slot, shard_count)| {
         let mut node = Node::format(
-            place,
+            slot,
             random.next_number(),
             shard_count,
             DiskOptions::default(),
@@ -122,23 +125,24 @@ pub fn measure(
     let endpoints = nodes.iter().map(|it| it.address.clone()).collect();
     let client = Client::new(NODES, seed, workload, endpoints, trace.clone());
     let mut world = make_calm(nodes, NODES, 1, random, trace.clone());
-    for errand in keyspaces(GROUPS_PER_SHARD * u32::from(shard_counts[0])) {
-        world.operator.add(0, errand);
+    for job in keyspaces(GROUPS_PER_SHARD * u32::from(shard_counts[0])) {
+        world.operator.add(0, job);
     }
     let world = RefCell::new(world);
     let script = async {
         let terminal = Terminal::new(&world, 0);
-        let forming = |world: &World| Some(format!("{:?}", world.operator.left().first()?));
-        terminal.await_that(PATIENCE_NS, forming).await?;
+        let forming =
+            |world: &World| Some(format!("{:?}", world.operator.unfinished_jobs().first()?));
+        terminal.wait_for(TIMEOUT_NS, forming).await?;
         terminal.pause(CALM_NS).await;
-        let client = client.steady(&world.borrow().offered, names_shards);
+        let client = client.with_steady_sessions(&world.borrow().offered, names_shards);
         world.borrow_mut().clients.push(client);
         // The first commands find their leaders.
         load(terminal, ROUNDS / 10).await?;
         count(terminal).await
     };
-    play(&world, script, |world| {
-        world.now_ns += GRAIN_NS;
+    run_script(&world, script, |world| {
+        world.now_ns += STEP_NS;
         world.step(world.now_ns)
     })
 }
@@ -156,11 +160,11 @@ async fn load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
     let system = system(&terminal.world.borrow());
     terminal.note(&format!("{rounds} rounds end, group 0 is at {system:?}"));
     let left = |world: &World| world.clients[0].unfinished(|_| false).pop();
-    terminal.await_that(PATIENCE_NS, left).await
+    terminal.wait_for(TIMEOUT_NS, left).await
 }
 
-async fn count(terminal: Terminal<'_>) -> Result<Counted, String> {
-    let hops_before = hops(terminal).await?;
+async fn count(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
+    let forwarded_before = forwarded(terminal).await?;
     for node in &mut terminal.world.borrow_mut().nodes {
         node.work.clear();
     }
@@ -175,23 +179,23 @@ async fn count(terminal: Terminal<'_>) -> Result<Counted, String> {
         .iter()
         .flat_map(|it| it.work.clone())
         .collect();
-    let hops_after = hops(terminal).await?;
+    let forwarded_after = forwarded(terminal).await?;
     let (mut all, mut first) = (Row::default(), Row::default());
     for (at, (shard, work)) in works.into_iter().enumerate() {
-        let row = row_of(work, hops_after[at] - hops_before[at]);
+        let row = row_of(work, forwarded_after[at] - forwarded_before[at]);
         for (column, count) in row.into_iter().enumerate() {
             all[column] += count;
             first[column] += count * u64::from(shard.number() == 0);
         }
     }
     let shard_count = u64::from(terminal.world.borrow().nodes[0].shard_count);
-    Ok(Counted {
+    Ok(WorkCounts {
         all: all.map(|it| (1_000 * it).div_ceil(commands)),
         first: first.map(|it| (1_000 * it * shard_count).div_ceil(commands)),
     })
 }
 
-const fn row_of(it: Work, hops: u64) -> Row {
+const fn row_of(it: WorkCounters, forwarded: u64) -> Row {
     [
         it.turns,
         it.peer_frames,
@@ -199,20 +203,20 @@ const fn row_of(it: Work, hops: u64) -> Row {
         it.writes,
         it.written_bytes,
         it.sibling_messages,
-        hops,
+        forwarded,
     ]
 }
 
 /// How many frames have hopped to each shard of each node.
-async fn hops(terminal: Terminal<'_>) -> Result<Vec<u64>, String> {
+async fn forwarded(terminal: Terminal<'_>) -> Result<Vec<u64>, String> {
     let request = StatusRequest {
         from_group: GroupId::SYSTEM,
         groups_max: 1,
     };
-    let mut hops = Vec::new();
-    for place in 0..NODES {
-        let status = terminal.ask(&[place], &request).await?;
-        hops.extend(status.shards.iter().map(|it| it.hopped_requests));
+    let mut forwarded = Vec::new();
+    for slot in 0..NODES {
+        let status = terminal.ask(&[slot], &request).await?;
+        forwarded.extend(status.shards.iter().map(|it| it.hopped_requests));
     }
-    Ok(hops)
+    Ok(forwarded)
 }

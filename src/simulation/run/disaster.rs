@@ -8,26 +8,26 @@
 //! From the loss on, logs go back and fork. So only `checkers::histories` judges them, and the clients of that time are
 //! only a load.
 
-use crate::disk::fault::{Fate, Loss};
+use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::faults::trials::{Trial, Trials};
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use crate::node::node::Phase;
 use crate::plan::options::RunOptions;
-use crate::run::making::{draw_workload, make_clients};
-use crate::run::rescuer::{Rescuer, place_of};
-use crate::run::terminal::{Terminal, both, play};
-use crate::users::errand::Errand;
+use crate::run::recovery_operator::{RecoveryOperator, slot_of};
+use crate::run::setup::{draw_workload, make_clients};
+use crate::run::terminal::{Terminal, both, run_script};
 use crate::users::history::History;
+use crate::users::job::Job;
 use crate::users::operator::Operator;
 use crate::users::workload::MachineKind;
-use crate::world::world::{Repair, World};
+use crate::world::world::{ScheduledAction, World};
 use margay_types::{Ballot, GroupId, Random};
 use margay_wire::admin::{KeyspaceCreate, Run, Survivor};
 use std::cell::RefCell;
 
 const MS: u64 = 1_000_000;
 /// How long a calm world may take to reach a state.
-const PATIENCE_NS: u64 = 20_000 * MS;
+const TIMEOUT_NS: u64 = 20_000 * MS;
 /// The loss comes when the cluster has done so many commands.
 const COMMANDS_MIN: u64 = 10;
 /// How often an operator runs the command in one round with bad luck.
@@ -39,7 +39,7 @@ const UNFILLED: &str = "no node that answers has a filled replica";
 
 /// What the survivors see of each other while they are recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sight {
+enum SurvivorLinks {
     Together,
     /// Each operator reaches one survivor, and recovers everything there.
     Apart,
@@ -48,7 +48,7 @@ enum Sight {
 }
 
 /// The options of a run with this trial. Its checker knows of no damage, no deletion and no mistake of a machine.
-pub(crate) fn fit(options: &RunOptions) -> RunOptions {
+pub(crate) fn adapt_options(options: &RunOptions) -> RunOptions {
     let trials = [Trial::Recovery, Trial::Moving, Trial::Replacing].into_iter();
     let trials = trials.filter(|it| options.trials.has(*it));
     let drawn = if options.seed.is_multiple_of(5) { 3 } else { 5 };
@@ -63,89 +63,92 @@ pub(crate) fn fit(options: &RunOptions) -> RunOptions {
 struct Disaster<'a> {
     terminal: Terminal<'a>,
     random: Random,
-    survivors: Vec<Place>,
-    lost: Vec<Place>,
-    sight: Sight,
+    survivors: Vec<NetworkSlot>,
+    lost: Vec<NetworkSlot>,
+    links: SurvivorLinks,
     /// Pairs of places between which nothing passes, whatever else is mended.
-    walls: &'a RefCell<Vec<(Place, Place)>>,
+    partitions: &'a RefCell<Vec<(NetworkSlot, NetworkSlot)>>,
 }
 
 /// Plays the schedule above, and returns the world at its end.
 pub(crate) fn recover(world: World, options: &RunOptions) -> Result<World, String> {
     let mut random = Random::new(options.seed ^ 0x7265_636F_7665);
-    let mut survivors: Vec<Place> = (0..world.nodes.len()).collect();
+    let mut survivors: Vec<NetworkSlot> = (0..world.nodes.len()).collect();
     random.shuffle(&mut survivors);
     let lost = survivors.split_off(survivors.len() / 2);
-    let sight = match random.below(4) {
-        0 if survivors.len() > 1 => Sight::Apart,
-        1 if survivors.len() > 1 => Sight::ApartButSystem,
-        _ => Sight::Together,
+    let links = match random.below(4) {
+        0 if survivors.len() > 1 => SurvivorLinks::Apart,
+        1 if survivors.len() > 1 => SurvivorLinks::ApartButSystem,
+        _ => SurvivorLinks::Together,
     };
-    let (world, walls) = (RefCell::new(world), RefCell::default());
+    let (world, partitions) = (RefCell::new(world), RefCell::default());
     let mut disaster = Disaster {
         terminal: Terminal::new(&world, 0),
         random,
         survivors,
         lost,
-        sight,
-        walls: &walls,
+        links,
+        partitions: &partitions,
     };
-    play(&world, disaster.unfold(options.has_faults), |world| {
-        for (one, other) in walls.borrow().iter() {
+    run_script(&world, disaster.run(options.has_faults), |world| {
+        for (one, other) in partitions.borrow().iter() {
             world.network.cut(*one, *other);
             world.network.cut(*other, *one);
         }
         world.step(world.now_ns + 10 * MS)
     })?;
     let world = world.into_inner();
-    world.histories.iter().try_for_each(|it| it.judge())?;
+    world
+        .histories
+        .iter()
+        .try_for_each(|it| it.check_at_end())?;
     Ok(world)
 }
 
 impl<'a> Disaster<'a> {
-    async fn unfold(&mut self, has_faults: bool) -> Result<(), String> {
+    async fn run(&mut self, has_faults: bool) -> Result<(), String> {
         let unformed = |world: &World| {
-            let mut left = world.operator.left().into_iter();
-            let is_forming = left.any(|it| matches!(it, Errand::Bootstrap(_)));
+            let mut left = world.operator.unfinished_jobs().into_iter();
+            let is_forming = left.any(|it| matches!(it, Job::Bootstrap(_)));
             (is_forming || world.history.done_count < COMMANDS_MIN)
                 .then(|| "the cluster does not serve".to_owned())
         };
         // Some schedules leave a cluster no time to form.
         if self
             .terminal
-            .await_that(PATIENCE_NS / 2, unformed)
+            .wait_for(TIMEOUT_NS / 2, unformed)
             .await
             .is_err()
         {
             self.terminal.world.borrow_mut().heal();
-            self.terminal.await_that(PATIENCE_NS, unformed).await?;
+            self.terminal.wait_for(TIMEOUT_NS, unformed).await?;
         }
         if self.random.chance(1, 2) {
             self.leave_one_behind().await;
         }
-        self.strike();
+        self.lose_majority();
         let had_system_log = [0, 1].map(|number| self.has_system_log(self.side(number)));
-        let [mut one, mut other] = [0, 1].map(|number| self.rescuer(number, has_faults));
+        let [mut one, mut other] = [0, 1].map(|number| self.make_operator(number, has_faults));
         // Under heavy faults few runs get far, so in the second round only their own bad luck is left.
         for _ in 0..2 {
             both(try_often(&mut one), try_often(&mut other)).await;
             self.terminal.world.borrow_mut().heal();
             self.stop(&self.lost);
         }
-        for (rescuer, had_log) in [&mut one, &mut other].into_iter().zip(had_system_log) {
-            (rescuer.keep, rescuer.is_unlucky) = (None, false);
-            let outcome = finish(rescuer).await;
+        for (operator, had_log) in [&mut one, &mut other].into_iter().zip(had_system_log) {
+            (operator.keep, operator.is_unlucky) = (None, false);
+            let outcome = finish(operator).await;
             // The loss may come while a survivor's replica of group 0 is being replaced. Then nothing can be kept.
             let is_refused = outcome.as_ref().is_err_and(|why| why.contains(UNFILLED));
-            if is_refused && !had_log && !self.has_system_log(&rescuer.reached) {
+            if is_refused && !had_log && !self.has_system_log(&operator.reached) {
                 return Ok(());
             }
             outcome?;
         }
-        self.lower_walls();
+        self.heal_partitions();
         self.terminal.note("the survivors can see each other");
         self.terminal.pause(1_500 * MS).await;
-        if self.sight == Sight::Apart {
+        if self.links == SurvivorLinks::Apart {
             // Each side has given the other up, so one of them is stopped.
             self.stop(&other.reached);
         } else {
@@ -157,16 +160,17 @@ impl<'a> Disaster<'a> {
         }
         self.renew_clients();
         let groups = choose_histories(&mut one).await?;
-        self.prove(&groups).await
+        self.check_groups_serve(&groups).await
     }
 
     /// One survivor misses the last entries.
     async fn leave_one_behind(&mut self) {
         let behind = *self.random.pick(&self.survivors);
         let others = self.survivors.iter().chain(&self.lost);
-        self.walls.replace(others.map(|it| (behind, *it)).collect());
+        self.partitions
+            .replace(others.map(|it| (behind, *it)).collect());
         self.terminal.pause(800 * MS).await;
-        self.lower_walls();
+        self.heal_partitions();
         let world = &mut *self.terminal.world.borrow_mut();
         for other in 0..world.nodes.len() {
             for connection in world.network.between(behind, other) {
@@ -175,38 +179,38 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    fn lower_walls(&self) {
+    fn heal_partitions(&self) {
         let network = &mut self.terminal.world.borrow_mut().network;
-        for (one, other) in self.walls.take() {
-            network.mend(one, other);
-            network.mend(other, one);
+        for (one, other) in self.partitions.take() {
+            network.heal(one, other);
+            network.heal(other, one);
         }
     }
 
     /// The nodes are lost, and the wall between the survivors rises.
-    fn strike(&self) {
-        let (lost, sight) = (&self.lost, self.sight);
+    fn lose_majority(&self) {
+        let (lost, links) = (&self.lost, self.links);
         self.terminal
-            .note(&format!("nodes {lost:?} are lost; {sight:?}"));
+            .note(&format!("nodes {lost:?} are lost; {links:?}"));
         self.stop(lost);
         let world = &mut *self.terminal.world.borrow_mut();
         (world.has_gone_back, world.history.is_void) = (true, true);
-        world.operator = Operator::new(world.operator.place(), 0, Vec::new());
+        world.operator = Operator::new(world.operator.slot(), 0, Vec::new());
         if let Some(histories) = &mut world.histories {
             histories.on_lost(lost.iter().copied().collect());
         }
-        let incarnations = lost.iter().map(|place| world.nodes[*place].incarnation);
+        let incarnations = lost.iter().map(|slot| world.nodes[*slot].incarnation);
         world.dismissed.extend(incarnations);
-        if sight == Sight::Together {
+        if links == SurvivorLinks::Together {
             return;
         }
-        let (sides, mut walls) = ([self.side(0), self.side(1)], self.walls.borrow_mut());
-        walls.extend(sides[1].iter().map(|other| (sides[0][0], *other)));
+        let (sides, mut partitions) = ([self.side(0), self.side(1)], self.partitions.borrow_mut());
+        partitions.extend(sides[1].iter().map(|other| (sides[0][0], *other)));
         for client in &world.clients {
             let hidden = sides[client.place % 2].iter();
-            walls.extend(hidden.map(|node| (client.place, *node)));
+            partitions.extend(hidden.map(|node| (client.place, *node)));
         }
-        for (one, other) in walls.iter() {
+        for (one, other) in partitions.iter() {
             for connection in world.network.between(*one, *other) {
                 world.network.break_off(world.now_ns, connection);
             }
@@ -214,57 +218,60 @@ impl<'a> Disaster<'a> {
     }
 
     /// The survivors that an operator reaches.
-    fn side(&self, number: usize) -> &[Place] {
-        match (self.sight, number) {
-            (Sight::Together, _) => &self.survivors,
+    fn side(&self, number: usize) -> &[NetworkSlot] {
+        match (self.links, number) {
+            (SurvivorLinks::Together, _) => &self.survivors,
             (_, 0) => &self.survivors[..1],
             (_, _) => &self.survivors[1..],
         }
     }
 
     /// Does one of these nodes run a replica of group 0 that has entries or a state?
-    fn has_system_log(&self, places: &[Place]) -> bool {
+    fn has_system_log(&self, slots: &[NetworkSlot]) -> bool {
         let world = self.terminal.world.borrow();
-        let mut replicas = places.iter().flat_map(|it| world.nodes[*it].replicas());
+        let mut replicas = slots.iter().flat_map(|it| world.nodes[*it].replicas());
         replicas.any(|it| it.group == GroupId::SYSTEM && it.replica.last_index().number() > 0)
     }
 
-    fn rescuer(&mut self, number: usize, is_unlucky: bool) -> Rescuer<'a> {
+    fn make_operator(&mut self, number: usize, is_unlucky: bool) -> RecoveryOperator<'a> {
         let reached = self.side(number).to_vec();
         let keep = *self.random.pick(&reached);
-        Rescuer {
+        RecoveryOperator {
             terminal: Terminal::new(self.terminal.world, number),
             random: Random::new(self.random.next_number()),
             reached,
-            takes_all: self.sight != Sight::ApartButSystem,
+            takes_all: self.links != SurvivorLinks::ApartButSystem,
             keep: self.random.chance(1, 2).then_some(keep),
             is_unlucky,
         }
     }
 
     /// Only `heal` or the script starts these nodes again.
-    fn stop(&self, places: &[Place]) {
+    fn stop(&self, slots: &[NetworkSlot]) {
         let world = &mut *self.terminal.world.borrow_mut();
-        for place in places {
-            world.lose(*place, &Loss::All(Fate::Kept), 0);
+        for slot in slots {
+            world.crash_and_restart(*slot, &CrashLoss::All(CrashOutcome::Kept), 0);
         }
-        let starts = |repair: &Repair| matches!(repair, Repair::Start(it) if places.contains(it));
-        world.repairs.retain(|_, repair| !starts(repair));
+        let starts = |repair: &ScheduledAction| {
+            matches!(repair, ScheduledAction::Start(it)
+                if slots.contains(it))
+        };
+        world.scheduled.retain(|_, repair| !starts(repair));
     }
 
     /// They are a majority of the old history, and must find that they are gone.
     async fn bring_lost_back(&self) -> Result<(), String> {
-        for place in &self.lost {
+        for slot in &self.lost {
             let mut world = self.terminal.world.borrow_mut();
-            world.repair_after(0, Repair::Start(*place));
+            world.schedule_after(0, ScheduledAction::Start(*slot));
         }
         self.terminal.pause(MS).await;
         let running = |world: &World| {
             let mut lost = self.lost.iter();
-            let place = lost.find(|it| !matches!(world.nodes[**it].phase, Phase::Down))?;
-            Some(format!("node {place} was given up, and runs on"))
+            let slot = lost.find(|it| !matches!(world.nodes[**it].phase, Phase::Down))?;
+            Some(format!("node {slot} was given up, and runs on"))
         };
-        self.terminal.await_that(PATIENCE_NS, running).await
+        self.terminal.wait_for(TIMEOUT_NS, running).await
     }
 
     /// One new client, whose answers are checked again. It does only what it is told.
@@ -279,7 +286,7 @@ impl<'a> Disaster<'a> {
     }
 
     /// A keyspace can be created, and it and all earlier ones take a command.
-    async fn prove(&self, groups: &[GroupId]) -> Result<(), String> {
+    async fn check_groups_serve(&self, groups: &[GroupId]) -> Result<(), String> {
         let create = KeyspaceCreate {
             name: "after".to_owned(),
             machine: "bench".to_owned(),
@@ -292,10 +299,11 @@ impl<'a> Disaster<'a> {
             let mut offered = std::mem::take(&mut world.offered);
             offered.append(&mut world.idle);
             // The checker of events needs the whole past of its group.
-            offered.retain(|(group, kind)| groups.contains(group) && *kind != MachineKind::Herald);
+            offered
+                .retain(|(group, kind)| groups.contains(group) && *kind != MachineKind::Publisher);
             world.offered = offered;
             world.operator.ask_all_of(world.nodes.len());
-            world.operator.add(0, Errand::Keyspace(create));
+            world.operator.add(0, Job::Keyspace(create));
         })
         .await?;
         self.change(|world| {
@@ -319,31 +327,35 @@ impl<'a> Disaster<'a> {
     async fn change(&self, begin: impl FnOnce(&mut World)) -> Result<(), String> {
         begin(&mut self.terminal.world.borrow_mut());
         let left = |world: &World| {
-            let errand = world.operator.left().pop().map(|it| format!("{it:?}"));
-            let left = errand.or_else(|| world.clients[0].unfinished(|_| false).pop())?;
+            let job = world
+                .operator
+                .unfinished_jobs()
+                .pop()
+                .map(|it| format!("{it:?}"));
+            let left = job.or_else(|| world.clients[0].unfinished(|_| false).pop())?;
             Some(format!("not finished in the recovered world: {left}"))
         };
-        self.terminal.await_that(PATIENCE_NS, left).await
+        self.terminal.wait_for(TIMEOUT_NS, left).await
     }
 }
 
 /// Runs the command some times, whatever comes of it.
-async fn try_often(rescuer: &mut Rescuer<'_>) {
+async fn try_often(operator: &mut RecoveryOperator<'_>) {
     for _ in 0..UNLUCKY_RUNS {
-        let pause_ns = rescuer.random.below(600 * MS);
-        rescuer.terminal.pause(pause_ns).await;
-        let outcome = rescuer.apply().await;
-        rescuer.terminal.note(&format!("apply: {outcome:?}"));
+        let pause_ns = operator.random.below(600 * MS);
+        operator.terminal.pause(pause_ns).await;
+        let outcome = operator.apply().await;
+        operator.terminal.note(&format!("apply: {outcome:?}"));
     }
 }
 
 /// Repeats the command until it succeeds.
-async fn finish(rescuer: &mut Rescuer<'_>) -> Result<(), String> {
+async fn finish(operator: &mut RecoveryOperator<'_>) -> Result<(), String> {
     let mut outcome = Ok(());
     for _ in 0..CALM_RUNS_MAX {
-        rescuer.terminal.pause(500 * MS).await;
-        outcome = rescuer.apply().await;
-        rescuer.terminal.note(&format!("apply: {outcome:?}"));
+        operator.terminal.pause(500 * MS).await;
+        outcome = operator.apply().await;
+        operator.terminal.note(&format!("apply: {outcome:?}"));
         if outcome.is_ok() {
             break;
         }
@@ -352,31 +364,33 @@ async fn finish(rescuer: &mut Rescuer<'_>) -> Result<(), String> {
 }
 
 /// Drops what is set aside, until each group has one history, and all its replicas are up to date. Returns the groups.
-async fn choose_histories(rescuer: &mut Rescuer<'_>) -> Result<Vec<GroupId>, String> {
-    let end_ns = rescuer.terminal.now_ns() + PATIENCE_NS;
-    let mut was_whole = false;
+async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<GroupId>, String> {
+    let end_ns = operator.terminal.now_ns() + TIMEOUT_NS;
+    let mut was_converged = false;
     loop {
-        let (decisions, groups) = rescuer.survey().await?;
+        let (decisions, groups) = operator.cluster_snapshot().await?;
         let run = Run::new(decisions.cluster(), Ballot::default());
         let mut lack = None;
         for group in groups.iter().copied() {
-            let replicas = rescuer.look(&decisions, group, run.ballot).await?;
+            let replicas = operator
+                .find_survivors(&decisions, group, run.ballot)
+                .await?;
             let chosen = chosen_history(&replicas);
             for it in replicas.iter().filter(|it| it.is_aside) {
                 if it.is_unknown || Some(it.history.number()) != chosen {
-                    rescuer.drop_replica(run, group, it).await?;
+                    operator.drop_replica(run, group, it).await?;
                 }
             }
-            if !is_whole(&replicas, &rescuer.reached) {
+            if !is_converged(&replicas, &operator.reached) {
                 lack = Some(format!("group {group} does not heal: {replicas:?}"));
             }
         }
         // A node with a new replica of group 0 finds only at its next tick which groups are unknown.
-        let is_confirmed = std::mem::replace(&mut was_whole, lack.is_none());
+        let is_confirmed = std::mem::replace(&mut was_converged, lack.is_none());
         match lack {
             None if is_confirmed => return Ok(groups.into_iter().collect()),
-            Some(lack) if rescuer.terminal.now_ns() >= end_ns => return Err(lack),
-            Some(_) | None => rescuer.terminal.pause(300 * MS).await,
+            Some(lack) if operator.terminal.now_ns() >= end_ns => return Err(lack),
+            Some(_) | None => operator.terminal.pause(300 * MS).await,
         }
     }
 }
@@ -389,13 +403,13 @@ fn chosen_history(replicas: &[Survivor]) -> Option<u32> {
 }
 
 /// Do these replicas have one history, one leader and one log, and has each voter that is reached its replica?
-fn is_whole(replicas: &[Survivor], reached: &[Place]) -> bool {
+fn is_converged(replicas: &[Survivor], reached: &[NetworkSlot]) -> bool {
     let Some(first) = replicas.first() else {
         return false;
     };
     let state = |it: &Survivor| (it.history.number(), it.remains.leader, it.committed);
     let voters = first.remains.voters.iter();
-    let voters = voters.filter(|(_, node)| reached.contains(&place_of(*node)));
+    let voters = voters.filter(|(_, node)| reached.contains(&slot_of(*node)));
     first.remains.leader.is_some()
         && voters.count() <= replicas.len()
         && replicas

@@ -13,7 +13,7 @@
 //! ```
 
 use crate::plan::options::RunOptions;
-use crate::run::course::run_caught;
+use crate::run::phases::run_caught;
 use crate::trace::Trace;
 use margay_types::mutant::{self, Mutant};
 use std::fmt;
@@ -24,7 +24,7 @@ const COMPLAINT_CHARS_MAX: usize = 140;
 
 /// A run that detected a broken rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Noticed {
+pub struct Detection {
     /// The rule that was broken.
     pub mutant: Mutant,
     /// The seed of the run.
@@ -35,7 +35,7 @@ pub struct Noticed {
     pub complaint: String,
 }
 
-impl fmt::Display for Noticed {
+impl fmt::Display for Detection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             mutant,
@@ -53,7 +53,7 @@ impl fmt::Display for Noticed {
     }
 }
 
-impl Noticed {
+impl Detection {
     /// Reads a line. Returns `None` if it is blank or a comment.
     ///
     /// # Panics
@@ -91,12 +91,12 @@ pub fn complaint(broken: Option<Mutant>, seed: u64, faulty_ms: u64) -> Option<St
 
 /// The first seed that detects the broken rule. `lengths` gives the milliseconds with faults, and the seeds to try.
 #[must_use]
-pub fn find(broken: Mutant, lengths: &[(u64, RangeInclusive<u64>)]) -> Option<Noticed> {
+pub fn find(broken: Mutant, lengths: &[(u64, RangeInclusive<u64>)]) -> Option<Detection> {
     let runs = lengths
         .iter()
         .flat_map(|(faulty_ms, seeds)| seeds.clone().map(|seed| (seed, *faulty_ms)));
     runs.into_iter().find_map(|(seed, faulty_ms)| {
-        complaint(Some(broken), seed, faulty_ms).map(|complaint| Noticed {
+        complaint(Some(broken), seed, faulty_ms).map(|complaint| Detection {
             mutant: broken,
             seed,
             faulty_ms,

@@ -8,22 +8,22 @@
 //!
 //! A run with a `disaster` has other phases after the faults. `scale`, `cores` and `upgrade` have no faults.
 
+mod backups;
 pub mod cores;
-pub mod course;
+pub(crate) mod degraded;
 pub(crate) mod disaster;
 #[cfg(feature = "mutants")]
 pub mod finder;
-mod holding;
-pub(crate) mod limping;
-pub mod making;
 pub(crate) mod older_disk;
-pub(crate) mod rescuer;
-pub(crate) mod resting;
+pub mod phases;
+pub(crate) mod quiescence;
+pub(crate) mod recovery_operator;
 pub mod scale;
 pub(crate) mod settling;
+pub mod setup;
 pub(crate) mod terminal;
 mod twin;
 pub mod upgrade;
 
 pub use crate::plan::options::RunOptions;
-pub use course::{Report, run, run_caught};
+pub use phases::{Report, run, run_caught};

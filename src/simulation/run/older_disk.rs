@@ -8,11 +8,11 @@
 //! they were asked. Otherwise a majority could forget, and an operator would have to decide. A replica that is
 //! newer than the copy may be lost altogether: the node reports that, and the operator replaces it.
 
-use crate::disk::fault::{Fate, FaultPlan, Loss};
-use crate::faults::schedule::Schedule;
-use crate::network::Place;
+use crate::disk::fault::{CrashLoss, CrashOutcome, FaultPlan};
+use crate::faults::schedule::FaultSchedule;
+use crate::network::NetworkSlot;
 use crate::node::node::Node;
-use crate::users::errand::Errand;
+use crate::users::job::Job;
 use crate::world::world::World;
 use margay_engine::shard::Shard;
 use margay_raft::Standing;
@@ -22,68 +22,70 @@ use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
 /// In this time members write down what they remember of each other.
-const REMEMBERED_NS: u64 = 2_000 * MS;
+const MEMORY_FLUSH_NS: u64 = 2_000 * MS;
 /// How long a calm world is given to reach a state.
-const PATIENCE_NS: u64 = 10_000 * MS;
+const TIMEOUT_NS: u64 = 10_000 * MS;
 /// The pause between two looks of the operator at the node.
-const EXAMINED_NS: u64 = 500 * MS;
+const POLL_INTERVAL_NS: u64 = 500 * MS;
 
 impl World {
     /// Plays the schedule above, with faults for `faulty_ns` in each part. Returns the number of replicas that were
     /// fenced. Nothing is put back in a world that could not repair it.
     pub(crate) fn put_older_disk_back(&mut self, faulty_ns: u64) -> Result<u64, String> {
-        let place = self.draw_place();
-        if self.nodes.len() < 3 || self.nodes[place].membership().is_none() {
+        let slot = self.draw_node();
+        if self.nodes.len() < 3 || self.nodes[slot].membership().is_none() {
             return Ok(0);
         }
-        if self.is_only_voter(place) {
+        if self.is_only_voter(slot) {
             self.run_for(faulty_ns)?;
             return Ok(0);
         }
-        let copy = self.nodes[place].disk.fork();
+        let copy = self.nodes[slot].disk.fork();
         self.run_for(faulty_ns)?;
-        let faults = std::mem::replace(&mut self.schedule, Schedule::none());
+        let faults = std::mem::replace(&mut self.schedule, FaultSchedule::none());
         self.heal();
-        self.run_until(Self::are_all_well)?;
+        self.run_until(Self::are_all_healthy)?;
         let groups = self.agreement.groups.iter();
         let commits = groups.map(|(group, it)| (*group, it.commit_index()));
         let commits = commits.collect();
-        self.run_for(REMEMBERED_NS)?;
-        if !self.are_all_well() || !self.have_all_reached(&commits) || !self.have_all_three_voters()
+        self.run_for(MEMORY_FLUSH_NS)?;
+        if !self.are_all_healthy()
+            || !self.have_all_reached(&commits)
+            || !self.have_all_three_voters()
         {
             return Ok(0);
         }
-        let had = self.nodes[place].replicas();
+        let had = self.nodes[slot].replicas();
         let had = had.map(|it| (it.group, it.replica.number())).collect();
-        self.crash(place, &Loss::All(Fate::Kept));
-        self.durability.forget(place);
-        self.nodes[place].disk.end();
-        self.nodes[place].disk = copy.crash(&Loss::All(Fate::Lost));
-        self.nodes[place].disk.set_plan(FaultPlan::none());
-        self.nodes[place].disk.set_memory(None);
-        self.nodes[place].is_put_back = true;
-        self.give_room(place);
-        self.nodes[place].start(self.now_ns);
-        let text = format!("node {place} starts with an older copy of its disk");
+        self.crash(slot, &CrashLoss::All(CrashOutcome::Kept));
+        self.durability.forget(slot);
+        self.nodes[slot].disk.drop_tasks();
+        self.nodes[slot].disk = copy.crash(&CrashLoss::All(CrashOutcome::Lost));
+        self.nodes[slot].disk.set_plan(FaultPlan::none());
+        self.nodes[slot].disk.set_memory(None);
+        self.nodes[slot].is_rolled_back = true;
+        self.restore_disk_space(slot);
+        self.nodes[slot].start(self.now_ns);
+        let text = format!("node {slot} starts with an older copy of its disk");
         self.trace.note(self.now_ns, &text);
-        if self.look_after(place, &had)? {
+        if self.replace_lost_replicas(slot, &had)? {
             self.schedule = faults;
         }
-        let replicas = self.nodes[place].replicas();
+        let replicas = self.nodes[slot].replicas();
         let fenced = replicas.filter(|view| view.replica.standing() == Standing::Fenced);
         let fenced = fenced.count() as u64;
         self.run_for(faulty_ns)?;
         Ok(fenced)
     }
 
-    pub(super) fn are_all_well(&self) -> bool {
-        self.nodes.iter().all(Node::is_well) && self.operator.is_idle()
+    pub(super) fn are_all_healthy(&self) -> bool {
+        self.nodes.iter().all(Node::is_healthy) && self.operator.is_idle()
     }
 
     /// Returns whether this node is the only voter of a group. A copy of its disk would elect itself without asking
     /// any peer, even if the group has grown to three voters by the time the copy is put back.
-    fn is_only_voter(&self, place: Place) -> bool {
-        let mut replicas = self.nodes[place].replicas().map(|view| view.replica);
+    fn is_only_voter(&self, slot: NetworkSlot) -> bool {
+        let mut replicas = self.nodes[slot].replicas().map(|view| view.replica);
         replicas.any(|it| it.committed_configuration().is_only_voter(it.number()))
     }
 
@@ -100,44 +102,44 @@ impl World {
     }
 
     /// Replaces what the node reports as lost, until it has asked all. Returns whether that was in time.
-    fn look_after(
+    fn replace_lost_replicas(
         &mut self,
-        place: Place,
+        slot: NetworkSlot,
         had: &BTreeMap<GroupId, ReplicaNumber>,
     ) -> Result<bool, String> {
-        let end_ns = self.now_ns + 3 * PATIENCE_NS;
+        let end_ns = self.now_ns + 3 * TIMEOUT_NS;
         while self.now_ns < end_ns {
-            self.run_for(EXAMINED_NS)?;
+            self.run_for(POLL_INTERVAL_NS)?;
             if !self.operator.is_idle() {
                 continue;
             }
-            if self.has_asked_all(place, had) {
+            if self.has_asked_all(slot, had) {
                 return Ok(true);
             }
-            if let Some((_, node)) = self.nodes[place].membership() {
+            if let Some((_, node)) = self.nodes[slot].membership() {
                 // A copy from just after a join lacks group 0, and so cannot say which replicas it has lost.
-                let errand = match self.replica(place, GroupId::SYSTEM) {
-                    Some(_) => Errand::Examine(place, node),
-                    None => Errand::Replace(ReplicaReplace {
+                let job = match self.replica(slot, GroupId::SYSTEM) {
+                    Some(_) => Job::ReplaceLost(slot, node),
+                    None => Job::Replace(ReplicaReplace {
                         group: GroupId::SYSTEM,
                         node,
                         replica: None,
                         intent: Intent::Begin,
                     }),
                 };
-                self.operator.add(self.now_ns, errand);
-                self.run_for(EXAMINED_NS / 5)?;
+                self.operator.add(self.now_ns, job);
+                self.run_for(POLL_INTERVAL_NS / 5)?;
             }
         }
         Ok(false)
     }
 
     /// Whether the node has these replicas again, or later ones, and each of them knows if it forgot something.
-    fn has_asked_all(&self, place: Place, had: &BTreeMap<GroupId, ReplicaNumber>) -> bool {
-        let node = &self.nodes[place];
+    fn has_asked_all(&self, slot: NetworkSlot, had: &BTreeMap<GroupId, ReplicaNumber>) -> bool {
+        let node = &self.nodes[slot];
         let mut replicas = node.replicas().map(|view| view.replica);
         let is_back = |(group, number): (&GroupId, &ReplicaNumber)| {
-            let view = self.replica(place, *group);
+            let view = self.replica(slot, *group);
             view.is_some_and(|it| it.replica.number() >= *number)
         };
         had.iter().all(is_back)
@@ -147,7 +149,7 @@ impl World {
 
     /// Returns whether the state was reached in time.
     pub(super) fn run_until(&mut self, is_reached: impl Fn(&Self) -> bool) -> Result<bool, String> {
-        let end_ns = self.now_ns + PATIENCE_NS;
+        let end_ns = self.now_ns + TIMEOUT_NS;
         while !is_reached(self) && self.now_ns < end_ns {
             self.run_for(20 * MS)?;
         }

@@ -4,17 +4,17 @@
 //!   five founders ──> the others join ──> keyspaces are created ──> rest ──> one node leaves
 //! ```
 //!
-//! Time moves in steps of `GRAIN_NS`, so that each node takes many messages in one turn. A message then takes that
+//! Time moves in steps of `STEP_NS`, so that each node takes many messages in one turn. A message then takes that
 //! long, and the times in the report say little about a real cluster. Each node has one shard.
 
 use crate::disk::options::DiskOptions;
 use crate::faults::schedule::calm_network;
-use crate::network::{Network, Place};
+use crate::network::{Network, NetworkSlot};
 use crate::node::node::Node;
-use crate::run::making::{described, genesis_of, start_nodes};
-use crate::run::terminal::{Terminal, play};
+use crate::run::setup::{genesis_nodes, genesis_of, start_nodes};
+use crate::run::terminal::{Terminal, run_script};
 use crate::trace::Trace;
-use crate::users::errand::Errand;
+use crate::users::job::Job;
 use crate::users::operator::Operator;
 use crate::world::world::World;
 use margay_engine::limits::GROUPS_PER_KEYSPACE_MAX;
@@ -27,7 +27,7 @@ use std::cell::RefCell;
 use std::fmt::Write;
 
 const MS: u64 = 1_000_000;
-const GRAIN_NS: u64 = 5 * MS;
+const STEP_NS: u64 = 5 * MS;
 /// A check visits every replica, so each node has one only for one tick in this time.
 const CHECK_NS: u64 = 500 * MS;
 const FOUNDERS: usize = 5;
@@ -36,7 +36,7 @@ const PHASE_NS: u64 = 120_000 * MS;
 /// In this time, idle groups quiesce.
 const CALM_NS: u64 = 3_000 * MS;
 /// How long the rest is measured: a whole number of beats.
-const REST_NS: u64 = 3_000 * MS;
+const QUIESCENCE_NS: u64 = 3_000 * MS;
 
 /// Grows a cluster to this size, and returns what was counted, as lines of text.
 ///
@@ -48,27 +48,27 @@ pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, S
         return Err(format!("a large cluster has at least {FOUNDERS} nodes"));
     }
     let world = RefCell::new(make_blank(seed, node_count, trace));
-    let mut census = Census {
+    let mut scale_run = ScaleRun {
         terminal: Terminal::new(&world, 0),
         report: format!("{node_count} nodes, {group_count} groups\n"),
         before: [0; 4],
     };
-    play(&world, census.take(group_count), |world| {
-        world.now_ns += GRAIN_NS;
-        let is_checked = world.now_ns % CHECK_NS < 2 * GRAIN_NS;
+    run_script(&world, scale_run.run(group_count), |world| {
+        world.now_ns += STEP_NS;
+        let is_checked = world.now_ns % CHECK_NS < 2 * STEP_NS;
         world
             .nodes
             .iter_mut()
             .for_each(|it| it.is_checked = is_checked);
         world.step(world.now_ns)
     })?;
-    Ok(census.report)
+    Ok(scale_run.report)
 }
 
 fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
     let mut random = Random::new(seed);
-    let make = |place| {
-        let mut node = Node::format(place, random.next_number(), 1, DiskOptions::default());
+    let make = |slot| {
+        let mut node = Node::format(slot, random.next_number(), 1, DiskOptions::default());
         // The size of a segment limits the groups of a shard.
         node.log_options.segment_bytes *= 2;
         node
@@ -94,43 +94,43 @@ pub(super) fn make_calm(
 }
 
 /// The script of the run, and what it has counted.
-struct Census<'a> {
+struct ScaleRun<'a> {
     terminal: Terminal<'a>,
     report: String,
     /// The counters at the end of the last phase.
     before: [u64; 4],
 }
 
-impl Census<'_> {
-    async fn take(&mut self, group_count: u32) -> Result<(), String> {
-        self.run_errands([]).await?;
+impl ScaleRun<'_> {
+    async fn run(&mut self, group_count: u32) -> Result<(), String> {
+        self.run_jobs([]).await?;
         self.end_phase("founding");
         self.join_all().await?;
         self.end_phase("joining");
-        self.run_errands(keyspaces(group_count)).await?;
+        self.run_jobs(keyspaces(group_count)).await?;
         self.await_leaders(group_count).await?;
         self.terminal.pause(CALM_NS).await;
         self.end_phase("creating");
-        self.terminal.pause(REST_NS).await;
+        self.terminal.pause(QUIESCENCE_NS).await;
         self.end_phase("resting");
-        self.weigh().await?;
+        self.report_sizes().await?;
         self.leave().await?;
         self.await_leaders(group_count).await?;
         self.end_phase("leaving");
         Ok(())
     }
 
-    async fn run_errands(&self, errands: impl IntoIterator<Item = Errand>) -> Result<(), String> {
-        for errand in errands {
-            self.terminal.world.borrow_mut().operator.add(0, errand);
+    async fn run_jobs(&self, jobs: impl IntoIterator<Item = Job>) -> Result<(), String> {
+        for job in jobs {
+            self.terminal.world.borrow_mut().operator.add(0, job);
         }
         let left = |world: &World| {
             Some(format!(
                 "{:.200}",
-                format!("{:?}", world.operator.left().first()?)
+                format!("{:?}", world.operator.unfinished_jobs().first()?)
             ))
         };
-        self.terminal.await_that(PHASE_NS, left).await
+        self.terminal.wait_for(PHASE_NS, left).await
     }
 
     async fn await_leaders(&self, group_count: u32) -> Result<(), String> {
@@ -140,15 +140,15 @@ impl Census<'_> {
             let led = led.count();
             (led != group_count as usize).then(|| format!("{led} groups have a leader"))
         };
-        self.terminal.await_that(PHASE_NS, lack).await
+        self.terminal.wait_for(PHASE_NS, lack).await
     }
 
     /// Changes the table of nodes. The founders vote in group 0, and the one that leads is asked first.
     async fn change(&self, change: NodeChange) -> Result<NodeChanged, String> {
-        let mut founders: Vec<Place> = (0..FOUNDERS).collect();
-        founders.sort_by_key(|place| {
+        let mut founders: Vec<NetworkSlot> = (0..FOUNDERS).collect();
+        founders.sort_by_key(|slot| {
             let world = self.terminal.world.borrow();
-            let system = world.replica(*place, GroupId::SYSTEM);
+            let system = world.replica(*slot, GroupId::SYSTEM);
             !system.is_some_and(|it| it.replica.is_leader())
         });
         let request = NodeChangeRequest::Make(change);
@@ -158,8 +158,8 @@ impl Census<'_> {
 
     /// Admits one node after the other, and waits until all are active.
     async fn join_all(&self) -> Result<(), String> {
-        let nodes = described(&self.terminal.world.borrow().nodes);
-        for (place, node) in nodes.into_iter().enumerate().skip(FOUNDERS) {
+        let nodes = genesis_nodes(&self.terminal.world.borrow().nodes);
+        for (slot, node) in nodes.into_iter().enumerate().skip(FOUNDERS) {
             let join = NodeChange::Join {
                 incarnation: node.incarnation,
                 address: node.address,
@@ -168,7 +168,7 @@ impl Census<'_> {
             };
             let welcome = self.change(join).await?.welcome.ok_or("no welcome")?;
             self.terminal
-                .ask(&[place], &NodeReplace::Join(welcome))
+                .ask(&[slot], &NodeReplace::Join(welcome))
                 .await?;
         }
         let end_ns = self.terminal.now_ns() + PHASE_NS;
@@ -183,7 +183,7 @@ impl Census<'_> {
 
     /// The last node hands over its replicas, and its process ends.
     async fn leave(&self) -> Result<(), String> {
-        let (place, leaving) = {
+        let (slot, leaving) = {
             let world = &mut *self.terminal.world.borrow_mut();
             let node = world.nodes.last().expect("there are founders");
             world.dismissed.insert(node.incarnation);
@@ -191,14 +191,14 @@ impl Census<'_> {
         };
         self.change(NodeChange::Leave(leaving)).await?;
         let lack = |world: &World| {
-            let (node, count) = (&world.nodes[place], world.nodes[place].replicas().count());
+            let (node, count) = (&world.nodes[slot], world.nodes[slot].replicas().count());
             node.is_listening()
                 .then(|| format!("the leaving node has {count} replicas"))
         };
-        self.terminal.await_that(PHASE_NS, lack).await
+        self.terminal.wait_for(PHASE_NS, lack).await
     }
 
-    async fn weigh(&mut self) -> Result<(), String> {
+    async fn report_sizes(&mut self) -> Result<(), String> {
         let map = self.terminal.ask_for_bytes(&[0], &MapRequest).await?;
         let table = self
             .terminal
@@ -245,10 +245,10 @@ impl Census<'_> {
     }
 }
 
-pub(super) fn keyspaces(group_count: u32) -> impl Iterator<Item = Errand> {
+pub(super) fn keyspaces(group_count: u32) -> impl Iterator<Item = Job> {
     let firsts = (0..group_count).step_by(GROUPS_PER_KEYSPACE_MAX as usize);
     firsts.map(move |first| {
-        Errand::Keyspace(KeyspaceCreate {
+        Job::Keyspace(KeyspaceCreate {
             name: format!("from-{first}"),
             machine: "bench".to_owned(),
             machine_version: 1,

@@ -1,12 +1,12 @@
 //! The end of a run: the world is healed, all work must end, and all answers must be right.
 
-use crate::checkers::keeping::absent_entry;
+use crate::checkers::kept_entries::absent_entry;
 use crate::checkers::replay::replay;
-use crate::faults::mistaken::Mistake;
-use crate::network::{Order, Place};
-use crate::users::client::{Client, Offered};
+use crate::faults::faulty_machine::Mistake;
+use crate::network::{NetworkSlot, Transport};
+use crate::users::client::{Client, OfferedGroup};
 use crate::users::history::GroupHistory;
-use crate::users::workload::OwnSession;
+use crate::users::workload::ClientSession;
 use crate::world::world::World;
 use margay_client::ReadAt;
 use margay_raft::{Configuration, Standing};
@@ -17,7 +17,7 @@ const MS: u64 = 1_000_000;
 /// How long a healed world may take to complete all work.
 const HEALED_NS: u64 = 60_000 * MS;
 /// How long a world without other work is watched for a moment in which all replicas are level.
-const LEVEL_NS: u64 = 2_000 * MS;
+const CONVERGENCE_NS: u64 = 2_000 * MS;
 
 impl World {
     /// Heals the world, and checks the end of the run. All work must be completed, every group must take one more
@@ -28,7 +28,7 @@ impl World {
     pub fn settle(&mut self) -> Result<(), String> {
         self.heal();
         self.serve_all()?;
-        self.judge()
+        self.check_answers()
     }
 
     /// Completes all work under way, then requires one more command of every group.
@@ -37,12 +37,12 @@ impl World {
             client.is_finishing = true;
         }
         self.finish()?;
-        self.prove_every_group()
+        self.require_command_in_each_group()
     }
 
     /// Runs until no work is under way, for at most `HEALED_NS`. Open sessions cause entries for ever, and followers
     /// learn of each commit late, so all groups may never be level at once. Then each replica must apply what was
-    /// committed `LEVEL_NS` after all other work had ended.
+    /// committed `CONVERGENCE_NS` after all other work had ended.
     fn finish(&mut self) -> Result<(), String> {
         let end_ns = self.now_ns + HEALED_NS;
         let (mut done_ns, mut due) = (None, BTreeMap::new());
@@ -54,9 +54,9 @@ impl World {
             if done_ns.is_none() && self.unfinished(|_| Some(Index::ZERO)).is_empty() {
                 done_ns = Some(self.now_ns);
             }
-            if due.is_empty() && done_ns.is_some_and(|it| self.now_ns >= it + LEVEL_NS) {
+            if due.is_empty() && done_ns.is_some_and(|it| self.now_ns >= it + CONVERGENCE_NS) {
                 let groups = self.agreement.groups.iter();
-                due.extend(groups.map(|(group, agreed)| (*group, agreed.commit_index())));
+                due.extend(groups.map(|(group, observed)| (*group, observed.commit_index())));
             }
             if self.now_ns + HEALED_NS / 2 >= end_ns {
                 self.give_up_replacing();
@@ -72,18 +72,18 @@ impl World {
     /// only two others disagree.
     fn give_up_replacing(&mut self) {
         use Mistake::{New, Restore, Unreadable};
-        for (group, chart) in &self.agreement.charts {
-            let is_disputed = self.who_differs(*group).is_some() && self.is_given_up(*group);
-            if is_disputed || matches!(chart.mistake, Some(New | Restore | Unreadable)) {
+        for (group, mistake_plan) in &self.agreement.mistake_plans {
+            let is_disputed = self.diverging_node(*group).is_some() && self.is_given_up(*group);
+            if is_disputed || matches!(mistake_plan.mistake, Some(New | Restore | Unreadable)) {
                 self.operator.give_up_replacing(*group);
             }
         }
     }
 
     /// Every group must take one more command, including the idle ones. Groups that are given up are left out.
-    fn prove_every_group(&mut self) -> Result<(), String> {
+    fn require_command_in_each_group(&mut self) -> Result<(), String> {
         let all = self.offered.iter().chain(&self.idle);
-        let all: Vec<Offered> = all
+        let all: Vec<OfferedGroup> = all
             .filter(|(group, _)| !self.is_given_up(*group))
             .copied()
             .collect();
@@ -113,19 +113,23 @@ impl World {
         let clients = self.clients.iter();
         let mut left: Vec<String> = clients.flat_map(|it| it.unfinished(is_given_up)).collect();
         if !self.operator.is_idle() {
-            left.push(format!("the operator has to {:?}", self.operator.left()));
+            left.push(format!(
+                "the operator has to {:?}",
+                self.operator.unfinished_jobs()
+            ));
         }
         // A node that misses messages from another may lead groups, and not learn that their rules were raised.
-        let hears_all = self.limping.len() < 2;
+        let hears_all = self.degraded.len() < 2;
         let groups = self.agreement.groups.iter();
-        for (group, agreed) in groups.filter(|(group, _)| !self.is_given_up(**group)) {
-            let chart = self.agreement.charts.get(group);
-            let is_waited_for = |place: &Place| {
-                let may_stop = chart.is_some_and(|chart| chart.may_stop(*place));
-                !self.limping.contains(place) && !may_stop && !self.is_full_for_good(*place)
+        for (group, observed) in groups.filter(|(group, _)| !self.is_given_up(**group)) {
+            let mistake_plan = self.agreement.mistake_plans.get(group);
+            let is_waited_for = |slot: &NetworkSlot| {
+                let may_stop =
+                    mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(*slot));
+                !self.degraded.contains(slot) && !may_stop && !self.is_full_for_good(*slot)
             };
-            let members = self.member_places(*group);
-            if *group != GroupId::SYSTEM && self.limping.is_empty() {
+            let members = self.member_slots(*group);
+            if *group != GroupId::SYSTEM && self.degraded.is_empty() {
                 let others = (0..self.nodes.len()).filter(|it| !members.contains(it));
                 let stale =
                     others.filter(|it| is_waited_for(it) && self.replica(*it, *group).is_some());
@@ -135,14 +139,14 @@ impl World {
                     }),
                 );
             }
-            for place in members.into_iter().filter(is_waited_for) {
-                let view = self.replica(place, *group);
+            for slot in members.into_iter().filter(is_waited_for) {
+                let view = self.replica(slot, *group);
                 let rules = view.as_ref().map(|view| view.host.rules());
-                if rules.is_some_and(|rules| rules != self.rulebook.at_last()) && hears_all {
-                    left.push(format!("group {group} has {rules:?} on node {place}"));
+                if rules.is_some_and(|rules| rules != self.rules_plan.eventual()) && hears_all {
+                    left.push(format!("group {group} has {rules:?} on node {slot}"));
                 }
                 if let Some(next) = view.as_ref().and_then(|it| it.host.next_to_reinstate()) {
-                    left.push(format!("node {place} rebuilds group {group}: {next:?}"));
+                    left.push(format!("node {slot} rebuilds group {group}: {next:?}"));
                 }
                 if view
                     .as_ref()
@@ -150,20 +154,21 @@ impl World {
                     .is_some_and(|it| it.lacks_memory() || it.is_being_built())
                 {
                     left.push(format!(
-                        "node {place} has no state of group {group} in memory"
+                        "node {slot} has no state of group {group} in memory"
                     ));
                 }
                 let applied = view.map(|view| view.host.applied_index());
-                let enough = due(*group).unwrap_or(agreed.commit_index())..=agreed.commit_index();
+                let enough =
+                    due(*group).unwrap_or(observed.commit_index())..=observed.commit_index();
                 if !applied.is_some_and(|it| enough.contains(&it)) {
                     left.push(format!(
-                        "node {place} has applied {applied:?} of {} of group {group}",
-                        agreed.commit_index()
+                        "node {slot} has applied {applied:?} of {} of group {group}",
+                        observed.commit_index()
                     ));
                 }
             }
         }
-        if self.limping.is_empty() {
+        if self.degraded.is_empty() {
             left.extend(self.nodes.iter().filter_map(absent_entry));
         }
         left.extend(self.events_under_way());
@@ -172,17 +177,17 @@ impl World {
             left.extend(sessions.filter_map(|it| self.unsettled(client, it)));
         }
         let differing = self.agreement.groups.keys();
-        left.extend(differing.filter_map(|group| self.serves_though_it_differs(*group)));
+        left.extend(differing.filter_map(|group| self.unstopped_divergence(*group)));
         // The likely cause, if there is work left.
         if !left.is_empty() {
-            let full = (0..self.nodes.len()).filter(|place| self.nodes[*place].has_little_room());
-            left.extend(full.map(|place| format!("a log of node {place} is short of room")));
+            let full = (0..self.nodes.len()).filter(|slot| self.nodes[*slot].is_short_of_space());
+            left.extend(full.map(|slot| format!("a log of node {slot} is short of room")));
         }
         left
     }
 
     /// Reports a session that is suspended, or does not read where its strategy wants, though nothing is broken.
-    fn unsettled(&self, client: &Client, session: &OwnSession) -> Option<String> {
+    fn unsettled(&self, client: &Client, session: &ClientSession) -> Option<String> {
         let (group, id) = (session.group, session.id.filter(|_| session.is_renewed())?);
         if self.is_given_up(group) {
             return None;
@@ -190,18 +195,18 @@ impl World {
         if session.is_suspended {
             return Some(format!("session {group}.{id} is suspended"));
         }
-        let chart = self.agreement.charts.get(&group);
-        let may_stop = chart.is_some_and(|it| it.mistake.is_some());
-        if !self.limping.is_empty() || may_stop || client.meets_older_nodes() {
+        let mistake_plan = self.agreement.mistake_plans.get(&group);
+        let may_stop = mistake_plan.is_some_and(|it| it.mistake.is_some());
+        if !self.degraded.is_empty() || may_stop || client.meets_older_nodes() {
             return None;
         }
-        let is_follower = |place: &Place| {
-            let view = self.replica(*place, group);
-            !self.is_full_for_good(*place) && view.is_some_and(|it| !it.replica.is_leader())
+        let is_follower = |slot: &NetworkSlot| {
+            let view = self.replica(*slot, group);
+            !self.is_full_for_good(*slot) && view.is_some_and(|it| !it.replica.is_leader())
         };
-        let followers = self.member_places(group).into_iter().filter(is_follower);
+        let followers = self.member_slots(group).into_iter().filter(is_follower);
         let mut wanted: Vec<_> = followers
-            .filter_map(|place| Some(self.nodes[place].membership()?.1))
+            .filter_map(|slot| Some(self.nodes[slot].membership()?.1))
             .collect();
         match session.strategy.read_at {
             ReadAt::Follower => {}
@@ -220,10 +225,10 @@ impl World {
             .filter(|it| !self.is_given_up(it.group))
             .filter_map(|session| {
                 let (group, id) = (session.group, session.id?);
-                let replicas = (0..self.nodes.len()).filter_map(|place| self.replica(place, group));
+                let replicas = (0..self.nodes.len()).filter_map(|slot| self.replica(slot, group));
                 let host = replicas.max_by_key(|it| it.host.applied_index())?.host;
                 let (heard, published) = (
-                    self.history.groups.get(&group)?.ears.last_of(id),
+                    self.history.groups.get(&group)?.deliveries.last_of(id),
                     host.session(id)?.event_counter,
                 );
                 let due = host.tick_due();
@@ -235,34 +240,34 @@ impl World {
 
     /// Reports a replica that differs from the others and was not stopped. Under the first rules, nobody compares
     /// replicas. And a difference is reported only once, so the report may be lost where peers use datagrams.
-    fn serves_though_it_differs(&self, group: GroupId) -> Option<String> {
-        let place = self.who_differs(group)?;
-        let is_left_alone = self.limping.contains(&place)
-            || self.rulebook.at_last() == Rules::FIRST
-            || self.peer_order == Order::Datagram;
-        let own = self.replica(place, group).filter(|_| !is_left_alone)?;
-        let mut members = self.member_places(group).into_iter();
-        let is_compared = members.any(|it| it != place && self.replica(it, group).is_some());
+    fn unstopped_divergence(&self, group: GroupId) -> Option<String> {
+        let slot = self.diverging_node(group)?;
+        let is_left_alone = self.degraded.contains(&slot)
+            || self.rules_plan.eventual() == Rules::FIRST
+            || self.peer_transport == Transport::Datagram;
+        let own = self.replica(slot, group).filter(|_| !is_left_alone)?;
+        let mut members = self.member_slots(group).into_iter();
+        let is_compared = members.any(|it| it != slot && self.replica(it, group).is_some());
         let differs = is_compared && self.agreement.groups.get(&group)?.has_diverged();
         (differs && own.stopped.is_none())
-            .then(|| format!("group {group} differs on node {place}, and serves on there"))
+            .then(|| format!("group {group} differs on node {slot}, and serves on there"))
     }
 
     /// Compares all answers with the committed logs.
     ///
     /// # Errors
     /// A promise that is broken, in words.
-    pub fn judge(&self) -> Result<(), String> {
+    pub fn check_answers(&self) -> Result<(), String> {
         let none = GroupHistory::default();
         for (group, kind) in self.offered.iter().chain(&self.idle) {
-            if self.who_differs(*group).is_some() {
+            if self.diverging_node(*group).is_some() {
                 continue;
             }
-            let Some(agreed) = self.agreement.groups.get(group) else {
+            let Some(observed) = self.agreement.groups.get(group) else {
                 continue;
             };
             let history = self.history.groups.get(group).unwrap_or(&none);
-            replay(*kind, agreed, history).map_err(|what| format!("group {group}: {what}"))?;
+            replay(*kind, observed, history).map_err(|what| format!("group {group}: {what}"))?;
         }
         Ok(())
     }
@@ -270,67 +275,68 @@ impl World {
     /// Whether the run expects nothing of this group: all its machines may stop, or they stopped because nobody could
     /// tell which of them is right.
     fn is_given_up(&self, group: GroupId) -> bool {
-        let chart = self.agreement.charts.get(&group);
-        let may_all_stop =
-            chart.is_some_and(|chart| (0..self.nodes.len()).all(|place| chart.may_stop(place)));
+        let mistake_plan = self.agreement.mistake_plans.get(&group);
+        let may_all_stop = mistake_plan.is_some_and(|mistake_plan| {
+            (0..self.nodes.len()).all(|slot| mistake_plan.may_stop(slot))
+        });
         // Of the others, some may be broken for good, or have a full log.
-        let members = self.places_of(group, Configuration::is_voter);
-        let has_full = members.iter().any(|place| self.is_full_for_good(*place));
-        let may_serve = |place: &&Place| {
-            let may_stop = chart.is_some_and(|chart| chart.may_stop(**place));
+        let members = self.slots_of(group, Configuration::is_voter);
+        let has_full = members.iter().any(|slot| self.is_full_for_good(*slot));
+        let may_serve = |slot: &&NetworkSlot| {
+            let may_stop = mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(**slot));
             // One that has forgotten votes again only after the others have committed without it.
             let stays_fenced = has_full
                 && self
-                    .replica(**place, group)
+                    .replica(**slot, group)
                     .is_some_and(|it| it.replica.standing() != Standing::Intact);
-            !self.limping.contains(place)
+            !self.degraded.contains(slot)
                 && !may_stop
-                && !self.is_full_for_good(**place)
+                && !self.is_full_for_good(**slot)
                 && !stays_fenced
         };
         let is_short = self.agreement.may_keep_entries()
             && members.iter().filter(may_serve).count() <= members.len() / 2;
         // Under the first rules, a leader does not give up its role to a member that has room.
-        let is_led_by_full = self.rulebook.at_last() == Rules::FIRST && has_full;
+        let is_led_by_full = self.rules_plan.eventual() == Rules::FIRST && has_full;
         may_all_stop
             || is_short
             || is_led_by_full
-            || self.who_differs(group).is_some_and(|differs| {
-                let mut others = (0..self.nodes.len()).filter(|place| *place != differs);
-                others.any(|place| {
-                    self.replica(place, group)
+            || self.diverging_node(group).is_some_and(|differs| {
+                let mut others = (0..self.nodes.len()).filter(|slot| *slot != differs);
+                others.any(|slot| {
+                    self.replica(slot, group)
                         .is_some_and(|it| it.stopped.is_some())
                 })
             })
     }
 
     /// Whether entries that a stopped machine has not applied may have filled a log here.
-    fn is_full_for_good(&self, place: Place) -> bool {
-        self.agreement.may_keep_entries() && self.nodes[place].has_little_room()
+    fn is_full_for_good(&self, slot: NetworkSlot) -> bool {
+        self.agreement.may_keep_entries() && self.nodes[slot].is_short_of_space()
     }
 
     /// The node on which the machine of this group computes other results, if there is one.
-    fn who_differs(&self, group: GroupId) -> Option<Place> {
-        let chart = self.agreement.charts.get(&group)?;
-        let mut places = 0..self.nodes.len();
-        places.find(|place| chart.is_at(Mistake::Differs, *place))
+    fn diverging_node(&self, group: GroupId) -> Option<NetworkSlot> {
+        let mistake_plan = self.agreement.mistake_plans.get(&group)?;
+        let mut slots = 0..self.nodes.len();
+        slots.find(|slot| mistake_plan.is_at(Mistake::Differs, *slot))
     }
 
     /// The places of a group's members.
-    fn member_places(&self, group: GroupId) -> Vec<Place> {
-        self.places_of(group, |_, _| true)
+    fn member_slots(&self, group: GroupId) -> Vec<NetworkSlot> {
+        self.slots_of(group, |_, _| true)
     }
 
     /// The places of some members, according to the replica that has committed most. Others may have been removed.
-    fn places_of(
+    fn slots_of(
         &self,
         group: GroupId,
         is_meant: fn(&Configuration, ReplicaNumber) -> bool,
-    ) -> Vec<Place> {
-        let places = 0..self.nodes.len();
+    ) -> Vec<NetworkSlot> {
+        let slots = 0..self.nodes.len();
         // A node that is cut off does not learn that a group was deleted.
-        let informed = places.clone().filter(|it| !self.limping.contains(it));
-        let views = informed.filter_map(|place| self.replica(place, group));
+        let informed = slots.clone().filter(|it| !self.degraded.contains(it));
+        let views = informed.filter_map(|slot| self.replica(slot, group));
         let Some(view) = views.max_by_key(|it| it.replica.commit_index()) else {
             return Vec::new();
         };
@@ -339,10 +345,10 @@ impl World {
             .members()
             .filter(|it| is_meant(configuration, it.number))
             .collect();
-        let is_member = |place: &Place| {
-            let number = self.nodes[*place].membership().map(|(_, number)| number);
+        let is_member = |slot: &NetworkSlot| {
+            let number = self.nodes[*slot].membership().map(|(_, number)| number);
             members.iter().any(|member| Some(member.node) == number)
         };
-        places.filter(is_member).collect()
+        slots.filter(is_member).collect()
     }
 }

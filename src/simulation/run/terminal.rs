@@ -4,7 +4,7 @@
 //!   play   the script goes on until it waits ──> the world makes a step ──> the script goes on ..
 //! ```
 
-use crate::network::{ConnectionNumber, Keep, Order, Parcel, Place};
+use crate::network::{CloseMode, ConnectionNumber, NetworkSlot, Packet, Transport};
 use crate::world::world::World;
 use margay_types::ClusterId;
 use margay_wire::admin::{Request, read_answer, write_request};
@@ -18,12 +18,12 @@ use std::task::{Context, Poll, Waker};
 
 const MS: u64 = 1_000_000;
 /// How long a request may take, with all its repeats.
-const PATIENCE_NS: u64 = 3_000 * MS;
+const TIMEOUT_NS: u64 = 3_000 * MS;
 /// The pause before a request is repeated that was refused for a cause that passes.
 pub(crate) const PAUSE_NS: u64 = 30 * MS;
 
 /// Runs a script to its end, and lets the world make a `step` whenever the script waits.
-pub(crate) fn play<T>(
+pub(crate) fn run_script<T>(
     world: &RefCell<World>,
     script: impl Future<Output = Result<T, String>>,
     mut step: impl FnMut(&mut World) -> Result<(), String>,
@@ -58,11 +58,11 @@ pub(crate) async fn both(one: impl Future<Output = ()>, other: impl Future<Outpu
 #[derive(Clone, Copy)]
 pub(crate) struct Terminal<'a> {
     pub(crate) world: &'a RefCell<World>,
-    pub(crate) place: Place,
+    pub(crate) place: NetworkSlot,
 }
 
 /// Why a request has no answer.
-enum Unanswered {
+enum RequestFailure {
     /// It was refused for a cause that passes.
     NotYet,
     Failed(String),
@@ -71,8 +71,8 @@ enum Unanswered {
 impl<'a> Terminal<'a> {
     /// Their places follow that of the operator with the errands.
     pub(crate) fn new(world: &'a RefCell<World>, number: usize) -> Self {
-        let place = world.borrow().operator.place() + 1 + number;
-        Self { world, place }
+        let slot = world.borrow().operator.slot() + 1 + number;
+        Self { world, place: slot }
     }
 
     pub(crate) fn now_ns(self) -> u64 {
@@ -88,10 +88,10 @@ impl<'a> Terminal<'a> {
     async fn find<T>(
         self,
         end_ns: u64,
-        mut look: impl FnMut(&mut World) -> Option<T>,
+        mut probe: impl FnMut(&mut World) -> Option<T>,
     ) -> Option<T> {
         poll_fn(|_| {
-            let found = look(&mut self.world.borrow_mut());
+            let found = probe(&mut self.world.borrow_mut());
             match found.is_some() || self.now_ns() >= end_ns {
                 true => Poll::Ready(found),
                 false => Poll::Pending,
@@ -105,7 +105,7 @@ impl<'a> Terminal<'a> {
     }
 
     /// Waits for at most `time_ns` until the world lacks nothing.
-    pub(crate) async fn await_that(
+    pub(crate) async fn wait_for(
         self,
         time_ns: u64,
         lacks: impl Fn(&World) -> Option<String>,
@@ -124,7 +124,7 @@ impl<'a> Terminal<'a> {
     /// Asks these nodes in turn, for as long as they refuse for a cause that passes.
     pub(crate) async fn ask<R: Request>(
         self,
-        nodes: &[Place],
+        nodes: &[NetworkSlot],
         request: &R,
     ) -> Result<R::Answer, String> {
         let output = self.ask_for_bytes(nodes, request).await?;
@@ -134,30 +134,30 @@ impl<'a> Terminal<'a> {
     /// The same, for the encoded answer.
     pub(crate) async fn ask_for_bytes<R: Request>(
         self,
-        nodes: &[Place],
+        nodes: &[NetworkSlot],
         request: &R,
     ) -> Result<Vec<u8>, String> {
         let hello = Hello::of_client(HelloKind::Admin, ClusterId::ZERO);
         let mut bytes = hello.encode().to_vec();
         write_request(&mut bytes, 1, request).map_err(|error| error.to_string())?;
-        let end_ns = self.now_ns() + PATIENCE_NS;
+        let end_ns = self.now_ns() + TIMEOUT_NS;
         for node in nodes.iter().cycle() {
             let connection = self.dial(*node);
             let outcome = self.exchange(connection, &bytes, end_ns).await;
             self.hang_up(connection);
             match outcome {
                 Ok(output) => return Ok(output),
-                Err(Unanswered::Failed(why)) => return Err(format!("node {node}: {why}")),
-                Err(Unanswered::NotYet) if self.now_ns() + 2 * PAUSE_NS > end_ns => break,
-                Err(Unanswered::NotYet) => self.pause(PAUSE_NS).await,
+                Err(RequestFailure::Failed(why)) => return Err(format!("node {node}: {why}")),
+                Err(RequestFailure::NotYet) if self.now_ns() + 2 * PAUSE_NS > end_ns => break,
+                Err(RequestFailure::NotYet) => self.pause(PAUSE_NS).await,
             }
         }
         Err(format!("none of the nodes {nodes:?} is ready"))
     }
 
-    fn dial(self, node: Place) -> ConnectionNumber {
+    fn dial(self, node: NetworkSlot) -> ConnectionNumber {
         let mut world = self.world.borrow_mut();
-        let connection = world.network.open(Order::Stream, self.place, node);
+        let connection = world.network.open(Transport::Stream, self.place, node);
         world.connect(connection, node);
         connection
     }
@@ -165,7 +165,7 @@ impl<'a> Terminal<'a> {
     fn hang_up(self, connection: ConnectionNumber) {
         let world = &mut *self.world.borrow_mut();
         let network = &mut world.network;
-        network.close(world.now_ns, connection, self.place, Keep::AllBytes);
+        network.close(world.now_ns, connection, self.place, CloseMode::AllBytes);
         world.at_terminals.retain(|it| it.0 != connection);
     }
 
@@ -174,7 +174,7 @@ impl<'a> Terminal<'a> {
         connection: ConnectionNumber,
         request: &[u8],
         end_ns: u64,
-    ) -> Result<Vec<u8>, Unanswered> {
+    ) -> Result<Vec<u8>, RequestFailure> {
         let next = |world: &mut World| {
             let at = world.at_terminals.iter().position(|it| it.0 == connection);
             Some(world.at_terminals.remove(at?).1)
@@ -182,9 +182,11 @@ impl<'a> Terminal<'a> {
         let (mut splitter, mut hello_left) = (Splitter::default(), HELLO_BYTES);
         loop {
             let bytes = match self.find(end_ns, next).await {
-                None | Some(Parcel::End) => return Err(Unanswered::Failed("no answer".to_owned())),
-                Some(Parcel::Bytes(bytes)) => bytes,
-                Some(Parcel::Connected) => {
+                None | Some(Packet::End) => {
+                    return Err(RequestFailure::Failed("no answer".to_owned()));
+                }
+                Some(Packet::Bytes(bytes)) => bytes,
+                Some(Packet::Connected) => {
                     let world = &mut *self.world.borrow_mut();
                     let network = &mut world.network;
                     network.send(world.now_ns, connection, self.place, request);
@@ -196,8 +198,8 @@ impl<'a> Terminal<'a> {
             if let Some(frame) = splitter.split(rest).flatten().next() {
                 return match response(frame.body).map(|it| it.answer) {
                     Ok(Answer::Done(output)) => Ok(output.to_vec()),
-                    Ok(Answer::Refused(why)) if why.is_transient() => Err(Unanswered::NotYet),
-                    other => Err(Unanswered::Failed(format!("{other:?}"))),
+                    Ok(Answer::Refused(why)) if why.is_transient() => Err(RequestFailure::NotYet),
+                    other => Err(RequestFailure::Failed(format!("{other:?}"))),
                 };
             }
         }

@@ -10,10 +10,10 @@
 //!
 //! The world is calm meanwhile: two copies that no node sees together may split a group.
 
-use crate::disk::fault::{Fate, FaultPlan, Loss};
+use crate::disk::fault::{CrashLoss, CrashOutcome, FaultPlan};
 use crate::disk::options::DiskOptions;
-use crate::faults::schedule::Schedule;
-use crate::network::{ConnectionNumber, Keep, Order, Parcel, Place};
+use crate::faults::schedule::FaultSchedule;
+use crate::network::{CloseMode, ConnectionNumber, NetworkSlot, Packet, Transport};
 use crate::node::node::Node;
 use crate::world::turns::registry;
 use crate::world::world::World;
@@ -36,10 +36,10 @@ const BESIDE_NS: u64 = 1_000 * MS;
 const INSTEAD_NS: u64 = 3_000 * MS;
 
 /// How long the members may take to tell the node what the copy has promised.
-const REMINDED_NS: u64 = 2_000 * MS;
+const FENCE_TIMEOUT_NS: u64 = 2_000 * MS;
 
 /// The copy's place in the network lies so far behind that of the operator.
-const PLACES_BEHIND_OPERATOR: Place = 64;
+const SLOTS_AFTER_OPERATOR: NetworkSlot = 64;
 
 /// The process on the copy. No checker looks into it.
 struct Twin {
@@ -51,8 +51,8 @@ struct Twin {
 impl World {
     /// Plays the schedule above. Returns the number of the node's replicas that were fenced.
     pub(crate) fn run_twin(&mut self, faulty_ns: u64) -> Result<u64, String> {
-        let place = self.draw_place();
-        let faults = std::mem::replace(&mut self.schedule, Schedule::none());
+        let slot = self.draw_node();
+        let faults = std::mem::replace(&mut self.schedule, FaultSchedule::none());
         self.heal();
         let has_links = |world: &Self| {
             let is_linked =
@@ -62,28 +62,31 @@ impl World {
                 .iter()
                 .all(|it| is_linked(it) && it.shards().all(Shard::can_repair))
         };
-        let is_calm = self.run_until(|it| it.are_all_well() && has_links(it))?;
+        let is_calm = self.run_until(|it| it.are_all_healthy() && has_links(it))?;
         // Datagrams could lose the one reminder, and all beats of an election timeout.
-        if !is_calm || self.peer_order != Order::Stream || !self.have_all_three_voters() {
+        if !is_calm || self.peer_transport != Transport::Stream || !self.have_all_three_voters() {
             return Ok(0);
         }
-        let mut twin = Twin::of(self, place);
-        if twin.node.continued_life.is_none() {
+        let mut twin = Twin::of(self, slot);
+        if twin.node.continued_boot_id.is_none() {
             twin.run_for(self, BESIDE_NS)?;
         }
         if !twin.node.sockets.peers().is_empty() {
-            return Err(format!("a copy of node {place} is let in beside it"));
+            return Err(format!("a copy of node {slot} is let in beside it"));
         }
-        self.nodes[place].paused_until_ns = self.now_ns + INSTEAD_NS + 50 * MS;
+        self.nodes[slot].paused_until_ns = self.now_ns + INSTEAD_NS + 50 * MS;
         twin.run_for(self, INSTEAD_NS)?;
-        let promised = twin.promised_beyond(self, place);
-        twin.node
-            .crash(self.now_ns, &Loss::All(Fate::Lost), &mut self.network);
-        twin.node.disk.end();
-        self.drop_unread_bytes(place);
-        self.nodes[place].is_put_back = true;
-        let fenced = self.demand_fences(place, promised)?;
-        if self.run_until(Self::are_all_well)? {
+        let promised = twin.promised_beyond(self, slot);
+        twin.node.crash(
+            self.now_ns,
+            &CrashLoss::All(CrashOutcome::Lost),
+            &mut self.network,
+        );
+        twin.node.disk.drop_tasks();
+        self.drop_unread_bytes(slot);
+        self.nodes[slot].is_rolled_back = true;
+        let fenced = self.require_fences(slot, promised)?;
+        if self.run_until(Self::are_all_healthy)? {
             self.schedule = faults;
         }
         self.run_for(faulty_ns)?;
@@ -92,46 +95,46 @@ impl World {
 
     /// Resets the connections that have ended during a pause. Their last bytes could give the node what the copy has
     /// promised, and then it would rightly keep its standing.
-    fn drop_unread_bytes(&mut self, place: Place) {
-        let held = &mut self.held[place];
+    fn drop_unread_bytes(&mut self, slot: NetworkSlot) {
+        let held = &mut self.held[slot];
         let ends = held
             .iter()
-            .filter(|(_, parcel)| matches!(parcel, Parcel::End));
+            .filter(|(_, parcel)| matches!(parcel, Packet::End));
         let ended: BTreeSet<ConnectionNumber> = ends.map(|(connection, _)| *connection).collect();
         held.retain(|(connection, parcel)| {
-            !(matches!(parcel, Parcel::Bytes(_)) && ended.contains(connection))
+            !(matches!(parcel, Packet::Bytes(_)) && ended.contains(connection))
         });
     }
 
     /// Demands that these replicas of a node lose their standing.
-    fn demand_fences(
+    fn require_fences(
         &mut self,
-        place: Place,
+        slot: NetworkSlot,
         mut groups: BTreeSet<GroupId>,
     ) -> Result<u64, String> {
-        let (count, end_ns) = (groups.len() as u64, self.now_ns + REMINDED_NS);
+        let (count, end_ns) = (groups.len() as u64, self.now_ns + FENCE_TIMEOUT_NS);
         while let Some(group) = groups.first().copied() {
             if self.now_ns >= end_ns {
                 return Err(format!(
-                    "node {place} is not told what its copy has promised in group {group}"
+                    "node {slot} is not told what its copy has promised in group {group}"
                 ));
             }
             self.step(end_ns)?;
-            let is_whole = |it| {
-                self.replica(place, it)
+            let is_intact = |it| {
+                self.replica(slot, it)
                     .is_some_and(|it| it.replica.standing() == Standing::Intact)
             };
-            groups.retain(|it| is_whole(*it));
+            groups.retain(|it| is_intact(*it));
         }
         Ok(count)
     }
 }
 
 impl Twin {
-    fn of(world: &mut World, place: Place) -> Self {
+    fn of(world: &mut World, slot: NetworkSlot) -> Self {
         let (original, own) = (
-            &world.nodes[place],
-            world.operator.place() + PLACES_BEHIND_OPERATOR,
+            &world.nodes[slot],
+            world.operator.slot() + SLOTS_AFTER_OPERATOR,
         );
         let mut node = Node::format(
             own,
@@ -139,15 +142,18 @@ impl Twin {
             original.shard_count,
             DiskOptions::default(),
         );
-        node.disk.end();
-        node.disk = original.disk.fork().crash(&Loss::All(Fate::Lost));
+        node.disk.drop_tasks();
+        node.disk = original
+            .disk
+            .fork()
+            .crash(&CrashLoss::All(CrashOutcome::Lost));
         node.disk.set_plan(FaultPlan::none());
         (node.incarnation, node.log_options) = (original.incarnation, original.log_options);
-        node.continued_life = place.is_multiple_of(2).then(|| original.process_life());
+        node.continued_boot_id = slot.is_multiple_of(2).then(|| original.current_boot_id());
         node.start(world.now_ns);
         world
             .trace
-            .note(world.now_ns, &format!("a copy of node {place} starts"));
+            .note(world.now_ns, &format!("a copy of node {slot} starts"));
         Self {
             node,
             connections: BTreeSet::new(),
@@ -156,18 +162,18 @@ impl Twin {
     }
 
     /// The groups whose leaders have counted the copy for committed entries that the paused node lacks.
-    fn promised_beyond(&self, world: &World, place: Place) -> BTreeSet<GroupId> {
-        let whole = self
+    fn promised_beyond(&self, world: &World, slot: NetworkSlot) -> BTreeSet<GroupId> {
+        let intact = self
             .node
             .replicas()
             .filter(|it| it.replica.standing() == Standing::Intact);
-        let whole: BTreeMap<_, _> = whole.map(|it| (it.group, it.replica.number())).collect();
-        let others = world.nodes.iter().filter(|it| it.place != place);
+        let intact: BTreeMap<_, _> = intact.map(|it| (it.group, it.replica.number())).collect();
+        let others = world.nodes.iter().filter(|it| it.place != slot);
         let counted = others.flat_map(Node::replicas).filter(|leader| {
-            let own = world.replica(place, leader.group);
+            let own = world.replica(slot, leader.group);
             let last = own.map_or(Index::new(u64::MAX), |it| it.replica.last_index());
             let mut members = leader.replica.progress();
-            let copy = members.find(|it| whole.get(&leader.group) == Some(&it.number));
+            let copy = members.find(|it| intact.get(&leader.group) == Some(&it.number));
             copy.is_some_and(|it| {
                 leader.replica.configuration().is_voter(it.number)
                     && it.match_index.min(leader.replica.commit_index()) > last
@@ -207,18 +213,18 @@ impl Twin {
             .collect();
         for (connection, parcel) in arrived {
             let (inputs, closed) = match parcel {
-                Parcel::Connected => continue,
-                Parcel::Bytes(bytes) => {
-                    let reaction = node.on_bytes(connection, &bytes, &node.own(), true);
+                Packet::Connected => continue,
+                Packet::Bytes(bytes) => {
+                    let reaction = node.on_bytes(connection, &bytes, &node.identity(), true);
                     (reaction.inputs, reaction.close)
                 }
-                Parcel::End => (node.sockets.on_end(connection), vec![connection]),
+                Packet::End => (node.sockets.on_end(connection), vec![connection]),
             };
             node.inputs.extend(inputs);
             for connection in closed {
                 world
                     .network
-                    .close(world.now_ns, connection, node.place, Keep::AllBytes);
+                    .close(world.now_ns, connection, node.place, CloseMode::AllBytes);
             }
         }
     }
@@ -229,7 +235,7 @@ impl Twin {
             return;
         }
         self.next_dial_ns = world.now_ns + REDIAL_NS;
-        let (own, from) = (self.node.own(), self.node.place);
+        let (own, from) = (self.node.identity(), self.node.place);
         for (shard, wanted) in self.node.shards_by_number().zip(self.node.wanted()) {
             for wanted in wanted.iter() {
                 let sockets = &mut self.node.sockets;
@@ -242,13 +248,13 @@ impl Twin {
                 let Some(to) = to.filter(|_| !is_linked) else {
                     continue;
                 };
-                let connection = world.network.open(Order::Stream, from, to);
+                let connection = world.network.open(Transport::Stream, from, to);
                 let hello = sockets.dial(connection, (shard, wanted), &own);
                 self.connections.insert(connection);
                 world.connect(connection, to);
                 world
                     .network
-                    .post(world.now_ns, connection, from, Parcel::Bytes(hello));
+                    .send_in_order(world.now_ns, connection, from, Packet::Bytes(hello));
             }
         }
     }

@@ -1,10 +1,10 @@
 //! An operator polls a node while its versions are raised, as `margay upgrade finalize` does.
 
 use crate::plan::options::RunOptions;
-use crate::plan::rulebook::Rulebook;
-use crate::run::making::make_world;
-use crate::run::terminal::{Terminal, play};
-use crate::trace::{Echo, Trace};
+use crate::plan::rules_plan::RulesPlan;
+use crate::run::setup::make_world;
+use crate::run::terminal::{Terminal, run_script};
+use crate::trace::{Trace, Verbosity};
 use margay_types::Rules;
 use margay_wire::admin::UpgradeRequest;
 use std::cell::RefCell;
@@ -24,15 +24,15 @@ pub fn behind_when_done(seed: u64) -> Result<Option<usize>, String> {
         has_faults: false,
         ..RunOptions::of_seed(seed, 1_000)
     };
-    if Rulebook::draw(&options) != Rulebook::Fixed(Rules::FIRST) {
+    if RulesPlan::draw(&options) != RulesPlan::Fixed(Rules::FIRST) {
         return Ok(None);
     }
-    let mut world = make_world(&options, Trace::new(Echo::Quiet));
+    let mut world = make_world(&options, Trace::new(Verbosity::Quiet));
     while world.offered.is_empty() {
         world.step(u64::MAX)?;
     }
-    world.rulebook = Rulebook::Raised(world.now_ns);
-    world.rulebook.plan(&mut world.operator);
+    world.rules_plan = RulesPlan::Raised(world.now_ns);
+    world.rules_plan.plan(&mut world.operator);
 
     let world = RefCell::new(world);
     let terminal = Terminal::new(&world, 0);
@@ -51,5 +51,5 @@ pub fn behind_when_done(seed: u64) -> Result<Option<usize>, String> {
         }
         Err("the raise does not end".to_owned())
     };
-    play(&world, polling, |world| world.step(u64::MAX))
+    run_script(&world, polling, |world| world.step(u64::MAX))
 }

@@ -1,17 +1,19 @@
 //! A simulated client. It runs the protocol of real clients, on virtual connections and in virtual time. The
 //! application above the protocol remembers what it asked, and checks every answer.
 
-use crate::network::{ConnectionNumber, Keep, Network, Order, Parcel, Place, between};
+use crate::network::{
+    CloseMode, ConnectionNumber, Network, NetworkSlot, Packet, Transport, between,
+};
 use crate::trace::Trace;
-use crate::users::dialing::{age_hello, forget_shard, node_at, protocol_of};
-use crate::users::ears::Heard;
-use crate::users::habits::{Clock, draw_strategy};
-use crate::users::history::{Asked, DoneCommand, History};
-use crate::users::news::News;
-use crate::users::questions::{Questions, give_token};
-use crate::users::standing;
+use crate::users::client_event::ClientEvent;
+use crate::users::client_variation::{DriftingClock, draw_strategy};
+use crate::users::deliveries::Delivery;
+use crate::users::dialing::{clear_hello_shard, downgrade_hello, node_at, protocol_of};
+use crate::users::history::{ClientCommand, DoneCommand, History};
+use crate::users::query_tracker::{QueryTracker, give_token};
+use crate::users::session_status;
 use crate::users::workload::{
-    MachineKind, OwnSession, Submitted, WorkloadOptions, draw_command, unknown_command,
+    ClientSession, MachineKind, PendingCommand, WorkloadOptions, draw_command, unknown_command,
 };
 use margay_client::connection::ConnectionId;
 use margay_client::{Options, Protocol, ReadFrom, SessionKey, Strategy};
@@ -19,7 +21,7 @@ use margay_types::{ClientId, GroupId, Index, Random, SequenceNumber, SessionId};
 use std::collections::BTreeMap;
 
 /// A group that clients may use, and its machine.
-pub type Offered = (GroupId, MachineKind);
+pub type OfferedGroup = (GroupId, MachineKind);
 
 /// Most queries that a client asks at once.
 const QUERIES_AT_ONCE_MAX: u64 = 3;
@@ -29,22 +31,22 @@ pub struct Client {
     /// Whether its hellos name a shard. Simpler clients name none, so the node has to pass their frames on.
     names_shards: bool,
     /// Its place in the network.
-    pub place: Place,
+    pub place: NetworkSlot,
     protocol: Protocol,
     /// The protocol knows no other time.
-    clock: Clock,
+    clock: DriftingClock,
     node_count: usize,
     /// The nodes that seem to be of an older version, as during an upgrade.
-    older: Vec<Place>,
+    older: Vec<NetworkSlot>,
     /// The connections to them whose hello is not whole yet.
-    heads: BTreeMap<ConnectionNumber, Vec<u8>>,
+    partial_hellos: BTreeMap<ConnectionNumber, Vec<u8>>,
     options: WorkloadOptions,
     random: Random,
     trace: Trace,
     sockets: BTreeMap<ConnectionNumber, ConnectionId>,
     numbers: BTreeMap<ConnectionId, ConnectionNumber>,
-    sessions: Vec<OwnSession>,
-    questions: Questions,
+    sessions: Vec<ClientSession>,
+    queries: QueryTracker,
     next_action_ns: u64,
     next_number: u64,
     /// Set at the end of a run: the client starts nothing new, and completes what is under way.
@@ -57,7 +59,7 @@ impl Client {
     /// A client that knows the cluster by these addresses.
     #[must_use]
     pub fn new(
-        place: Place,
+        slot: NetworkSlot,
         seed: u64,
         options: WorkloadOptions,
         endpoints: Vec<String>,
@@ -87,13 +89,13 @@ impl Client {
         let protocol = protocol_of(settings, endpoints, ClientId::new(id), random.next_number());
         Self {
             names_shards,
-            place,
+            place: slot,
             protocol,
-            clock: Clock::draw(&mut random),
+            clock: DriftingClock::draw(&mut random),
             node_count,
             older,
-            heads: BTreeMap::new(),
-            questions: Questions::new(Random::new(random.next_number()), options),
+            partial_hellos: BTreeMap::new(),
+            queries: QueryTracker::new(Random::new(random.next_number()), options),
             options,
             random,
             trace,
@@ -101,18 +103,22 @@ impl Client {
             numbers: BTreeMap::new(),
             sessions: Vec::new(),
             next_action_ns: 0,
-            next_number: u64::try_from(place).unwrap_or(0) << 32,
+            next_number: u64::try_from(slot).unwrap_or(0) << 32,
             is_finishing: false,
             paused_until_ns: 0,
         }
     }
 
     /// Makes it a client with one plain session in each group, which submits only by [`Self::submit_last`].
-    pub(crate) fn steady(mut self, offered: &[Offered], names_shards: bool) -> Self {
+    pub(crate) fn with_steady_sessions(
+        mut self,
+        offered: &[OfferedGroup],
+        names_shards: bool,
+    ) -> Self {
         (self.is_finishing, self.names_shards, self.older) = (true, names_shards, Vec::new());
         for offered in offered {
             let key = self.protocol.open_session(offered.0);
-            let session = OwnSession::new(key, *offered, Strategy::default());
+            let session = ClientSession::new(key, *offered, Strategy::default());
             self.sessions.push(session);
         }
         self
@@ -132,25 +138,25 @@ impl Client {
     }
 
     /// Takes in what arrived on a connection.
-    pub fn on_arrival(&mut self, now_ns: u64, number: ConnectionNumber, parcel: &Parcel) {
+    pub fn on_arrival(&mut self, now_ns: u64, number: ConnectionNumber, parcel: &Packet) {
         let Some(connection) = self.sockets.get(&number).copied() else {
             return;
         };
         let now_ns = self.clock.at(now_ns);
         match parcel {
-            Parcel::Connected => self.protocol.on_connected(connection, now_ns),
-            Parcel::Bytes(bytes) => {
+            Packet::Connected => self.protocol.on_connected(connection, now_ns),
+            Packet::Bytes(bytes) => {
                 let aged = self
-                    .heads
+                    .partial_hellos
                     .get_mut(&number)
-                    .map(|head| age_hello(head, bytes));
+                    .map(|head| downgrade_hello(head, bytes));
                 if aged.as_ref().is_some_and(|it| !it.is_empty()) {
-                    self.heads.remove(&number);
+                    self.partial_hellos.remove(&number);
                 }
                 self.protocol
                     .on_received(connection, aged.as_ref().unwrap_or(bytes), now_ns);
             }
-            Parcel::End => {
+            Packet::End => {
                 self.sockets.remove(&number);
                 self.numbers.remove(&connection);
                 self.protocol
@@ -168,8 +174,8 @@ impl Client {
         now_ns: u64,
         network: &mut Network,
         history: &mut History,
-        offered: &[Offered],
-    ) -> Result<Vec<(ConnectionNumber, Place)>, String> {
+        offered: &[OfferedGroup],
+    ) -> Result<Vec<(ConnectionNumber, NetworkSlot)>, String> {
         if now_ns < self.paused_until_ns {
             return Ok(Vec::new());
         }
@@ -188,24 +194,28 @@ impl Client {
             .filter_map(|it| self.protocol.attach_elsewhere(it.key))
         {
             history
-                .ears(attach.group)
+                .deliveries(attach.group)
                 .arrived
                 .insert(attach.session, attach.events_received);
         }
         while let Some(completion) = self.protocol.next_completion() {
-            let news = News::of(completion);
-            self.on_news(now_ns, news, history)?;
+            let client_event = ClientEvent::of(completion);
+            self.on_event(now_ns, client_event, history)?;
         }
         let (protocol, sessions) = (&mut self.protocol, &mut self.sessions);
-        standing::follow(protocol, sessions, now_ns, self.clock, history)?;
+        session_status::sync_session_status(protocol, sessions, now_ns, self.clock, history)?;
         Ok(self.exchange(now_ns, network))
     }
 
-    fn exchange(&mut self, now_ns: u64, network: &mut Network) -> Vec<(ConnectionNumber, Place)> {
+    fn exchange(
+        &mut self,
+        now_ns: u64,
+        network: &mut Network,
+    ) -> Vec<(ConnectionNumber, NetworkSlot)> {
         while let Some(connection) = self.protocol.next_hangup() {
             if let Some(number) = self.numbers.remove(&connection) {
                 self.sockets.remove(&number);
-                network.close(now_ns, number, self.place, Keep::SomeBytes);
+                network.close(now_ns, number, self.place, CloseMode::SomeBytes);
             }
         }
         let mut dialed = Vec::new();
@@ -213,18 +223,18 @@ impl Client {
             let Some(node) = node_at(&dial.address) else {
                 continue;
             };
-            let number = network.open(Order::Stream, self.place, node);
+            let number = network.open(Transport::Stream, self.place, node);
             self.sockets.insert(number, dial.connection);
             self.numbers.insert(dial.connection, number);
             if self.older.contains(&node) {
-                self.heads.insert(number, Vec::new());
+                self.partial_hellos.insert(number, Vec::new());
             }
             dialed.push((number, node));
         }
         while let Some(connection) = self.protocol.next_unsent() {
             let mut bytes = self.protocol.unsent(connection).to_vec();
             if !self.names_shards {
-                forget_shard(&mut bytes);
+                clear_hello_shard(&mut bytes);
             }
             if let Some(number) = self.numbers.get(&connection) {
                 network.send(now_ns, *number, self.place, &bytes);
@@ -234,7 +244,7 @@ impl Client {
         dialed
     }
 
-    fn act(&mut self, now_ns: u64, history: &mut History, offered: &[Offered]) {
+    fn act(&mut self, now_ns: u64, history: &mut History, offered: &[OfferedGroup]) {
         if offered.is_empty() {
             return;
         }
@@ -247,10 +257,10 @@ impl Client {
         if self.sessions.len() < self.options.sessions_per_client + keepers().count() {
             let choice = self.random.below(offered.len() as u64);
             // Events matter where sessions meet.
-            let herald = offered
+            let publisher = offered
                 .iter()
-                .find(|it| it.1 == MachineKind::Herald && self.random.chance(1, 2));
-            self.open_one(*herald.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]));
+                .find(|it| it.1 == MachineKind::Publisher && self.random.chance(1, 2));
+            self.open_one(*publisher.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]));
             return;
         }
         let choice = self.random.below(self.sessions.len() as u64);
@@ -285,16 +295,16 @@ impl Client {
             self.next_number,
         );
         let unknown = unknown_command(self.next_number).filter(|_| !self.is_finishing);
-        let (operation, asked) = unknown.unwrap_or(drawn);
-        let bytes = match &asked {
-            Asked::Append(bytes) | Asked::Map(_, bytes) => bytes,
+        let (operation, command) = unknown.unwrap_or(drawn);
+        let bytes = match &command {
+            ClientCommand::Append(bytes) | ClientCommand::Map(_, bytes) => bytes,
         };
         let deadline_ns = match self.random.below(4) {
             0 => self.clock.at(now_ns) + self.random.below(500_000_000),
             _ => u64::MAX,
         };
         let encode = |out: &mut Vec<u8>| out.extend_from_slice(bytes);
-        let is_linearizable = session.machine == MachineKind::Herald && self.random.chance(1, 4);
+        let is_linearizable = session.machine == MachineKind::Publisher && self.random.chance(1, 4);
         let submit = match is_linearizable {
             true => Protocol::submit_linearizable,
             false => Protocol::submit,
@@ -306,9 +316,9 @@ impl Client {
             deadline_ns,
             encode,
         ) {
-            session.submitted.push_back(Submitted {
+            session.submitted.push_back(PendingCommand {
                 sequence,
-                asked: asked.clone(),
+                command: command.clone(),
                 floor: history.floor(session.group),
                 at_ns: now_ns,
                 is_linearizable,
@@ -321,19 +331,20 @@ impl Client {
         for _ in 0..=self.random.below(QUERIES_AT_ONCE_MAX) {
             let strategy = draw_strategy(&mut self.random, self.node_count);
             if self.random.chance(1, 4) {
-                self.questions
+                self.queries
                     .take_token(protocol, session.group, strategy.read_at, history);
             }
-            self.questions
+            self.queries
                 .ask(protocol, session, strategy, now_ns, history);
         }
     }
 
     /// Opens one more session. In a healed world, [`Self::submit_last`] submits its commands.
-    pub fn open_one(&mut self, offered: Offered) {
+    pub fn open_one(&mut self, offered: OfferedGroup) {
         let strategy = draw_strategy(&mut self.random, self.node_count);
         let key = self.protocol.open_session_as(offered.0, strategy);
-        self.sessions.push(OwnSession::new(key, offered, strategy));
+        self.sessions
+            .push(ClientSession::new(key, offered, strategy));
     }
 
     /// Submits a command in each of the `count` sessions that were opened last.
@@ -343,20 +354,25 @@ impl Client {
         }
     }
 
-    fn on_news(&mut self, now_ns: u64, news: News, history: &mut History) -> Result<(), String> {
-        match news {
-            News::Opened(key, id) => {
+    fn on_event(
+        &mut self,
+        now_ns: u64,
+        client_event: ClientEvent,
+        history: &mut History,
+    ) -> Result<(), String> {
+        match client_event {
+            ClientEvent::Opened(key, id) => {
                 if let Some(session) = self.session_mut(key) {
                     session.id = Some(id);
                     let (group, strategy) = (session.group, session.strategy);
-                    let (place, at, renewal) = (self.place, strategy.read_at, strategy.renewal);
+                    let (slot, at, renewal) = (self.place, strategy.read_at, strategy.renewal);
                     let text =
-                        format!("client {place} opened session {group}.{id}: {at:?}, {renewal:?}");
+                        format!("client {slot} opened session {group}.{id}: {at:?}, {renewal:?}");
                     self.trace.note(now_ns, &text);
                 }
                 Ok(())
             }
-            News::Gone(key, why, is_lost) => {
+            ClientEvent::Gone(key, why, is_lost) => {
                 history.lost_count += u64::from(is_lost);
                 let gone = self.sessions.iter().position(|session| session.key == key);
                 if let Some(at) = gone {
@@ -366,10 +382,10 @@ impl Client {
                 }
                 Ok(())
             }
-            News::Command(key, sequence, index, outcome) => {
+            ClientEvent::Command(key, sequence, index, outcome) => {
                 self.on_command(now_ns, key, sequence, index, outcome, history)
             }
-            News::Query(key, index, outcome) => self.questions.on_answer(
+            ClientEvent::Query(key, index, outcome) => self.queries.on_answer(
                 key,
                 index,
                 outcome,
@@ -377,26 +393,26 @@ impl Client {
                 &mut self.sessions,
                 history,
             ),
-            News::NoOutput(key, sequence, why) => self
+            ClientEvent::NoOutput(key, sequence, why) => self
                 .session_mut(key)
                 .ok_or(&why)?
                 .on_no_output(sequence, why),
-            News::Event(key, event) => {
+            ClientEvent::Event(key, event) => {
                 history.event_count += 1;
                 let session = self.session_mut(key).ok_or("an event of no session")?;
                 history.readings.follower_events += u64::from(session.reads_at.is_some());
-                if let Heard::Event(_, index, _) = event {
+                if let Delivery::Event(_, index, _) = event {
                     session.seen = session.seen.max(index);
                 }
-                session.hear(history, event);
+                session.note_delivery(history, event);
                 Ok(())
             }
-            News::TimedOut(key) => {
-                self.questions.on_timed_out(key);
+            ClientEvent::TimedOut(key) => {
+                self.queries.on_timed_out(key);
                 Ok(())
             }
-            News::Broken(what) => Err(format!("client {}: {what}", self.place)),
-            News::Other => Ok(()),
+            ClientEvent::Broken(what) => Err(format!("client {}: {what}", self.place)),
+            ClientEvent::Other => Ok(()),
         }
     }
 
@@ -409,7 +425,7 @@ impl Client {
         outcome: Result<Vec<u8>, String>,
         history: &mut History,
     ) -> Result<(), String> {
-        let (place, trace) = (self.place, self.trace.clone());
+        let (slot, trace) = (self.place, self.trace.clone());
         let is_unreceived = self.protocol.take_unreceived(key, sequence);
         let Some(session) = self.sessions.iter_mut().find(|it| it.key == key) else {
             return Err(format!("command {sequence} of no session completes"));
@@ -419,7 +435,7 @@ impl Client {
             Ok(output) => output,
             Err(why) => {
                 let text = format!(
-                    "client {place} command {sequence} of {:?}: {why}",
+                    "client {slot} command {sequence} of {:?}: {why}",
                     session.id
                 );
                 trace.note(now_ns, &text);
@@ -427,9 +443,9 @@ impl Client {
             }
         };
         session.on_done(&submitted, index, &output)?;
-        session.hear(history, Heard::Answer(index));
+        session.note_delivery(history, Delivery::Answer(index));
         if submitted.is_linearizable && !is_unreceived {
-            history.ears(session.group).note_receipt(index);
+            history.deliveries(session.group).note_receipt(index);
         }
         if session.submitted.is_empty() {
             give_token(&self.protocol, session.group, session.seen, history)?;
@@ -437,7 +453,7 @@ impl Client {
         let done = DoneCommand {
             session: session.id.unwrap_or(SessionId::new(0)),
             sequence,
-            asked: submitted.asked,
+            command: submitted.command,
             output,
         };
         history.on_command(session.group, (index, submitted.floor), done)
@@ -449,18 +465,18 @@ impl Client {
     }
 
     /// Its sessions, open or not.
-    pub(crate) fn sessions(&self) -> &[OwnSession] {
+    pub(crate) fn sessions(&self) -> &[ClientSession] {
         &self.sessions
     }
 
     /// Its sessions that get events.
-    pub(crate) fn listeners(&self) -> impl Iterator<Item = &OwnSession> {
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = &ClientSession> {
         self.sessions
             .iter()
-            .filter(|it| it.machine == MachineKind::Herald)
+            .filter(|it| it.machine == MachineKind::Publisher)
     }
 
-    fn session_mut(&mut self, key: SessionKey) -> Option<&mut OwnSession> {
+    fn session_mut(&mut self, key: SessionKey) -> Option<&mut ClientSession> {
         self.sessions.iter_mut().find(|session| session.key == key)
     }
 
@@ -492,8 +508,8 @@ impl Client {
                 ));
             }
         }
-        for (_, asked) in self.questions.unanswered().filter(|it| !is_given_up(it.0)) {
-            left.push(format!("client {}: {asked}", self.place));
+        for (_, query) in self.queries.unanswered().filter(|it| !is_given_up(it.0)) {
+            left.push(format!("client {}: {query}", self.place));
         }
         left
     }

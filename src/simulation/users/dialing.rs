@@ -1,19 +1,19 @@
 //! How a simulated client finds a node, and what the two say first.
 
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use margay_client::{Options, Protocol};
 use margay_types::ClientId;
 use margay_types::{Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello};
 
 /// The place of the node with this address, or with an earlier one; `None` if it is not the address of a node.
-pub(crate) fn node_at(address: &str) -> Option<Place> {
-    let (place, _) = address.strip_prefix("node-")?.split_once(':')?;
-    place.parse().ok()
+pub(crate) fn node_at(address: &str) -> Option<NetworkSlot> {
+    let (slot, _) = address.strip_prefix("node-")?.split_once(':')?;
+    slot.parse().ok()
 }
 
 /// Changes the hello at the start of a client's bytes so that it names no shard.
-pub(crate) fn forget_shard(bytes: &mut [u8]) {
+pub(crate) fn clear_hello_shard(bytes: &mut [u8]) {
     let hello = bytes.first_chunk::<HELLO_BYTES>();
     if let Some(Ok(hello)) = hello.map(Hello::decode) {
         let any = Hello {
@@ -26,7 +26,7 @@ pub(crate) fn forget_shard(bytes: &mut [u8]) {
 
 /// Changes the hello at the start of a node's bytes, so that the client takes it for one that has no renewals and no
 /// readers. `head` keeps the first bytes until the hello is whole. Returns what the client gets now.
-pub(crate) fn age_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn downgrade_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     head.extend_from_slice(bytes);
     let Some(hello) = head.first_chunk_mut::<HELLO_BYTES>() else {
         return Vec::new();

@@ -4,14 +4,14 @@
 //! order of the indexes must be possible in real time, which is checked here at once. The outputs must be those of
 //! that order, which `checkers::replay` checks at the end.
 
-use crate::users::ears::Ears;
+use crate::users::deliveries::Deliveries;
 use margay_types::{GroupId, Index, SequenceNumber, SessionId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The command that a client submitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum ClientCommand {
     /// For `bench`: the bytes to count.
     Append(Vec<u8>),
     /// For `map`: one of its commands, by operation and encoded bytes.
@@ -20,7 +20,7 @@ pub enum Asked {
 
 /// The query that a client asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum ClientQuery {
     /// For `bench`: the total over all sessions.
     Total,
     /// For `bench`: the tally of the session that asks.
@@ -37,7 +37,7 @@ pub struct DoneCommand {
     /// Its number within the session, from 1.
     pub sequence: SequenceNumber,
     /// The command as it was submitted.
-    pub asked: Asked,
+    pub command: ClientCommand,
     /// The output in the answer.
     pub output: Vec<u8>,
 }
@@ -50,7 +50,7 @@ pub struct AnsweredQuery {
     /// The session that asked; `None` if the query named none.
     pub session: Option<SessionId>,
     /// The query as it was asked.
-    pub question: Question,
+    pub query: ClientQuery,
     /// The output in the answer.
     pub output: Vec<u8>,
 }
@@ -68,12 +68,12 @@ pub struct GroupHistory {
     /// The queries that were answered, in the order of their answers.
     pub queries: Vec<AnsweredQuery>,
     /// The events that clients got.
-    pub ears: Ears,
+    pub deliveries: Deliveries,
 }
 
 /// How often clients did what needs a strategy or a token.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Readings {
+pub struct ReadCounters {
     /// Queries of sessions that read at a follower when they asked, and when the answer came.
     pub follower_reads: u64,
     /// Those of them with the level `Linearizable`.
@@ -97,7 +97,7 @@ pub struct History {
     /// The newest position in each group that a client has left for the others.
     pub(crate) tokens: BTreeMap<GroupId, (u32, Index)>,
     /// Counts for the report.
-    pub readings: Readings,
+    pub readings: ReadCounters,
     /// The answers of each group.
     pub groups: BTreeMap<GroupId, GroupHistory>,
     /// Answers may be undone by a recovery, so one that contradicts another is no mistake.
@@ -114,8 +114,8 @@ pub struct History {
 
 impl History {
     /// The events that the clients of a group got.
-    pub(crate) fn ears(&mut self, group: GroupId) -> &mut Ears {
-        &mut self.groups.entry(group).or_default().ears
+    pub(crate) fn deliveries(&mut self, group: GroupId) -> &mut Deliveries {
+        &mut self.groups.entry(group).or_default().deliveries
     }
 
     /// Sets the virtual time of what is noted next, and how far the clocks of the nodes have jumped by then.
@@ -175,7 +175,7 @@ impl History {
     ///
     /// # Errors
     /// It has missed a command that its session issued earlier.
-    pub(crate) fn demand_seen(
+    pub(crate) fn require_seen(
         &self,
         group: GroupId,
         session: SessionId,
@@ -203,13 +203,13 @@ impl History {
 }
 
 /// Extends the course of a value that never falls.
-fn raise<T: Copy + Default + Ord>(course: &mut Vec<(u64, T)>, now_ns: u64, value: T) {
-    if value > course.last().map_or_else(T::default, |it| it.1) {
-        course.push((now_ns, value));
+fn raise<T: Copy + Default + Ord>(series: &mut Vec<(u64, T)>, now_ns: u64, value: T) {
+    if value > series.last().map_or_else(T::default, |it| it.1) {
+        series.push((now_ns, value));
     }
 }
 
-fn value_at<T: Copy + Default>(course: &[(u64, T)], at_ns: u64) -> T {
-    let count = course.partition_point(|it| it.0 <= at_ns);
-    course[..count].last().map_or_else(T::default, |it| it.1)
+fn value_at<T: Copy + Default>(series: &[(u64, T)], at_ns: u64) -> T {
+    let count = series.partition_point(|it| it.0 <= at_ns);
+    series[..count].last().map_or_else(T::default, |it| it.1)
 }

@@ -7,18 +7,18 @@
 //! ```
 
 pub mod client;
+pub(crate) mod client_event;
+pub(crate) mod client_variation;
+pub mod deliveries;
 pub(crate) mod dialing;
-pub mod ears;
-pub mod errand;
-pub(crate) mod habits;
-pub mod herald;
 pub mod history;
+pub mod job;
 pub mod keepers;
-pub mod limiting;
-pub mod moving;
-pub(crate) mod news;
+pub mod limit_job;
+pub mod move_job;
+pub mod node_change_job;
 pub mod operator;
-pub(crate) mod questions;
-pub mod reshaping;
-pub(crate) mod standing;
+pub mod publisher;
+pub(crate) mod query_tracker;
+pub(crate) mod session_status;
 pub mod workload;

@@ -8,8 +8,8 @@
 //!                                     └─ refused, lost, late ──> again after a pause, behind errands due earlier
 //! ```
 
-use crate::network::{ConnectionNumber, Keep, Network, Order, Parcel, Place};
-use crate::users::errand::{Errand, Made, Verdict};
+use crate::network::{CloseMode, ConnectionNumber, Network, NetworkSlot, Packet, Transport};
+use crate::users::job::{CreatedKeyspace, Job, Verdict};
 use margay_types::{ClusterId, GroupId, Random};
 use margay_wire::Refusal;
 use margay_wire::client::{Answer, response};
@@ -18,7 +18,7 @@ use margay_wire::{Hello, HelloKind, Splitter};
 use std::collections::BTreeMap;
 
 /// How long the operator waits for an answer.
-const PATIENCE_NS: u64 = 1_500_000_000;
+const TIMEOUT_NS: u64 = 1_500_000_000;
 /// The most that is added to the pause before a refused order is repeated.
 const JITTER_NS: u64 = 200_000_000;
 /// After so many failures in a row it skips a node. As many errands as nodes can each meet the wrong one for ever.
@@ -26,7 +26,7 @@ const FAILURES_PER_SKIP: usize = 500;
 
 /// A connection with a request that has no answer yet.
 struct Call {
-    errand: Errand,
+    job: Job,
     connection: ConnectionNumber,
     until_ns: u64,
     hello: Vec<u8>,
@@ -35,14 +35,14 @@ struct Call {
 
 /// A simulated operator, with one request at a time.
 pub struct Operator {
-    place: Place,
+    place: NetworkSlot,
     node_count: usize,
     genesis: Vec<u8>,
     /// The errands to do, by time. Those of the same time keep the order in which they were added.
-    errands: BTreeMap<(u64, u64), Errand>,
-    errand_count: u64,
+    jobs: BTreeMap<(u64, u64), Job>,
+    job_count: u64,
     call: Option<Call>,
-    next_node: Place,
+    next_node: NetworkSlot,
     failures_in_a_row: usize,
     /// Whether nodes join and leave. Only then can the voters of group 0 have a quorum while the nodes that can take a
     /// new group have none.
@@ -52,7 +52,7 @@ pub struct Operator {
     /// How many changes of options it has seen in force.
     pub alter_count: u64,
     /// Keyspaces that were created since this list was last taken.
-    pub made: Vec<Made>,
+    pub created: Vec<CreatedKeyspace>,
     /// An answer that breaks a promise, in words.
     pub complaint: Option<String>,
 }
@@ -60,31 +60,31 @@ pub struct Operator {
 impl Operator {
     /// An operator that first forms a cluster of all nodes.
     #[must_use]
-    pub fn new(place: Place, node_count: usize, genesis: Vec<u8>) -> Self {
+    pub fn new(slot: NetworkSlot, node_count: usize, genesis: Vec<u8>) -> Self {
         let mut operator = Self {
-            place,
+            place: slot,
             node_count,
             genesis,
-            errands: BTreeMap::new(),
-            errand_count: 0,
+            jobs: BTreeMap::new(),
+            job_count: 0,
             call: None,
             next_node: 0,
             failures_in_a_row: 0,
             do_nodes_change: false,
             lack_count: 0,
             alter_count: 0,
-            made: Vec::new(),
+            created: Vec::new(),
             complaint: None,
         };
         for node in 0..node_count {
-            operator.add(0, Errand::Bootstrap(node));
+            operator.add(0, Job::Bootstrap(node));
         }
         operator
     }
 
     /// Its place in the network.
     #[must_use]
-    pub const fn place(&self) -> Place {
+    pub const fn slot(&self) -> NetworkSlot {
         self.place
     }
 
@@ -95,24 +95,24 @@ impl Operator {
 
     /// The errand whose answer it waits for.
     #[must_use]
-    pub fn asked(&self) -> Option<&Errand> {
-        self.call.as_ref().map(|call| &call.errand)
+    pub fn current_job(&self) -> Option<&Job> {
+        self.call.as_ref().map(|call| &call.job)
     }
 
     /// Adds an errand, to be done at this time or later.
-    pub fn add(&mut self, at_ns: u64, errand: Errand) {
-        self.errand_count += 1;
-        self.errands.insert((at_ns, self.errand_count), errand);
+    pub fn add(&mut self, at_ns: u64, job: Job) {
+        self.job_count += 1;
+        self.jobs.insert((at_ns, self.job_count), job);
     }
 
     /// Waits no longer for new replicas of this group, which any change of members may include.
     pub fn give_up_replacing(&mut self, group: GroupId) {
-        let is_meant = |errand: &Errand| {
-            matches!(errand, Errand::Replace(it) if it.group == group)
-                || matches!(errand, Errand::Limiting(it) if it.group == group)
-                || matches!(errand, Errand::Moving(_) | Errand::Reshaping(_))
+        let is_meant = |job: &Job| {
+            matches!(job, Job::Replace(it) if it.group == group)
+                || matches!(job, Job::ChangeLimits(it) if it.group == group)
+                || matches!(job, Job::Move(_) | Job::ChangeNodes(_))
         };
-        self.errands.retain(|_, errand| !is_meant(errand));
+        self.jobs.retain(|_, job| !is_meant(job));
     }
 
     /// Drops the errand for which it has just dialed.
@@ -123,13 +123,13 @@ impl Operator {
     /// Whether all errands are done.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.errands.is_empty() && self.call.is_none()
+        self.jobs.is_empty() && self.call.is_none()
     }
 
     /// The errands that are not done.
-    pub fn left(&self) -> Vec<&Errand> {
-        let asked = self.call.iter().map(|call| &call.errand);
-        asked.chain(self.errands.values()).collect()
+    pub fn unfinished_jobs(&self) -> Vec<&Job> {
+        let current_job = self.call.iter().map(|call| &call.job);
+        current_job.chain(self.jobs.values()).collect()
     }
 
     /// When it must act next; `None` if all errands are done.
@@ -137,54 +137,58 @@ impl Operator {
     pub fn next_event_ns(&self) -> Option<u64> {
         match &self.call {
             Some(call) => Some(call.until_ns),
-            None => self.errands.first_key_value().map(|((at_ns, _), _)| *at_ns),
+            None => self.jobs.first_key_value().map(|((at_ns, _), _)| *at_ns),
         }
     }
 
     /// Sends the next request, if one is due. Returns the connection and the node that it dialed.
-    pub fn act(&mut self, now_ns: u64, network: &mut Network) -> Option<(ConnectionNumber, Place)> {
+    pub fn act(
+        &mut self,
+        now_ns: u64,
+        network: &mut Network,
+    ) -> Option<(ConnectionNumber, NetworkSlot)> {
         if let Some(call) = &self.call {
             if now_ns < call.until_ns {
                 return None;
             }
             self.try_later(now_ns, network);
         }
-        let next = self.errands.first_entry()?;
+        let next = self.jobs.first_entry()?;
         if now_ns < next.key().0 {
             return None;
         }
-        let errand = next.remove();
-        let node = errand.place().unwrap_or(self.next_node);
-        let connection = network.open(Order::Stream, self.place, node);
+        let job = next.remove();
+        let node = job.slot().unwrap_or(self.next_node);
+        let connection = network.open(Transport::Stream, self.place, node);
         self.call = Some(Call {
-            errand,
+            job,
             connection,
-            until_ns: now_ns + PATIENCE_NS,
+            until_ns: now_ns + TIMEOUT_NS,
             hello: Vec::new(),
             splitter: Splitter::default(),
         });
         Some((connection, node))
     }
 
-    fn hang_up(&mut self, now_ns: u64, network: &mut Network) -> Option<Errand> {
+    fn hang_up(&mut self, now_ns: u64, network: &mut Network) -> Option<Job> {
         let call = self.call.take()?;
-        network.close(now_ns, call.connection, self.place, Keep::AllBytes);
+        network.close(now_ns, call.connection, self.place, CloseMode::AllBytes);
         self.next_node = (self.next_node + 1) % self.node_count;
-        Some(call.errand)
+        Some(call.job)
     }
 
     fn try_later(&mut self, now_ns: u64, network: &mut Network) {
-        if let Some(errand) = self.hang_up(now_ns, network) {
+        if let Some(job) = self.hang_up(now_ns, network) {
             self.failures_in_a_row += 1;
             if self.failures_in_a_row.is_multiple_of(FAILURES_PER_SKIP) {
                 self.next_node = (self.next_node + 1) % self.node_count;
             }
             // At an equal pace, two orders for one keyspace would undo each other before either is confirmed.
-            let jitter_ns = match matches!(errand, Errand::Moving(_)) {
-                true => Random::new(self.errand_count).below(JITTER_NS),
+            let jitter_ns = match matches!(job, Job::Move(_)) {
+                true => Random::new(self.job_count).below(JITTER_NS),
                 false => 0,
             };
-            self.add(now_ns + errand.pause_ns() + jitter_ns, errand);
+            self.add(now_ns + job.pause_ns() + jitter_ns, job);
         }
     }
 
@@ -193,7 +197,7 @@ impl Operator {
         &mut self,
         now_ns: u64,
         connection: ConnectionNumber,
-        parcel: &Parcel,
+        parcel: &Packet,
         network: &mut Network,
     ) {
         let Some(call) = &mut self.call else { return };
@@ -201,14 +205,14 @@ impl Operator {
             return;
         }
         match parcel {
-            Parcel::Connected => {
+            Packet::Connected => {
                 let hello = Hello::of_client(HelloKind::Admin, ClusterId::ZERO);
                 let mut bytes = hello.encode().to_vec();
-                let written = call.errand.write(&mut bytes, &self.genesis);
+                let written = call.job.write(&mut bytes, &self.genesis);
                 written.expect("small requests fit in a frame");
                 network.send(now_ns, connection, self.place, &bytes);
             }
-            Parcel::Bytes(bytes) => {
+            Packet::Bytes(bytes) => {
                 let missing = (HELLO_BYTES - call.hello.len()).min(bytes.len());
                 let (head, rest) = bytes.split_at(missing);
                 call.hello.extend_from_slice(head);
@@ -219,7 +223,7 @@ impl Operator {
                         Ok(Answer::Done(output)) => Some(Some(output.to_vec())),
                         // Another errand has deleted the group, so there is nothing left to replace.
                         Ok(Answer::Refused(Refusal::NotFound))
-                            if matches!(call.errand, Errand::Replace(_)) =>
+                            if matches!(call.job, Job::Replace(_)) =>
                         {
                             is_void = true;
                             None
@@ -234,26 +238,26 @@ impl Operator {
                     Some(Some(output)) => self.on_output(now_ns, &output, network),
                 }
             }
-            Parcel::End => self.try_later(now_ns, network),
+            Packet::End => self.try_later(now_ns, network),
         }
     }
 
     fn on_output(&mut self, now_ns: u64, output: &[u8], network: &mut Network) {
-        let Some(errand) = self.hang_up(now_ns, network) else {
+        let Some(job) = self.hang_up(now_ns, network) else {
             return;
         };
         self.failures_in_a_row = 0;
-        if self.do_nodes_change && errand.lacks_nodes(output) {
+        if self.do_nodes_change && job.lacks_nodes(output) {
             self.lack_count += 1;
-            return self.add(now_ns + errand.pause_ns(), errand);
+            return self.add(now_ns + job.pause_ns(), job);
         }
         self.alter_count +=
-            u64::from(matches!(&errand, Errand::Limiting(it) if it.is_met_by(output)));
-        match errand.judge(output) {
+            u64::from(matches!(&job, Job::ChangeLimits(it) if it.is_met_by(output)));
+        match job.evaluate(output) {
             Verdict::Done => {}
-            Verdict::Again => self.add(now_ns + errand.pause_ns(), errand),
+            Verdict::Retry => self.add(now_ns + job.pause_ns(), job),
             Verdict::Then(next) => self.add(now_ns + next.pause_ns(), next),
-            Verdict::Made(made) => self.made.push(made),
+            Verdict::Created(created) => self.created.push(created),
             Verdict::Wrong(what) => self.complaint = Some(what),
         }
     }

@@ -1,8 +1,8 @@
 //! What one client does: it opens sessions, submits commands, asks queries, and sometimes closes a session.
 
-use crate::users::ears::Heard;
+use crate::users::deliveries::Delivery;
 use crate::users::history::History;
-use crate::users::history::{Asked, Question};
+use crate::users::history::{ClientCommand, ClientQuery};
 use crate::users::keepers::{self, Keeper};
 use margay_client::{ReadAt, SessionKey, Strategy};
 use margay_machine::{Encode, OperationId};
@@ -24,7 +24,7 @@ pub enum MachineKind {
     /// The machine `map`, which stores keys and values.
     Map,
     /// Like `bench`, with events and timers.
-    Herald,
+    Publisher,
     /// A machine that keeps entries.
     Keeper(Keeper),
 }
@@ -33,7 +33,7 @@ impl MachineKind {
     pub(crate) fn keeper(self) -> Option<Keeper> {
         match self {
             Self::Keeper(keeper) => Some(keeper),
-            Self::Bench | Self::Map | Self::Herald => None,
+            Self::Bench | Self::Map | Self::Publisher => None,
         }
     }
 }
@@ -69,11 +69,11 @@ pub struct WorkloadOptions {
 
 /// A command that has no answer yet.
 #[derive(Clone, Debug)]
-pub struct Submitted {
+pub struct PendingCommand {
     /// Its number within the session, from 1.
     pub sequence: SequenceNumber,
     /// The command as it was submitted.
-    pub asked: Asked,
+    pub command: ClientCommand,
     /// The highest index that any answer had shown when it was submitted. Its own index must be higher.
     pub floor: Index,
     /// When it was submitted, in virtual time.
@@ -84,7 +84,7 @@ pub struct Submitted {
 
 /// A session, as its client knows it.
 #[derive(Debug)]
-pub struct OwnSession {
+pub struct ClientSession {
     /// Identifies the session in the client's protocol.
     pub key: SessionKey,
     /// The group that it belongs to.
@@ -104,7 +104,7 @@ pub struct OwnSession {
     /// Whether the client has asked to close it.
     pub is_closing: bool,
     /// The commands under way, in the order of their numbers.
-    pub submitted: VecDeque<Submitted>,
+    pub submitted: VecDeque<PendingCommand>,
     /// The highest index in any answer or event of this session.
     pub seen: Index,
     /// The index of its last query that was answered.
@@ -119,16 +119,16 @@ pub struct OwnSession {
     pub hash: u64,
 }
 
-impl OwnSession {
+impl ClientSession {
     /// Whether its client can tell how it stands.
     pub(crate) fn is_renewed(&self) -> bool {
         self.strategy.renewal.is_some() || self.strategy.read_at != ReadAt::Leader
     }
 
     /// Notes what the application has got, if its machine has events.
-    pub(crate) fn hear(&self, history: &mut History, heard: Heard) {
-        if let (MachineKind::Herald, Some(id)) = (self.machine, self.id) {
-            history.ears(self.group).note(id, heard);
+    pub(crate) fn note_delivery(&self, history: &mut History, delivery: Delivery) {
+        if let (MachineKind::Publisher, Some(id)) = (self.machine, self.id) {
+            history.deliveries(self.group).note(id, delivery);
         }
     }
 
@@ -138,8 +138,8 @@ impl OwnSession {
         sequence: SequenceNumber,
         why: String,
     ) -> Result<(), String> {
-        let Submitted {
-            asked: Asked::Append(payload),
+        let PendingCommand {
+            command: ClientCommand::Append(payload),
             is_linearizable: true,
             ..
         } = self.take_submitted(sequence)?
@@ -182,7 +182,7 @@ impl OwnSession {
     ///
     /// # Errors
     /// The command is not the next one under way.
-    pub fn take_submitted(&mut self, sequence: SequenceNumber) -> Result<Submitted, String> {
+    pub fn take_submitted(&mut self, sequence: SequenceNumber) -> Result<PendingCommand, String> {
         match self.submitted.pop_front() {
             Some(submitted) if submitted.sequence == sequence => Ok(submitted),
             other => Err(format!(
@@ -199,7 +199,7 @@ impl OwnSession {
     /// A promise that is broken, in words.
     pub fn on_done(
         &mut self,
-        submitted: &Submitted,
+        submitted: &PendingCommand,
         index: Index,
         output: &[u8],
     ) -> Result<(), String> {
@@ -220,15 +220,15 @@ impl OwnSession {
             }
         }
         self.promised.retain(|(up_to, _)| *up_to > sequence);
-        if let Asked::Append(payload) = &submitted.asked {
+        if let ClientCommand::Append(payload) = &submitted.command {
             self.count += 1;
             self.hash = bench::next_hash(self.hash, payload);
-            let told = bench_output(output)?;
-            if told.0 != self.count || told.1 != self.hash {
+            let reported = bench_output(output)?;
+            if reported.0 != self.count || reported.1 != self.hash {
                 return Err(format!(
                     "command {sequence} of session {id:?} is number {} of it with hash {:x}; it should be number {} \
                      with {:x}: lost, doubled or swapped",
-                    told.0, told.1, self.count, self.hash
+                    reported.0, reported.1, self.count, self.hash
                 ));
             }
         }
@@ -258,16 +258,19 @@ pub fn draw_command(
     machine: MachineKind,
     options: &WorkloadOptions,
     number: u64,
-) -> (OperationId, Asked) {
+) -> (OperationId, ClientCommand) {
     if let Some(keeper) = machine.keeper() {
         let (operation, bytes) = keeper.draw(random, options.key_count, number);
-        return (OperationId::new(operation), Asked::Map(operation, bytes));
+        return (
+            OperationId::new(operation),
+            ClientCommand::Map(operation, bytes),
+        );
     }
     let filler = random.below(options.filler_bytes_max + 1);
     let mut value = number.to_le_bytes().to_vec();
     value.resize(8 + usize::try_from(filler).unwrap_or(0), 7);
     if machine != MachineKind::Map {
-        return (OperationId::new(1), Asked::Append(value));
+        return (OperationId::new(1), ClientCommand::Append(value));
     }
     let key = draw_key(random, options);
     let (key, value) = (key.as_slice(), value.as_slice());
@@ -287,7 +290,10 @@ pub fn draw_command(
         _ => (1, postcard::to_allocvec(&Put { key, value })),
     };
     let bytes = bytes.expect("plain data encodes");
-    (OperationId::new(operation), Asked::Map(operation, bytes))
+    (
+        OperationId::new(operation),
+        ClientCommand::Map(operation, bytes),
+    )
 }
 
 fn draw_key(random: &mut Random, options: &WorkloadOptions) -> Vec<u8> {
@@ -296,10 +302,10 @@ fn draw_key(random: &mut Random, options: &WorkloadOptions) -> Vec<u8> {
 
 /// The command with this number, if it is one that every machine refuses.
 #[must_use]
-pub fn unknown_command(number: u64) -> Option<(OperationId, Asked)> {
+pub fn unknown_command(number: u64) -> Option<(OperationId, ClientCommand)> {
     let is_unknown = number % UNKNOWN_OPERATION_EVERY == UNKNOWN_OPERATION_EVERY - 1;
-    let asked = Asked::Map(UNKNOWN_OPERATION, Vec::new());
-    is_unknown.then_some((OperationId::new(UNKNOWN_OPERATION), asked))
+    let command = ClientCommand::Map(UNKNOWN_OPERATION, Vec::new());
+    is_unknown.then_some((OperationId::new(UNKNOWN_OPERATION), command))
 }
 
 /// Draws a query. Returns its operation, its bytes, the question in them, and the consistency level.
@@ -307,7 +313,7 @@ pub fn draw_query(
     random: &mut Random,
     machine: MachineKind,
     options: &WorkloadOptions,
-) -> (OperationId, Vec<u8>, Question, QueryLevel) {
+) -> (OperationId, Vec<u8>, ClientQuery, QueryLevel) {
     let level = match random.below(4) {
         0 => QueryLevel::Causal,
         1 => QueryLevel::Sequential,
@@ -317,18 +323,18 @@ pub fn draw_query(
     let key = match machine {
         MachineKind::Map => Some(draw_key(random, options)),
         MachineKind::Keeper(_) => Some(vec![keepers::draw_key(random, options.key_count)]),
-        MachineKind::Bench | MachineKind::Herald => None,
+        MachineKind::Bench | MachineKind::Publisher => None,
     };
     if let Some(key) = key {
         let bytes = postcard::to_allocvec(&Get { key: &key }).expect("plain data encodes");
-        return (OperationId::new(1), bytes, Question::Get(key), level);
+        return (OperationId::new(1), bytes, ClientQuery::Get(key), level);
     }
     let mut bytes = Vec::new();
     if random.chance(1, 2) {
         bench::Mine {}.encode(&mut bytes);
-        (OperationId::new(1), bytes, Question::Mine, level)
+        (OperationId::new(1), bytes, ClientQuery::Mine, level)
     } else {
         bench::Total {}.encode(&mut bytes);
-        (OperationId::new(2), bytes, Question::Total, level)
+        (OperationId::new(2), bytes, ClientQuery::Total, level)
     }
 }

@@ -1,64 +1,70 @@
 //! The adversary that brings about a succession of leaders: it watches the replicas, and cuts paths and power at the
 //! right moments. Its acts are in `faults::succession`.
 
-use crate::disk::fault::{Fate, Loss};
-use crate::faults::succession::{Act, Cast, Succession};
-use crate::network::Place;
+use crate::disk::fault::{CrashLoss, CrashOutcome};
+use crate::faults::succession::{Cast, Succession, SuccessionStage};
+use crate::network::NetworkSlot;
 use crate::world::world::World;
 use margay_engine::shard::ReplicaView;
 use margay_types::{GroupId, Index, Term};
 
 const MS: u64 = 1_000_000;
 /// How long the adversary waits for its next act. Then it gives up.
-const PATIENCE_NS: u64 = 4_000 * MS;
+const TIMEOUT_NS: u64 = 4_000 * MS;
 /// How many members the group must have.
 const MEMBERS: usize = 5;
 
 impl World {
     /// Starts the adversary, unless it is active already.
     pub fn begin_succession(&mut self) {
-        let until_ns = self.now_ns + PATIENCE_NS;
+        let until_ns = self.now_ns + TIMEOUT_NS;
         self.succession.get_or_insert(Succession {
-            act: Act::Waits,
+            stage: SuccessionStage::Waits,
             until_ns,
             cuts: Vec::new(),
         });
     }
 
     /// Moves on to the next act if the moment has come. Runs after each step of the world.
-    pub(crate) fn go_on_with_succession(&mut self) {
+    pub(crate) fn advance_succession(&mut self) {
         let Some(succession) = &self.succession else {
             return;
         };
-        let next = match succession.act {
-            Act::Waits => self.find_cast().map(|cast| self.cut_off_first(cast)),
-            Act::Alone(cast) => self
-                .leader_after(cast.group, cast.term)
-                .map(|between| self.cut_to_follower(cast, between)),
-            Act::Between(cast, between) => self.bring_back_first(cast, between),
-            Act::Back(cast, index, term) => {
-                let replica = self.replica(cast.follower, cast.group);
+        let next = match succession.stage {
+            SuccessionStage::Waits => self
+                .find_participants()
+                .map(|participants| self.cut_off_first(participants)),
+            SuccessionStage::Alone(participants) => self
+                .leader_after(participants.group, participants.term)
+                .map(|second| self.cut_to_follower(participants, second)),
+            SuccessionStage::Between(participants, second) => {
+                self.bring_back_first(participants, second)
+            }
+            SuccessionStage::Back(participants, index, term) => {
+                let replica = self.replica(participants.follower, participants.group);
                 let now = replica.and_then(|view| view.replica.term_at(index));
                 let has_fallen = now.is_some_and(|now| now < term);
                 match has_fallen {
-                    true => self.note_fall(cast, index),
+                    true => self.note_fall(participants, index),
                     false => None,
                 }
             }
-            Act::Fallen(cast, index) => {
-                let replica = self.replica(cast.follower, cast.group);
+            SuccessionStage::Fallen(participants, index) => {
+                let replica = self.replica(participants.follower, participants.group);
                 let is_durable = replica.is_some_and(|it| it.replica.durable_index() >= index);
                 match is_durable {
-                    true => self.kill_follower(cast, &Loss::All(Fate::Readable)),
+                    true => {
+                        self.kill_follower(participants, &CrashLoss::All(CrashOutcome::Readable))
+                    }
                     false => None,
                 }
             }
         };
-        let until_ns = self.now_ns + PATIENCE_NS;
+        let until_ns = self.now_ns + TIMEOUT_NS;
         match (&mut self.succession, next) {
-            (Some(succession), Some(act)) => {
-                self.trace.note(self.now_ns, &format!("{act:?}"));
-                succession.act = act;
+            (Some(succession), Some(stage)) => {
+                self.trace.note(self.now_ns, &format!("{stage:?}"));
+                succession.stage = stage;
                 succession.until_ns = until_ns;
             }
             (Some(succession), None) if succession.until_ns <= self.now_ns => self.end_succession(),
@@ -68,24 +74,24 @@ impl World {
 
     /// Opens the paths that the adversary cut, and ends it.
     pub(crate) fn end_succession(&mut self) {
-        self.mend_succession();
+        self.heal_succession_cuts();
         self.succession = None;
         self.trace.note(self.now_ns, "the succession ends");
     }
 
     /// Finds a group on five running nodes whose leader has more entries than any other replica.
-    fn find_cast(&self) -> Option<Cast> {
-        let is_well = |place: Place| {
-            let node = &self.nodes[place];
+    fn find_participants(&self) -> Option<Cast> {
+        let is_running = |slot: NetworkSlot| {
+            let node = &self.nodes[slot];
             node.is_listening() && node.paused_until_ns <= self.now_ns
         };
-        if self.nodes.len() != MEMBERS || !(0..MEMBERS).all(is_well) {
+        if self.nodes.len() != MEMBERS || !(0..MEMBERS).all(is_running) {
             return None;
         }
         let mut groups = self.nodes[0].replicas().map(|view| view.group);
         groups.find_map(|group| {
             let replicas: Vec<ReplicaView<'_>> = (0..MEMBERS)
-                .filter_map(|place| self.replica(place, group))
+                .filter_map(|slot| self.replica(slot, group))
                 .collect();
             let first = replicas.iter().position(|it| it.replica.is_leader())?;
             let last = replicas[first].replica.last_index();
@@ -100,79 +106,83 @@ impl World {
         })
     }
 
-    fn cut_off_first(&mut self, cast: Cast) -> Act {
-        self.cut_between(cast.first, |_| true);
-        Act::Alone(cast)
+    fn cut_off_first(&mut self, participants: Cast) -> SuccessionStage {
+        self.cut_between(participants.first, |_| true);
+        SuccessionStage::Alone(participants)
     }
 
     /// The leader of the group in a later term, if there is one.
-    fn leader_after(&self, group: GroupId, term: Term) -> Option<Place> {
-        (0..self.nodes.len()).find(|place| {
-            let view = self.replica(*place, group);
+    fn leader_after(&self, group: GroupId, term: Term) -> Option<NetworkSlot> {
+        (0..self.nodes.len()).find(|slot| {
+            let view = self.replica(*slot, group);
             view.is_some_and(|it| it.replica.is_leader() && it.replica.term() > term)
         })
     }
 
     /// Leaves the second leader connected to the follower only. If the planned follower was elected itself, another
     /// node takes its part.
-    fn cut_to_follower(&mut self, mut cast: Cast, between: Place) -> Act {
-        let mut others = (0..MEMBERS).filter(|other| ![cast.first, between].contains(other));
-        if cast.follower == between {
-            cast.follower = others.next().expect("there are five");
+    fn cut_to_follower(&mut self, mut participants: Cast, second: NetworkSlot) -> SuccessionStage {
+        let mut others = (0..MEMBERS).filter(|other| ![participants.first, second].contains(other));
+        if participants.follower == second {
+            participants.follower = others.next().expect("there are five");
         }
-        self.cut_between(between, |other| other != cast.follower);
-        Act::Between(cast, between)
+        self.cut_between(second, |other| other != participants.follower);
+        SuccessionStage::Between(participants, second)
     }
 
     /// When the follower has the second leader's entry, cuts that leader off and connects the first one again.
-    fn bring_back_first(&mut self, cast: Cast, between: Place) -> Option<Act> {
+    fn bring_back_first(
+        &mut self,
+        participants: Cast,
+        second: NetworkSlot,
+    ) -> Option<SuccessionStage> {
         let last = self
-            .replica(cast.follower, cast.group)?
+            .replica(participants.follower, participants.group)?
             .replica
             .last_position();
-        if last.term <= cast.term {
+        if last.term <= participants.term {
             return None;
         }
-        self.mend_succession();
-        self.cut_between(between, |_| true);
-        Some(Act::Back(cast, last.index, last.term))
+        self.heal_succession_cuts();
+        self.cut_between(second, |_| true);
+        Some(SuccessionStage::Back(participants, last.index, last.term))
     }
 
-    fn note_fall(&mut self, cast: Cast, index: Index) -> Option<Act> {
+    fn note_fall(&mut self, participants: Cast, index: Index) -> Option<SuccessionStage> {
         self.fall_count += 1;
-        let (group, follower) = (cast.group, cast.follower);
+        let (group, follower) = (participants.group, participants.follower);
         let text = format!("the term at {index} of group {group} falls on node {follower}");
         self.trace.note(self.now_ns, &text);
         if self.random.chance(1, 2) {
-            self.mend_succession();
-            return Some(Act::Fallen(cast, index));
+            self.heal_succession_cuts();
+            return Some(SuccessionStage::Fallen(participants, index));
         }
-        let loss = Loss::Drawn(self.random.next_number());
-        self.kill_follower(cast, &loss)
+        let loss = CrashLoss::Drawn(self.random.next_number());
+        self.kill_follower(participants, &loss)
     }
 
-    fn kill_follower(&mut self, cast: Cast, loss: &Loss) -> Option<Act> {
+    fn kill_follower(&mut self, participants: Cast, loss: &CrashLoss) -> Option<SuccessionStage> {
         self.end_succession();
-        self.lose(cast.follower, loss, 20 * MS);
+        self.crash_and_restart(participants.follower, loss, 20 * MS);
         None
     }
 
     /// Cuts the paths between a node and the others that `is_cut` selects, in both directions.
-    fn cut_between(&mut self, place: Place, is_cut: impl Fn(Place) -> bool) {
+    fn cut_between(&mut self, slot: NetworkSlot, is_cut: impl Fn(NetworkSlot) -> bool) {
         let Some(succession) = &mut self.succession else {
             return;
         };
-        let others = (0..self.nodes.len()).filter(|other| *other != place && is_cut(*other));
-        for path in others.flat_map(|other| [(place, other), (other, place)]) {
+        let others = (0..self.nodes.len()).filter(|other| *other != slot && is_cut(*other));
+        for path in others.flat_map(|other| [(slot, other), (other, slot)]) {
             self.network.cut(path.0, path.1);
             succession.cuts.push(path);
         }
     }
 
-    fn mend_succession(&mut self) {
+    fn heal_succession_cuts(&mut self) {
         if let Some(succession) = &mut self.succession {
             for (from, to) in succession.cuts.drain(..) {
-                self.network.mend(from, to);
+                self.network.heal(from, to);
             }
         }
     }

@@ -5,10 +5,10 @@
 //! decide.
 
 use crate::disk::VirtualDisk;
-use crate::disk::fault::{Fate, Loss};
+use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::faults::flip::Flip;
-use crate::network::Place;
-use crate::world::world::{Repair, World};
+use crate::network::NetworkSlot;
+use crate::world::world::{ScheduledAction, World};
 use margay_engine::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use margay_engine::storage::Disk;
 use margay_engine::storage::batch::BatchHeader;
@@ -25,9 +25,9 @@ const SEGMENT_NUMBER_MAX: u32 = 256;
 
 impl World {
     /// Chooses a bit of a log.
-    pub fn plan_flip(&mut self, place: Place) {
-        let disk = self.nodes[place].disk.clone();
-        let shard = self.random.below(u64::from(self.nodes[place].shard_count));
+    pub fn plan_flip(&mut self, slot: NetworkSlot) {
+        let disk = self.nodes[slot].disk.clone();
+        let shard = self.random.below(u64::from(self.nodes[slot].shard_count));
         let directory = Path::new("data").join(format!("log-{shard}"));
         let Ok(files) = disk.run(disk.list(&directory)) else {
             return;
@@ -45,28 +45,28 @@ impl World {
         if at < lines.len() {
             let (path, offset, line) = lines.swap_remove(at);
             let flip = Flip {
-                place,
+                place: slot,
                 path,
                 offset,
                 line,
             };
-            self.repair_after(300 * MS, Repair::Flip(flip));
+            self.schedule_after(300 * MS, ScheduledAction::Flip(flip));
         }
     }
 
     /// Flips the bit while the node is down, if the line is still there and all nodes are well.
     pub(crate) fn flip(&mut self, flip: &Flip) {
-        let are_well = self.nodes.iter().all(|node| node.is_well());
+        let are_healthy = self.nodes.iter().all(|node| node.is_healthy());
         let bytes = self.nodes[flip.place].disk.bytes(&flip.path);
         let line = bytes.ok().and_then(|bytes| {
             let line = bytes.get(flip.offset..flip.offset + LINE_BYTES)?;
             Some(line.to_vec())
         });
         let disk = &self.nodes[flip.place].disk;
-        if !are_well || line.as_ref() != Some(&flip.line) || !is_covered(disk, flip) {
+        if !are_healthy || line.as_ref() != Some(&flip.line) || !is_covered(disk, flip) {
             return;
         }
-        self.lose(flip.place, &Loss::All(Fate::Kept), 50 * MS);
+        self.crash_and_restart(flip.place, &CrashLoss::All(CrashOutcome::Kept), 50 * MS);
         let (byte, bit) = (self.random.below(LINE_BYTES as u64), self.random.below(8));
         let at = flip.offset as u64 + byte;
         let bit = u32::try_from(bit).unwrap_or(0);

@@ -1,10 +1,10 @@
 //! Injects faults into the world, and repairs them.
 
-use crate::disk::fault::{Fate, Fault, FaultPlan, Loss};
-use crate::faults::schedule::{FaultKind, Schedule, calm_network};
-use crate::network::Place;
+use crate::disk::fault::{CrashLoss, CrashOutcome, Fault, FaultPlan};
+use crate::faults::schedule::{FaultKind, FaultSchedule, calm_network};
+use crate::network::NetworkSlot;
 use crate::node::node::Phase;
-use crate::world::world::{Repair, World};
+use crate::world::world::{ScheduledAction, World};
 use margay_engine::limits::MemoryUse;
 use std::time::Duration;
 
@@ -19,41 +19,41 @@ const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99
 impl World {
     /// Carries out the repairs and faults whose time has come.
     pub(crate) fn inject(&mut self) {
-        while let Some(entry) = self.repairs.first_entry() {
+        while let Some(entry) = self.scheduled.first_entry() {
             let (at_ns, _) = *entry.key();
             if at_ns > self.now_ns {
                 break;
             }
-            let repair = entry.remove();
-            self.repair(repair);
+            let action = entry.remove();
+            self.run_action(action);
         }
         for kind in self.schedule.take_due(self.now_ns) {
-            self.carry_out(kind);
+            self.inject_fault(kind);
         }
     }
 
-    fn repair(&mut self, repair: Repair) {
+    fn run_action(&mut self, run_action: ScheduledAction) {
         let now_ns = self.now_ns;
-        match repair {
-            Repair::Start(place) => {
-                if matches!(self.nodes[place].phase, Phase::Down) {
-                    self.nodes[place].start(now_ns);
-                    self.trace.note(now_ns, &format!("node {place} starts"));
+        match run_action {
+            ScheduledAction::Start(slot) => {
+                if matches!(self.nodes[slot].phase, Phase::Down) {
+                    self.nodes[slot].start(now_ns);
+                    self.trace.note(now_ns, &format!("node {slot} starts"));
                 }
             }
-            Repair::Room(place) => self.give_room(place),
-            Repair::Memory(place) => self.nodes[place]
+            ScheduledAction::RestoreSpace(slot) => self.restore_disk_space(slot),
+            ScheduledAction::RestoreMemory(slot) => self.nodes[slot]
                 .disk
                 .set_memory(Some(MemoryUse::new(0, 10 * MEMORY_BYTES))),
-            Repair::PowerCut(place) => {
+            ScheduledAction::PowerCut(slot) => {
                 let loss = self.draw_loss();
                 let pause_ns = (10 + self.random.below(500)) * MS;
-                self.lose(place, &loss, pause_ns);
+                self.crash_and_restart(slot, &loss, pause_ns);
             }
-            Repair::Flip(flip) => self.flip(&flip),
-            Repair::Mend(paths) => {
+            ScheduledAction::Flip(flip) => self.flip(&flip),
+            ScheduledAction::HealPaths(paths) => {
                 for (from, to) in paths {
-                    self.network.mend(from, to);
+                    self.network.heal(from, to);
                 }
             }
         }
@@ -61,8 +61,8 @@ impl World {
 
     /// Gives a disk room again. Errors in the rest of this life are excused, because they may still come from the full
     /// disk.
-    pub(crate) fn give_room(&mut self, place: Place) {
-        let node = &mut self.nodes[place];
+    pub(crate) fn restore_disk_space(&mut self, slot: NetworkSlot) {
+        let node = &mut self.nodes[slot];
         node.disk.set_capacity_bytes(1 << 30);
         node.is_disk_faulty |= std::mem::take(&mut node.is_disk_full);
     }
@@ -70,16 +70,16 @@ impl World {
     /// Ends all faults, and repairs what is broken. Planned flips and power cuts come at once, so a node that was well
     /// before may be damaged afterwards.
     pub fn heal(&mut self) {
-        self.schedule = Schedule::none();
+        self.schedule = FaultSchedule::none();
         self.succession = None;
         self.network.set_options(calm_network());
-        self.network.mend_all();
-        for repair in std::mem::take(&mut self.repairs).into_values() {
-            self.repair(repair);
+        self.network.heal_all();
+        for action in std::mem::take(&mut self.scheduled).into_values() {
+            self.run_action(action);
         }
         let now_ns = self.now_ns;
-        for place in 0..self.nodes.len() {
-            let node = &mut self.nodes[place];
+        for slot in 0..self.nodes.len() {
+            let node = &mut self.nodes[slot];
             node.paused_until_ns = 0;
             node.disk.set_plan(FaultPlan::none());
             if matches!(node.phase, Phase::Down) && !node.disk.is_crashed() {
@@ -92,28 +92,30 @@ impl World {
         self.trace.note(now_ns, "the world is healed");
     }
 
-    fn carry_out(&mut self, kind: FaultKind) {
+    fn inject_fault(&mut self, kind: FaultKind) {
         let now_ns = self.now_ns;
-        let place = self.draw_place();
+        let slot = self.draw_node();
         let long_ns = (10 + self.random.below(1_500)) * MS;
         self.trace.note(
             now_ns,
-            &format!("{kind:?} at node {place} for {} ms", long_ns / MS),
+            &format!("{kind:?} at node {slot} for {} ms", long_ns / MS),
         );
         match kind {
-            FaultKind::Kill => self.lose(place, &Loss::All(Fate::Readable), long_ns),
+            FaultKind::Kill => {
+                self.crash_and_restart(slot, &CrashLoss::All(CrashOutcome::Readable), long_ns)
+            }
             FaultKind::PowerCut => {
                 let loss = self.draw_loss();
-                self.lose(place, &loss, long_ns);
+                self.crash_and_restart(slot, &loss, long_ns);
             }
             FaultKind::TotalPowerCut => {
-                for place in 0..self.nodes.len() {
+                for slot in 0..self.nodes.len() {
                     let loss = self.draw_loss();
                     let pause_ns = long_ns / 2 + self.random.below(long_ns);
-                    self.lose(place, &loss, pause_ns);
+                    self.crash_and_restart(slot, &loss, pause_ns);
                 }
             }
-            FaultKind::Pause => self.nodes[place].paused_until_ns = now_ns + long_ns,
+            FaultKind::Pause => self.nodes[slot].paused_until_ns = now_ns + long_ns,
             FaultKind::ClientPause => {
                 let count = self.clients.len() as u64;
                 let at = usize::try_from(self.random.below(count.max(1))).unwrap_or(0);
@@ -121,128 +123,128 @@ impl World {
                     client.paused_until_ns = now_ns + 3 * long_ns;
                 }
             }
-            FaultKind::ClockJump => self.nodes[place].clock_ahead_ns += long_ns,
+            FaultKind::ClockJump => self.nodes[slot].clock_ahead_ns += long_ns,
             FaultKind::Cut => {
-                let paths = self.paths_to_some(place);
+                let paths = self.paths_to_some(slot);
                 self.cut_for(paths, 2 * long_ns);
             }
             FaultKind::OneWayCut => {
-                let paths = self.path_to_one(place);
+                let paths = self.path_to_one(slot);
                 self.cut_for(paths, 2 * long_ns);
             }
             FaultKind::ClientCut => {
-                let paths = self.paths_to_clients(place);
+                let paths = self.paths_to_clients(slot);
                 self.cut_for(paths, 2 * long_ns);
             }
             FaultKind::Clog => {
-                for (from, to) in self.path_to_one(place) {
+                for (from, to) in self.path_to_one(slot) {
                     self.network.clog(from, to, now_ns + long_ns);
                 }
             }
-            FaultKind::Break => self.break_some(place),
-            FaultKind::SlowDisk => self.plan_soon(place, slow(long_ns / 20)),
-            FaultKind::HungDisk => self.plan_soon(place, slow(long_ns)),
-            FaultKind::CrashAtOperation => self.plan_soon(place, Fault::Crash),
-            FaultKind::Brownout => self.slow_all_until_dark(long_ns),
+            FaultKind::Break => self.break_some(slot),
+            FaultKind::SlowDisk => self.plan_soon(slot, slow(long_ns / 20)),
+            FaultKind::HungDisk => self.plan_soon(slot, slow(long_ns)),
+            FaultKind::CrashAtOperation => self.plan_soon(slot, Fault::Crash),
+            FaultKind::Brownout => self.hang_disks_then_cut_power(long_ns),
             FaultKind::Succession => self.begin_succession(),
-            FaultKind::Flip => self.plan_flip(place),
+            FaultKind::Flip => self.plan_flip(slot),
             FaultKind::FullDisk => {
-                self.nodes[place].is_disk_full = true;
-                self.nodes[place].disk.set_capacity_bytes(0);
-                self.repair_after(2 * long_ns, Repair::Room(place));
+                self.nodes[slot].is_disk_full = true;
+                self.nodes[slot].disk.set_capacity_bytes(0);
+                self.schedule_after(2 * long_ns, ScheduledAction::RestoreSpace(slot));
             }
-            FaultKind::Holes => self.make_holes(),
+            FaultKind::Holes => self.fragment_memory(),
             FaultKind::ShortMemory => {
                 let memory = MemoryUse::new(*self.random.pick(&USED_BYTES), MEMORY_BYTES);
                 self.trace.note(now_ns, &format!("{memory:?}"));
-                self.nodes[place].disk.set_memory(Some(memory));
-                self.repair_after(3 * long_ns, Repair::Memory(place));
+                self.nodes[slot].disk.set_memory(Some(memory));
+                self.schedule_after(3 * long_ns, ScheduledAction::RestoreMemory(slot));
             }
         }
     }
 
-    fn make_holes(&mut self) {
+    fn fragment_memory(&mut self) {
         // So little that the usual states do not count as tiny.
         let memory = MemoryUse::new(770_000, 1_000_000).with_holes(500_000);
-        for place in 0..self.nodes.len() {
-            self.nodes[place].disk.set_memory(Some(memory));
-            self.repair_after(HOLES_NS, Repair::Memory(place));
+        for slot in 0..self.nodes.len() {
+            self.nodes[slot].disk.set_memory(Some(memory));
+            self.schedule_after(HOLES_NS, ScheduledAction::RestoreMemory(slot));
         }
     }
 
     /// Breaks the connections between a node and another node, or between the node and the last client.
-    fn break_some(&mut self, place: Place) {
-        let other = self.draw_place();
+    fn break_some(&mut self, slot: NetworkSlot) {
+        let other = self.draw_node();
         let last_client = self.nodes.len() + self.clients.len() - 1;
         let other = if self.random.chance(1, 2) {
             other
         } else {
             last_client
         };
-        for connection in self.network.between(place, other) {
+        for connection in self.network.between(slot, other) {
             self.network.break_off(self.now_ns, connection);
         }
     }
 
     /// Makes every disk hang in its next operation, and cuts the power while it hangs.
-    fn slow_all_until_dark(&mut self, long_ns: u64) {
-        for place in 0..self.nodes.len() {
-            let next = self.nodes[place].disk.operation_count();
+    fn hang_disks_then_cut_power(&mut self, long_ns: u64) {
+        for slot in 0..self.nodes.len() {
+            let next = self.nodes[slot].disk.operation_count();
             let plan = FaultPlan::none().with(next, slow(2 * long_ns));
-            self.nodes[place].disk.set_plan(plan);
-            self.repair_after(long_ns, Repair::PowerCut(place));
+            self.nodes[slot].disk.set_plan(plan);
+            self.schedule_after(long_ns, ScheduledAction::PowerCut(slot));
         }
     }
 
-    pub(crate) fn draw_place(&mut self) -> Place {
+    pub(crate) fn draw_node(&mut self) -> NetworkSlot {
         usize::try_from(self.random.below(self.nodes.len() as u64)).unwrap_or(0)
     }
 
-    fn draw_loss(&mut self) -> Loss {
+    fn draw_loss(&mut self) -> CrashLoss {
         match self.random.below(4) {
-            0 => Loss::All(Fate::Lost),
-            1 => Loss::All(Fate::Kept),
-            _ => Loss::Drawn(self.random.next_number()),
+            0 => CrashLoss::All(CrashOutcome::Lost),
+            1 => CrashLoss::All(CrashOutcome::Kept),
+            _ => CrashLoss::Drawn(self.random.next_number()),
         }
     }
 
     /// The paths between a node and most of the others, in both directions.
-    fn paths_to_some(&mut self, place: Place) -> Vec<(Place, Place)> {
+    fn paths_to_some(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let mut paths = Vec::new();
-        for other in (0..self.nodes.len()).filter(|other| *other != place) {
+        for other in (0..self.nodes.len()).filter(|other| *other != slot) {
             if self.random.chance(3, 4) {
-                paths.extend([(place, other), (other, place)]);
+                paths.extend([(slot, other), (other, slot)]);
             }
         }
         paths
     }
 
     /// The paths between a node and all clients and the operator, in both directions.
-    fn paths_to_clients(&self, place: Place) -> Vec<(Place, Place)> {
+    fn paths_to_clients(&self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let nodes = self.nodes.len();
         let others = nodes..=nodes + self.clients.len();
         others
-            .flat_map(|other| [(place, other), (other, place)])
+            .flat_map(|other| [(slot, other), (other, slot)])
             .collect()
     }
 
     /// The path from a node to one other node. Empty if the node itself was drawn.
-    fn path_to_one(&mut self, place: Place) -> Vec<(Place, Place)> {
-        let other = self.draw_place();
-        let path = (other != place).then_some((place, other));
+    fn path_to_one(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
+        let other = self.draw_node();
+        let path = (other != slot).then_some((slot, other));
         path.into_iter().collect()
     }
 
-    fn cut_for(&mut self, paths: Vec<(Place, Place)>, pause_ns: u64) {
+    fn cut_for(&mut self, paths: Vec<(NetworkSlot, NetworkSlot)>, pause_ns: u64) {
         for (from, to) in &paths {
             self.network.cut(*from, *to);
         }
-        self.repair_after(pause_ns, Repair::Mend(paths));
+        self.schedule_after(pause_ns, ScheduledAction::HealPaths(paths));
     }
 
     /// Plans a fault for one of the next 20 operations of a disk.
-    fn plan_soon(&mut self, place: Place, fault: Fault) {
-        let disk = &self.nodes[place].disk;
+    fn plan_soon(&mut self, slot: NetworkSlot, fault: Fault) {
+        let disk = &self.nodes[slot].disk;
         let at = disk.operation_count() + self.random.below(20);
         disk.set_plan(FaultPlan::none().with(at, fault));
     }

@@ -11,7 +11,7 @@
 pub(crate) mod adversary;
 pub(crate) mod flips;
 pub(crate) mod injection;
-pub(crate) mod machines;
+pub(crate) mod node_changes;
 pub(crate) mod steps;
 pub(crate) mod traffic;
 pub mod turns;

@@ -24,11 +24,11 @@ impl World {
         self.drive_operator();
         self.drive_clients()?;
         self.inject();
-        for place in 0..self.nodes.len() {
-            self.turn(place)?;
+        for slot in 0..self.nodes.len() {
+            self.turn(slot)?;
         }
         self.dial_peers();
-        self.go_on_with_succession();
+        self.advance_succession();
         Ok(())
     }
 
@@ -49,7 +49,10 @@ impl World {
         let nodes_ns = self.nodes.iter().filter_map(Node::next_event_ns).min();
         let clients_ns = self.clients.iter().map(Client::next_event_ns).min();
         let faults_ns = self.schedule.next_event_ns();
-        let repairs_ns = self.repairs.first_key_value().map(|((at_ns, _), _)| *at_ns);
+        let repairs_ns = self
+            .scheduled
+            .first_key_value()
+            .map(|((at_ns, _), _)| *at_ns);
         [
             network_ns,
             nodes_ns,

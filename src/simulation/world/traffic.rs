@@ -1,9 +1,9 @@
 //! What nodes send and receive: delivers each parcel, and dials the peers that shards want to reach.
 
 use crate::faults::trials::Trial;
-use crate::network::{Arrival, ConnectionNumber, Keep, Parcel, Place};
+use crate::network::{Arrival, CloseMode, ConnectionNumber, NetworkSlot, Packet};
+use crate::node::environment::Outgoing;
 use crate::node::input::Input;
-use crate::node::seams::Outgoing;
 use margay_wire::Checksums;
 
 use crate::world::world::World;
@@ -24,17 +24,17 @@ impl World {
             let Arrival {
                 connection,
                 at,
-                parcel,
+                packet,
             } = arrival;
             if at < self.nodes.len() {
-                self.held[at].push((connection, parcel));
-            } else if at > self.operator.place() {
-                self.at_terminals.push((connection, parcel));
+                self.held[at].push((connection, packet));
+            } else if at > self.operator.slot() {
+                self.at_terminals.push((connection, packet));
             } else if let Some(client) = self.clients.get_mut(at - self.nodes.len()) {
-                client.on_arrival(self.now_ns, connection, &parcel);
+                client.on_arrival(self.now_ns, connection, &packet);
             } else {
                 self.operator
-                    .on_arrival(self.now_ns, connection, &parcel, &mut self.network);
+                    .on_arrival(self.now_ns, connection, &packet, &mut self.network);
             }
         }
         if let Some(complaint) = self.operator.complaint.take() {
@@ -45,52 +45,54 @@ impl World {
 
     /// Connects to a node that was dialed. Its kernel accepts if the process listens, even while the process is
     /// stopped.
-    pub(crate) fn connect(&mut self, connection: ConnectionNumber, node: Place) {
+    pub(crate) fn connect(&mut self, connection: ConnectionNumber, node: NetworkSlot) {
         if self.nodes[node].is_listening() {
             self.nodes[node].sockets.accept(connection);
             self.network
-                .post(self.now_ns, connection, node, Parcel::Connected);
+                .send_in_order(self.now_ns, connection, node, Packet::Connected);
         } else {
             self.network
-                .close(self.now_ns, connection, node, Keep::AllBytes);
+                .close(self.now_ns, connection, node, CloseMode::AllBytes);
         }
     }
 
     /// Passes on what arrived at a node while its process was stopped.
-    pub(crate) fn take_held(&mut self, place: Place) {
-        if self.held[place].is_empty() {
+    pub(crate) fn take_held(&mut self, slot: NetworkSlot) {
+        if self.held[slot].is_empty() {
             return;
         }
-        let own = self.nodes[place].own();
-        for (connection, parcel) in std::mem::take(&mut self.held[place]) {
-            let node = &mut self.nodes[place];
-            match parcel {
-                Parcel::Connected => {}
-                Parcel::Bytes(bytes) => {
-                    let reaction =
-                        node.on_bytes(connection, &bytes, &own, self.trials.has(Trial::Twins));
-                    if self.trials.has(Trial::Heard) {
-                        for (_, input) in &reaction.inputs {
+        let identity = self.nodes[slot].identity();
+        for (connection, packet) in std::mem::take(&mut self.held[slot]) {
+            let node = &mut self.nodes[slot];
+            match packet {
+                Packet::Connected => {}
+                Packet::Bytes(bytes) => {
+                    let effects =
+                        node.on_bytes(connection, &bytes, &identity, self.trials.has(Trial::Twins));
+                    if self.trials.has(Trial::SessionActivity) {
+                        for (_, input) in &effects.inputs {
                             if let Input::ClientFrame(client, frame) = input {
-                                self.hearing.on_frame(self.now_ns, client.number, frame);
+                                self.session_activity
+                                    .on_frame(self.now_ns, client.number, frame);
                             }
                         }
                     }
-                    node.inputs.extend(reaction.inputs);
-                    if !reaction.answer.is_empty() {
-                        let answer = Parcel::Bytes(reaction.answer);
-                        self.network.post(self.now_ns, connection, place, answer);
-                    }
-                    for closed in reaction.close {
+                    node.inputs.extend(effects.inputs);
+                    if !effects.answer.is_empty() {
+                        let answer = Packet::Bytes(effects.answer);
                         self.network
-                            .close(self.now_ns, closed, place, Keep::AllBytes);
+                            .send_in_order(self.now_ns, connection, slot, answer);
+                    }
+                    for closed in effects.close {
+                        self.network
+                            .close(self.now_ns, closed, slot, CloseMode::AllBytes);
                     }
                 }
-                Parcel::End => {
+                Packet::End => {
                     let inputs = node.sockets.on_end(connection);
                     node.inputs.extend(inputs);
                     self.network
-                        .close(self.now_ns, connection, place, Keep::AllBytes);
+                        .close(self.now_ns, connection, slot, CloseMode::AllBytes);
                 }
             }
         }
@@ -99,15 +101,15 @@ impl World {
     /// Sends what a shard put out in its turn, and shows it to the checkers.
     pub(crate) fn send(
         &mut self,
-        place: Place,
+        slot: NetworkSlot,
         shard: ShardId,
         outgoing: Outgoing,
     ) -> Result<(), String> {
         let now_ns = self.now_ns;
-        for news in outgoing.news {
-            let group = news.group.map(|group| format!(" group {group}"));
-            let (group, code) = (group.unwrap_or_default(), news.code);
-            let line = format!("node {place}{group}: {code} {}", news.text);
+        for notice in outgoing.notices {
+            let group = notice.group.map(|group| format!(" group {group}"));
+            let (group, code) = (group.unwrap_or_default(), notice.code);
+            let line = format!("node {slot}{group}: {code} {}", notice.text);
             self.trace.note(now_ns, &line);
         }
         for (peer, mut bytes) in outgoing.peers {
@@ -117,35 +119,36 @@ impl World {
             }
             self.peer_sends += 1;
             self.peer_bytes += bytes.len() as u64;
-            if let Some(connection) = self.nodes[place].sockets.peer(shard, peer) {
-                self.network.send(now_ns, connection, place, &bytes);
+            if let Some(connection) = self.nodes[slot].sockets.peer(shard, peer) {
+                self.network.send(now_ns, connection, slot, &bytes);
             }
         }
         for (connection, mut bytes) in outgoing.clients {
             Checksums::default().add(&mut bytes);
-            if self.trials.has(Trial::Heard) {
+            if self.trials.has(Trial::SessionActivity) {
                 let led_term = |group| {
-                    let mut replicas = self.nodes[place].replicas();
+                    let mut replicas = self.nodes[slot].replicas();
                     let led = replicas.find(|view| view.group == group && view.replica.is_leader());
                     led.map(|view| view.replica.term())
                 };
-                self.hearing.on_sent(connection.number, &bytes, led_term);
+                self.session_activity
+                    .on_sent(connection.number, &bytes, led_term);
             }
-            self.network.send(now_ns, connection.number, place, &bytes);
+            self.network.send(now_ns, connection.number, slot, &bytes);
         }
         for connection in outgoing.closing {
-            let inputs = self.nodes[place].sockets.on_end(connection.number);
-            self.nodes[place].inputs.extend(inputs);
+            let inputs = self.nodes[slot].sockets.on_end(connection.number);
+            self.nodes[slot].inputs.extend(inputs);
             self.network
-                .close(now_ns, connection.number, place, Keep::AllBytes);
+                .close(now_ns, connection.number, slot, CloseMode::AllBytes);
         }
         Ok(())
     }
 
     /// Tells the shards of a node how many bytes are still on their way to each peer.
-    pub(crate) fn set_backlogs(&self, place: Place) {
-        for (pair, connection) in self.nodes[place].sockets.peers() {
-            self.nodes[place].set_backlog(pair, connection, &self.network);
+    pub(crate) fn set_backlogs(&self, slot: NetworkSlot) {
+        for (pair, connection) in self.nodes[slot].sockets.peers() {
+            self.nodes[slot].set_backlog(pair, connection, &self.network);
         }
     }
 
@@ -153,9 +156,9 @@ impl World {
     /// the other one does, too, but slowly.
     pub(crate) fn dial_peers(&mut self) {
         let do_nodes_change = self.trials.has(Trial::Nodes) || self.has_gone_back;
-        for place in 0..self.nodes.len() {
-            let node = &self.nodes[place];
-            let Some((_, own)) = node.membership() else {
+        for slot in 0..self.nodes.len() {
+            let node = &self.nodes[slot];
+            let Some((_, own_id)) = node.membership() else {
                 continue;
             };
             if self.now_ns < node.paused_until_ns {
@@ -163,34 +166,40 @@ impl World {
             }
             for (shard, wanted) in node.shards_by_number().zip(node.wanted()) {
                 for wanted in wanted.iter() {
-                    if wanted.peer.node > own {
-                        self.dial_peer(place, shard, wanted, REDIAL_NS);
+                    if wanted.peer.node > own_id {
+                        self.dial_peer(slot, shard, wanted, REDIAL_NS);
                     } else if wanted.peer.shard == ShardId::FIRST && do_nodes_change {
-                        self.dial_peer(place, shard, wanted, SLOW_REDIAL_NS);
+                        self.dial_peer(slot, shard, wanted, SLOW_REDIAL_NS);
                     }
                 }
             }
         }
     }
 
-    fn dial_peer(&mut self, place: Place, shard: ShardId, wanted: &PeerAddress, pause_ns: u64) {
+    fn dial_peer(
+        &mut self,
+        slot: NetworkSlot,
+        shard: ShardId,
+        wanted: &PeerAddress,
+        pause_ns: u64,
+    ) {
         // Checked first because this runs at every step, and most peers are up.
-        if self.nodes[place].sockets.peer(shard, wanted.peer).is_some() {
+        if self.nodes[slot].sockets.peer(shard, wanted.peer).is_some() {
             return;
         }
         let now_ns = self.now_ns;
-        let known = self.dials.get(&(place, shard, wanted.peer)).copied();
+        let known = self.dials.get(&(slot, shard, wanted.peer)).copied();
         if known.is_some_and(|(since_ns, _)| now_ns < since_ns + pause_ns) {
             return;
         }
-        if self.nodes[place].sockets.is_dialing(shard, wanted.peer) {
+        if self.nodes[slot].sockets.is_dialing(shard, wanted.peer) {
             if let Some((since_ns, connection)) = known
                 && now_ns > since_ns + HANDSHAKE_NS
             {
-                let inputs = self.nodes[place].sockets.on_end(connection);
-                self.nodes[place].inputs.extend(inputs);
+                let inputs = self.nodes[slot].sockets.on_end(connection);
+                self.nodes[slot].inputs.extend(inputs);
                 self.network
-                    .close(now_ns, connection, place, Keep::AllBytes);
+                    .close(now_ns, connection, slot, CloseMode::AllBytes);
             }
             return;
         }
@@ -199,15 +208,15 @@ impl World {
             .iter()
             .position(|node| node.address == wanted.address);
         let Some(to) = found else { return };
-        let own = self.nodes[place].own();
-        let connection = self.network.open(self.peer_order, place, to);
+        let identity = self.nodes[slot].identity();
+        let connection = self.network.open(self.peer_transport, slot, to);
         self.dials
-            .insert((place, shard, wanted.peer), (now_ns, connection));
-        let hello = self.nodes[place]
+            .insert((slot, shard, wanted.peer), (now_ns, connection));
+        let hello = self.nodes[slot]
             .sockets
-            .dial(connection, (shard, wanted), &own);
+            .dial(connection, (shard, wanted), &identity);
         self.connect(connection, to);
         self.network
-            .post(now_ns, connection, place, Parcel::Bytes(hello));
+            .send_in_order(now_ns, connection, slot, Packet::Bytes(hello));
     }
 }

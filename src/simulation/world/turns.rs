@@ -1,13 +1,13 @@
 //! The turns of nodes, and what the checkers see after each of them.
 
-use crate::checkers::keeping::absent_entry;
-use crate::disk::fault::{Fate, Loss};
-use crate::faults::mistaken::{MISTAKEN, Mistaken};
-use crate::network::Place;
+use crate::checkers::kept_entries::absent_entry;
+use crate::disk::fault::{CrashLoss, CrashOutcome};
+use crate::faults::faulty_machine::{FaultyMachine, MISTAKEN};
+use crate::network::NetworkSlot;
 use crate::node::node::Phase;
-use crate::users::herald::{HERALD, Herald};
 use crate::users::keepers::Keeper;
-use crate::world::world::{Repair, World};
+use crate::users::publisher::{PUBLISHER, Publisher};
+use crate::world::world::{ScheduledAction, World};
 use margay_engine::admin::system::System;
 use margay_machine::Registry;
 use margay_wire::admin::system::MACHINE;
@@ -17,26 +17,26 @@ use margay_wire::admin::system::MACHINE;
 pub fn registry() -> Registry {
     Keeper::register_all(margay_resources::ready_machines(Registry::new()))
         .machine::<System>(MACHINE)
-        .machine::<Mistaken>(MISTAKEN)
-        .machine_to_inspect::<Herald>(HERALD)
+        .machine::<FaultyMachine>(MISTAKEN)
+        .machine_to_inspect::<Publisher>(PUBLISHER)
         .inspect()
 }
 
 impl World {
     /// Gives a node its turn if something is due there, and sends what it put out.
-    pub(crate) fn turn(&mut self, place: Place) -> Result<(), String> {
+    pub(crate) fn turn(&mut self, slot: NetworkSlot) -> Result<(), String> {
         let now_ns = self.now_ns;
-        let node = &mut self.nodes[place];
+        let node = &mut self.nodes[slot];
         match node.phase {
             Phase::Down => {
-                self.held[place].clear();
+                self.held[slot].clear();
                 return Ok(());
             }
             Phase::Booting(_) | Phase::Running(_) if now_ns < node.paused_until_ns => return Ok(()),
             Phase::Booting(_) | Phase::Running(_) => {}
         }
-        self.take_held(place);
-        let node = &mut self.nodes[place];
+        self.take_held(slot);
+        let node = &mut self.nodes[slot];
         let is_due = node.next_event_ns().is_some_and(|at_ns| at_ns <= now_ns);
         if node.inputs.is_empty() && !is_due {
             return Ok(());
@@ -44,82 +44,82 @@ impl World {
         let was_running = node.is_listening();
         let outgoing = match node.turn(now_ns, registry) {
             Ok(outgoing) => outgoing,
-            Err(ended) => {
+            Err(exit) => {
                 self.trace
-                    .note(now_ns, &format!("node {place} ends: {}", ended.reason));
-                if ended.is_gone && self.dismissed.contains(&self.nodes[place].incarnation) {
-                    self.crash(place, &Loss::All(Fate::Readable));
+                    .note(now_ns, &format!("node {slot} ends: {}", exit.reason));
+                if exit.is_gone && self.dismissed.contains(&self.nodes[slot].incarnation) {
+                    self.crash(slot, &CrashLoss::All(CrashOutcome::Readable));
                     return Ok(());
                 }
-                if !ended.is_excused || ended.is_gone {
-                    return Err(format!("node {place} ends by itself: {}", ended.reason));
+                if !exit.is_excused || exit.is_gone {
+                    return Err(format!("node {slot} ends by itself: {}", exit.reason));
                 }
-                for shard in self.nodes[place].shards().filter(|_| !self.has_gone_back) {
-                    self.agreement.note_logs(place, shard)?;
+                for shard in self.nodes[slot].shards().filter(|_| !self.has_gone_back) {
+                    self.agreement.note_logs(slot, shard)?;
                 }
-                self.end_process(place);
+                self.end_process(slot);
                 return Ok(());
             }
         };
-        if !was_running && self.nodes[place].is_listening() {
+        if !was_running && self.nodes[slot].is_listening() {
             self.trace.note(
                 now_ns,
-                &format!("node {place} serves, life {}", self.nodes[place].life),
+                &format!("node {slot} serves, life {}", self.nodes[slot].start_count),
             );
-            let node = &self.nodes[place];
+            let node = &self.nodes[slot];
             self.durability
-                .on_start(place, node.replicas(), &node.damaged_groups())?;
+                .on_start(slot, node.replicas(), &node.damaged_groups())?;
         }
         for (shard, outgoing) in outgoing {
-            self.send(place, shard, outgoing)?;
+            self.send(slot, shard, outgoing)?;
         }
         if !self.dismissed.is_empty() {
-            self.drop_unwanted(place);
+            self.drop_unwanted(slot);
         }
-        self.set_backlogs(place);
-        match self.nodes[place].is_checked {
-            true => self.look(place),
+        self.set_backlogs(slot);
+        match self.nodes[slot].is_checked {
+            true => self.check_node(slot),
             false => Ok(()),
         }
     }
 
     /// Ends a process that failed by itself. Its machine starts a new one soon.
-    fn end_process(&mut self, place: Place) {
-        let loss = if self.nodes[place].disk.is_crashed() {
-            Loss::Drawn(self.random.next_number())
+    fn end_process(&mut self, slot: NetworkSlot) {
+        let loss = if self.nodes[slot].disk.is_crashed() {
+            CrashLoss::Drawn(self.random.next_number())
         } else {
-            Loss::All(Fate::Readable)
+            CrashLoss::All(CrashOutcome::Readable)
         };
-        self.crash(place, &loss);
+        self.crash(slot, &loss);
         let pause_ns = 20_000_000 + self.random.below(500_000_000);
-        self.repair_after(pause_ns, Repair::Start(place));
+        self.schedule_after(pause_ns, ScheduledAction::Start(slot));
     }
 
     /// Shows the state of a node to the checkers, and notes changed roles in the trace.
-    fn look(&mut self, place: Place) -> Result<(), String> {
+    fn check_node(&mut self, slot: NetworkSlot) -> Result<(), String> {
         if let Some(histories) = &mut self.histories {
-            histories.look(&self.nodes[place])?;
+            histories.check_node(&self.nodes[slot])?;
         }
-        for shard in self.nodes[place].shards().filter(|_| !self.has_gone_back) {
-            self.agreement.look(place, shard)?;
+        for shard in self.nodes[slot].shards().filter(|_| !self.has_gone_back) {
+            self.agreement.check_shard(slot, shard)?;
         }
-        let node = &self.nodes[place];
+        let node = &self.nodes[slot];
         if let Some(what) = absent_entry(node).filter(|_| !node.is_flipped) {
             return Err(what);
         }
-        for end in std::mem::take(&mut self.agreement.ends) {
-            let (named, (_, term)) = ((end.group, end.session), end.entry);
-            let silence_ns = self.hearing.silence_ns(self.now_ns, named, term);
+        for expiry in std::mem::take(&mut self.agreement.expiries) {
+            let (named, (_, term)) = ((expiry.group, expiry.session), expiry.entry);
+            let silence_ns = self.session_activity.silence_ns(self.now_ns, named, term);
             let at_ns = self.now_ns + self.jumped_ns();
-            self.agreement.note_end(end, at_ns, silence_ns);
+            self.agreement.note_expiry(expiry, at_ns, silence_ns);
         }
-        for view in self.nodes[place].replicas() {
+        for view in self.nodes[slot].replicas() {
             let replica = view.replica;
             let (role, term, floor) = (replica.role(), replica.term(), replica.log_floor().index);
             let now = (role, term, floor);
-            if self.roles.insert((place, view.group.number()), now) != Some(now) {
+            if self.roles.insert((slot, view.group.number()), now) != Some(now) {
                 let text = format!(
-                    "node {place} group {}: {role:?} in term {term}, floor {floor}, commit {}, applied {}, last {}",
+                    "node {slot} group {}: {role:?} in term {term}, floor {floor}, commit {}, applied {}, last {}",
                     view.group,
                     replica.commit_index(),
                     view.host.applied_index(),

@@ -1,12 +1,12 @@
 //! What the operator and the clients do in a step.
 
-use crate::faults::mistaken::Chart;
+use crate::faults::faulty_machine::Chart;
 use crate::faults::trials::Trial;
 use crate::plan::keyspaces::IDLE;
-use crate::users::errand::Errand;
-use crate::users::herald::HERALD;
+use crate::users::job::Job;
 use crate::users::keepers::Keeper;
-use crate::users::limiting::Limiting;
+use crate::users::limit_job::LimitJob;
+use crate::users::publisher::PUBLISHER;
 use crate::users::workload::MachineKind;
 use crate::world::world::World;
 use margay_machine::Decode;
@@ -16,8 +16,8 @@ impl World {
     /// Lets the operator act, and offers the keyspaces that it has created to the clients.
     pub(crate) fn drive_operator(&mut self) {
         if let Some((connection, node)) = self.operator.act(self.now_ns, &mut self.network) {
-            if let Some(Errand::Reshaping(reshaping)) = self.operator.asked() {
-                let step = reshaping.step().clone();
+            if let Some(Job::ChangeNodes(nodes_job)) = self.operator.current_job() {
+                let step = nodes_job.step().clone();
                 if self.is_second_fault(&step) {
                     return self.operator.withdraw(self.now_ns, &mut self.network);
                 }
@@ -25,33 +25,33 @@ impl World {
             }
             self.connect(connection, node);
         }
-        for made in std::mem::take(&mut self.operator.made) {
-            let asked = &made.asked;
-            let kind = match asked.machine.as_str() {
-                HERALD => MachineKind::Herald,
+        for created in std::mem::take(&mut self.operator.created) {
+            let request = &created.request;
+            let kind = match request.machine.as_str() {
+                PUBLISHER => MachineKind::Publisher,
                 "map" => MachineKind::Map,
                 name => Keeper::named(name).map_or(MachineKind::Bench, MachineKind::Keeper),
             };
-            let text = format!("keyspace {} is {:?}", asked.name, made.groups);
+            let text = format!("keyspace {} is {:?}", request.name, created.groups);
             self.trace.note(self.now_ns, &text);
-            if let Ok(chart) = Chart::decode(&asked.options) {
-                self.trace.note(self.now_ns, &format!("{chart:?}"));
-                let charts = made.groups.iter().map(|group| (*group, chart));
-                self.agreement.charts.extend(charts);
+            if let Ok(mistake_plan) = Chart::decode(&request.options) {
+                self.trace.note(self.now_ns, &format!("{mistake_plan:?}"));
+                let mistake_plans = created.groups.iter().map(|group| (*group, mistake_plan));
+                self.agreement.mistake_plans.extend(mistake_plans);
             }
             if kind == MachineKind::Map
                 && self.trials.has(Trial::Options)
-                && self.rulebook.at_first() >= Rules::TRUST
+                && self.rules_plan.initial() >= Rules::TRUST
             {
-                for group in &made.groups {
+                for group in &created.groups {
                     self.operator.add(
                         self.now_ns,
-                        Errand::Limiting(Limiting::draw(&mut self.random, *group)),
+                        Job::ChangeLimits(LimitJob::draw(&mut self.random, *group)),
                     );
                 }
             }
-            let offered = made.groups.into_iter().map(|group| (group, kind));
-            match asked.name.as_str() {
+            let offered = created.groups.into_iter().map(|group| (group, kind));
+            match request.name.as_str() {
                 IDLE => self.idle.extend(offered),
                 _ => self.offered.extend(offered),
             }
@@ -66,9 +66,13 @@ impl World {
     /// Lets each client act, and connects those that dialed.
     pub(crate) fn drive_clients(&mut self) -> Result<(), String> {
         self.history.advance(self.now_ns, self.jumped_ns());
-        for (group, _) in self.offered.iter().filter(|it| it.1 == MachineKind::Herald) {
-            if let Some(agreed) = self.agreement.groups.get(group) {
-                self.history.ears(*group).committed = agreed.commit_index();
+        for (group, _) in self
+            .offered
+            .iter()
+            .filter(|it| it.1 == MachineKind::Publisher)
+        {
+            if let Some(observed) = self.agreement.groups.get(group) {
+                self.history.deliveries(*group).committed = observed.commit_index();
             }
         }
         let mut dialed = Vec::new();

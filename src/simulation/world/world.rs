@@ -1,20 +1,20 @@
 //! The state of a whole run: nodes, clients and an operator on one network, with one virtual clock and one seed.
 
-use crate::checkers::agreement::Agreement;
-use crate::checkers::durability::Durability;
-use crate::checkers::hearing::Hearing;
-use crate::checkers::histories::Histories;
-use crate::checkers::votes::Votes;
-use crate::disk::fault::Loss;
+use crate::checkers::agreement::AgreementChecker;
+use crate::checkers::durability::DurabilityChecker;
+use crate::checkers::histories::HistoryChecker;
+use crate::checkers::session_activity::SessionActivity;
+use crate::checkers::votes::VoteChecker;
+use crate::disk::fault::CrashLoss;
 use crate::faults::flip::Flip;
-use crate::faults::schedule::Schedule;
+use crate::faults::schedule::FaultSchedule;
 use crate::faults::succession::Succession;
 use crate::faults::trials::Trials;
-use crate::network::{ConnectionNumber, Network, Order, Parcel, Place};
+use crate::network::{ConnectionNumber, Network, NetworkSlot, Packet, Transport};
 use crate::node::node::{Node, Phase};
-use crate::plan::rulebook::Rulebook;
+use crate::plan::rules_plan::RulesPlan;
 use crate::trace::Trace;
-use crate::users::client::{Client, Offered};
+use crate::users::client::{Client, OfferedGroup};
 use crate::users::history::History;
 use crate::users::operator::Operator;
 use margay_engine::shard::{PeerId, ReplicaView};
@@ -35,21 +35,21 @@ pub struct World {
     /// The operator. It has the last place.
     pub operator: Operator,
     /// The groups that clients may use.
-    pub offered: Vec<Offered>,
+    pub offered: Vec<OfferedGroup>,
     /// The groups that no client uses until the world is healed.
-    pub idle: Vec<Offered>,
+    pub idle: Vec<OfferedGroup>,
     /// The answers that clients received.
     pub history: History,
     /// The checker of votes and leaders.
-    pub votes: Votes,
+    pub votes: VoteChecker,
     /// The checker of what ended processes considered durable.
-    pub durability: Durability,
+    pub durability: DurabilityChecker,
     /// The checker of logs and machines.
-    pub agreement: Agreement,
+    pub agreement: AgreementChecker,
     /// The checker of when leaders heard from sessions.
-    pub hearing: Hearing,
+    pub session_activity: SessionActivity,
     /// The checker of recoveries, in a run that has them.
-    pub histories: Option<Histories>,
+    pub histories: Option<HistoryChecker>,
     /// Whether logs may have gone back or forked. `votes` and `agreement` cannot judge that.
     pub has_gone_back: bool,
     /// The events of the run.
@@ -57,9 +57,9 @@ pub struct World {
     /// The random source for everything that no part of the world draws for itself.
     pub random: Random,
     /// Whether connections between peers are streams or datagrams.
-    pub peer_order: Order,
+    pub peer_transport: Transport,
     /// The faults to come.
-    pub schedule: Schedule,
+    pub schedule: FaultSchedule,
     /// The adversary that makes a term fall, while it is active.
     pub succession: Option<Succession>,
     /// How often a term fell.
@@ -67,47 +67,47 @@ pub struct World {
     /// The faults and checkers that this run has in addition to the usual ones.
     pub trials: Trials,
     /// The rules that are in force, and when they are raised.
-    pub rulebook: Rulebook,
+    pub rules_plan: RulesPlan,
     /// The nodes that the run does not wait for.
-    pub limping: Vec<Place>,
+    pub degraded: Vec<NetworkSlot>,
     /// The data directories that the operator has told to leave, or removes.
     pub dismissed: BTreeSet<Incarnation>,
     /// The repairs to come, by time and number.
-    pub repairs: BTreeMap<(u64, u64), Repair>,
+    pub scheduled: BTreeMap<(u64, u64), ScheduledAction>,
     /// The number of the last repair. It orders repairs of the same time.
-    pub repair_count: u64,
+    pub scheduled_count: u64,
     /// How often a shard has sent something to a peer at the end of a turn, and how many bytes in all.
     pub(crate) peer_sends: u64,
     pub(crate) peer_bytes: u64,
     /// What has arrived at the places behind the operator's, and was not taken yet.
-    pub(crate) at_terminals: Vec<(ConnectionNumber, Parcel)>,
-    pub(crate) held: Vec<Vec<(ConnectionNumber, Parcel)>>,
-    pub(crate) dials: BTreeMap<(Place, ShardId, PeerId), (u64, ConnectionNumber)>,
-    pub(crate) roles: BTreeMap<(Place, u32), (Role, Term, Index)>,
+    pub(crate) at_terminals: Vec<(ConnectionNumber, Packet)>,
+    pub(crate) held: Vec<Vec<(ConnectionNumber, Packet)>>,
+    pub(crate) dials: BTreeMap<(NetworkSlot, ShardId, PeerId), (u64, ConnectionNumber)>,
+    pub(crate) roles: BTreeMap<(NetworkSlot, u32), (Role, Term, Index)>,
 }
 
 impl Drop for World {
     /// The tasks of a disk would keep its memory alive, and one process runs thousands of worlds.
     fn drop(&mut self) {
         for node in &self.nodes {
-            node.disk.end();
+            node.disk.drop_tasks();
         }
     }
 }
 
 /// A repair that ends a fault.
 #[derive(Clone, Debug)]
-pub enum Repair {
+pub enum ScheduledAction {
     /// Start the process of this node.
-    Start(Place),
+    Start(NetworkSlot),
     /// Give this node's disk room again.
-    Room(Place),
+    RestoreSpace(NetworkSlot),
     /// Give this node memory again.
-    Memory(Place),
+    RestoreMemory(NetworkSlot),
     /// Cut the power of this node, whose disk hangs.
-    PowerCut(Place),
+    PowerCut(NetworkSlot),
     /// Open these paths again.
-    Mend(Vec<(Place, Place)>),
+    HealPaths(Vec<(NetworkSlot, NetworkSlot)>),
     /// Flip this bit. It ends a fault only in so far as the fault then shows.
     Flip(Flip),
 }
@@ -131,23 +131,23 @@ impl World {
             offered: Vec::new(),
             idle: Vec::new(),
             history: History::default(),
-            votes: Votes::default(),
-            durability: Durability::default(),
-            agreement: Agreement::default(),
-            hearing: Hearing::default(),
+            votes: VoteChecker::default(),
+            durability: DurabilityChecker::default(),
+            agreement: AgreementChecker::default(),
+            session_activity: SessionActivity::default(),
             histories: None,
             has_gone_back: false,
             trace,
-            peer_order: Order::Stream,
-            schedule: Schedule::none(),
+            peer_transport: Transport::Stream,
+            schedule: FaultSchedule::none(),
             succession: None,
             fall_count: 0,
             trials: Trials::default(),
-            rulebook: Rulebook::Fixed(Rules::NEWEST),
-            limping: Vec::new(),
+            rules_plan: RulesPlan::Fixed(Rules::NEWEST),
+            degraded: Vec::new(),
             dismissed: BTreeSet::new(),
-            repairs: BTreeMap::new(),
-            repair_count: 0,
+            scheduled: BTreeMap::new(),
+            scheduled_count: 0,
             peer_sends: 0,
             peer_bytes: 0,
             at_terminals: Vec::new(),
@@ -158,38 +158,38 @@ impl World {
     }
 
     /// A replica; `None` if its node does not serve, or has none of this group.
-    pub(crate) fn replica(&self, place: Place, group: GroupId) -> Option<ReplicaView<'_>> {
-        let mut replicas = self.nodes[place].replicas();
+    pub(crate) fn replica(&self, slot: NetworkSlot, group: GroupId) -> Option<ReplicaView<'_>> {
+        let mut replicas = self.nodes[slot].replicas();
         replicas.find(|view| view.group == group)
     }
 
     /// Ends the process of a node.
-    pub fn crash(&mut self, place: Place, loss: &Loss) {
+    pub fn crash(&mut self, slot: NetworkSlot, loss: &CrashLoss) {
         let now_ns = self.now_ns;
-        let node = &self.nodes[place];
+        let node = &self.nodes[slot];
         self.durability
-            .on_end(place, node.replicas(), &node.damaged_groups());
-        self.nodes[place].crash(now_ns, loss, &mut self.network);
-        self.held[place].clear();
-        self.agreement.on_crash(place);
-        self.histories.iter_mut().for_each(|it| it.on_crash(place));
-        self.dials.retain(|(node, _, _), _| *node != place);
-        self.roles.retain(|(node, _), _| *node != place);
+            .on_process_end(slot, node.replicas(), &node.damaged_groups());
+        self.nodes[slot].crash(now_ns, loss, &mut self.network);
+        self.held[slot].clear();
+        self.agreement.on_crash(slot);
+        self.histories.iter_mut().for_each(|it| it.on_crash(slot));
+        self.dials.retain(|(node, _, _), _| *node != slot);
+        self.roles.retain(|(node, _), _| *node != slot);
     }
 
     /// Plans a repair for later.
-    pub fn repair_after(&mut self, pause_ns: u64, repair: Repair) {
-        self.repair_count += 1;
-        self.repairs
-            .insert((self.now_ns + pause_ns, self.repair_count), repair);
+    pub fn schedule_after(&mut self, pause_ns: u64, action: ScheduledAction) {
+        self.scheduled_count += 1;
+        self.scheduled
+            .insert((self.now_ns + pause_ns, self.scheduled_count), action);
     }
 
     /// Ends the process of a node, if it has one, and starts the next one after a pause.
-    pub(crate) fn lose(&mut self, place: Place, loss: &Loss, pause_ns: u64) {
-        if matches!(self.nodes[place].phase, Phase::Down) {
+    pub(crate) fn crash_and_restart(&mut self, slot: NetworkSlot, loss: &CrashLoss, pause_ns: u64) {
+        if matches!(self.nodes[slot].phase, Phase::Down) {
             return;
         }
-        self.crash(place, loss);
-        self.repair_after(pause_ns, Repair::Start(place));
+        self.crash(slot, loss);
+        self.schedule_after(pause_ns, ScheduledAction::Start(slot));
     }
 }

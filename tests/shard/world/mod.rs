@@ -6,8 +6,8 @@ mod seams;
 
 use crate::machine;
 use margay_engine::shard::{ConnectionId, Shard};
-use margay_simulation::disk_fault::{Fate, Loss};
-use margay_simulation::node::seams::VirtualSeams;
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
+use margay_simulation::node::environment::VirtualEnvironment;
 use margay_types::Rules;
 use margay_wire::Splitter;
 use margay_wire::genesis::{Genesis, GenesisNode};
@@ -78,7 +78,7 @@ impl World {
     /// Cuts the power of a node. Everything that was not durable is lost.
     pub(crate) fn crash(&mut self, place: usize) {
         let node = self.node(place);
-        node.disk = node.disk.crash(&Loss::All(Fate::Lost));
+        node.disk = node.disk.crash(&CrashLoss::All(CrashOutcome::Lost));
         node.shard = None;
         node.held.clear();
         node.from_peers.clear();
@@ -95,7 +95,7 @@ impl World {
         &mut self.nodes[place]
     }
 
-    pub(crate) fn shard(&mut self, place: usize) -> &mut Shard<VirtualSeams> {
+    pub(crate) fn shard(&mut self, place: usize) -> &mut Shard<VirtualEnvironment> {
         self.nodes[place].shard.as_mut().expect("the node runs")
     }
 

@@ -8,8 +8,8 @@ use margay_engine::shard::{
 use margay_engine::storage::LogOptions;
 use margay_simulation::booting::write_blank;
 use margay_simulation::disk::{Completion, DiskOptions, VirtualDisk};
-use margay_simulation::disk_fault::{Fate, Loss};
-use margay_simulation::node::seams::VirtualSeams;
+use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
+use margay_simulation::node::environment::VirtualEnvironment;
 use margay_types::{GroupId, Incarnation, Index, NodeId, ProcessLife, ShardId};
 use margay_wire::Splitter;
 use margay_wire::admin::{Durability, IoReport, IoSettings};
@@ -37,7 +37,7 @@ pub(crate) fn log_options() -> LogOptions {
 
 pub(crate) struct Node {
     pub(crate) disk: VirtualDisk,
-    pub(crate) shard: Option<Box<Shard<VirtualSeams>>>,
+    pub(crate) shard: Option<Box<Shard<VirtualEnvironment>>>,
     /// Whether its durable writes are held back.
     pub(crate) holds_writes: bool,
     /// Whether its work apart from the loop, such as reading a state back, is held back.
@@ -85,7 +85,7 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    fn of(shard: &Shard<VirtualSeams>, outbox: &TestOutbox) -> Self {
+    fn of(shard: &Shard<VirtualEnvironment>, outbox: &TestOutbox) -> Self {
         let groups = shard.replicas().map(|view| {
             let (applied, committed) = (view.host.applied_index(), view.replica.commit_index());
             (view.group, (applied, committed))
@@ -224,7 +224,7 @@ impl Node {
         };
         let (outbox, clock) = (self.outbox.clone(), self.clock.clone());
         let registry = machine::registry(self.has_counter, self.has_next_shelf);
-        let shard = Shard::<VirtualSeams>::new(
+        let shard = Shard::<VirtualEnvironment>::new(
             facts,
             registry,
             restored,
@@ -294,7 +294,7 @@ impl Node {
                 let is_end = matches!(failure, ShardError::Left | ShardError::Gone(_));
                 assert!(is_end, "the shard stops: {failure}");
                 (self.shard, self.ended) = (None, Some(failure));
-                self.disk = self.disk.crash(&Loss::All(Fate::Lost));
+                self.disk = self.disk.crash(&CrashLoss::All(CrashOutcome::Lost));
                 self.held.clear();
                 return Put::default();
             }

@@ -4,11 +4,11 @@
 //! answer. An errand may be added at any time of a run ([`crate::users::operator::Operator::add`]). While it is
 //! refused, it does not delay the others.
 
-use crate::faults::mistaken::MISTAKEN;
-use crate::network::Place;
-use crate::users::limiting::Limiting;
-use crate::users::moving::Moving;
-use crate::users::reshaping::Reshaping;
+use crate::faults::faulty_machine::MISTAKEN;
+use crate::network::NetworkSlot;
+use crate::users::limit_job::LimitJob;
+use crate::users::move_job::MoveJob;
+use crate::users::node_change_job::NodeChangeJob;
 use margay_engine::codes::Code;
 use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, Index, NodeId};
@@ -21,39 +21,39 @@ use margay_wire::admin::{
 };
 
 /// Under older rules, a keyspace is refused while some of its groups would have no quorum.
-const TOO_FEW_ANSWER: KeyspaceCreated =
+const TOO_FEW_NODES_UP: KeyspaceCreated =
     KeyspaceCreated::Refused(KeyspaceRefusal::BadReplicaCount { max: 0 });
 
 /// Something that the operator must get done. Each errand is safe to repeat.
 #[derive(Clone, Debug)]
-pub enum Errand {
+pub enum Job {
     /// Give the genesis to this node.
-    Bootstrap(Place),
+    Bootstrap(NetworkSlot),
     /// Create this keyspace, unless it exists.
     Keyspace(KeyspaceCreate),
     /// Find out whether an earlier request, whose answer was lost, has created this keyspace.
-    Doubted(KeyspaceCreate),
+    ConfirmKeyspace(KeyspaceCreate),
     /// Bring these versions into force.
     Raise(Raise),
     /// Give a node a new replica of a group.
     Replace(ReplicaReplace),
     /// Ask the node at this place for its health, and replace a replica that it reports as lost.
-    Examine(Place, NodeId),
+    ReplaceLost(NetworkSlot, NodeId),
     /// Change the members of groups.
-    Moving(Moving),
+    Move(MoveJob),
     /// Change the options of a map.
-    Limiting(Limiting),
+    ChangeLimits(LimitJob),
     /// Change the nodes of the cluster.
-    Reshaping(Reshaping),
+    ChangeNodes(NodeChangeJob),
     /// Create this keyspace and delete it again.
-    Passing(Passing),
+    TemporaryKeyspace(TemporaryKeyspace),
     /// Give a setting of the cluster this value, or its default.
     Set(ClusterSetting, Option<u64>),
 }
 
 /// A keyspace that exists only for a while.
 #[derive(Clone, Debug)]
-pub struct Passing {
+pub struct TemporaryKeyspace {
     /// The request that creates it.
     pub create: KeyspaceCreate,
     /// The entry that created it, while it exists.
@@ -64,9 +64,9 @@ pub struct Passing {
 
 /// A keyspace that exists in the cluster.
 #[derive(Clone, Debug)]
-pub struct Made {
+pub struct CreatedKeyspace {
     /// The request that created it.
-    pub asked: KeyspaceCreate,
+    pub request: KeyspaceCreate,
     /// The groups that hold its keys.
     pub groups: Vec<GroupId>,
 }
@@ -77,29 +77,29 @@ pub enum Verdict {
     /// The errand is done.
     Done,
     /// Ask again: this node may answer otherwise later, or another node now.
-    Again,
+    Retry,
     /// It has begun: go on with this one.
-    Then(Errand),
+    Then(Job),
     /// The errand is done, and this keyspace exists.
-    Made(Made),
+    Created(CreatedKeyspace),
     /// The answer is a mistake of the product. The text says why.
     Wrong(String),
 }
 
-impl Errand {
+impl Job {
     /// The node that must be asked; `None` if any node will do.
-    pub(crate) fn place(&self) -> Option<Place> {
+    pub(crate) fn slot(&self) -> Option<NetworkSlot> {
         match self {
-            Self::Bootstrap(node) | Self::Examine(node, _) => Some(*node),
-            Self::Reshaping(reshaping) => reshaping.place(),
+            Self::Bootstrap(node) | Self::ReplaceLost(node, _) => Some(*node),
+            Self::ChangeNodes(nodes_job) => nodes_job.slot(),
             Self::Keyspace(_)
-            | Self::Doubted(_)
+            | Self::ConfirmKeyspace(_)
             | Self::Raise(_)
             | Self::Replace(_)
-            | Self::Moving(_)
-            | Self::Limiting(_)
+            | Self::Move(_)
+            | Self::ChangeLimits(_)
             | Self::Set(..)
-            | Self::Passing(_) => None,
+            | Self::TemporaryKeyspace(_) => None,
         }
     }
 
@@ -108,21 +108,21 @@ impl Errand {
     pub(crate) fn pause_ns(&self) -> u64 {
         match self {
             Self::Bootstrap(_)
-            | Self::Examine(..)
+            | Self::ReplaceLost(..)
             | Self::Keyspace(_)
-            | Self::Doubted(_)
+            | Self::ConfirmKeyspace(_)
             | Self::Raise(_) => 50_000_000,
             Self::Replace(replace) => {
                 let (group, node) = (replace.group.number(), replace.node.number());
                 (60 + 11 * u64::from(group) + 3 * u64::from(node)) * 1_000_000
             }
-            Self::Moving(moving) => moving.pause_ns(),
-            Self::Limiting(limiting) => limiting.pause_ns(),
-            Self::Reshaping(_) => 13_000_000,
+            Self::Move(move_job) => move_job.pause_ns(),
+            Self::ChangeLimits(limit_job) => limit_job.pause_ns(),
+            Self::ChangeNodes(_) => 13_000_000,
             // At an equal pace, two values would replace each other before either is confirmed.
             Self::Set(_, Some(_)) => 37_000_000,
             Self::Set(_, None) => 410_000_000,
-            Self::Passing(passing) => (20 + 70 * u64::from(passing.left)) * 1_000_000,
+            Self::TemporaryKeyspace(temporary) => (20 + 70 * u64::from(temporary.left)) * 1_000_000,
         }
     }
 
@@ -133,22 +133,22 @@ impl Errand {
                 let genesis = genesis.to_vec();
                 write_request(out, 1, &Bootstrap { genesis })
             }
-            Self::Reshaping(reshaping) => reshaping.write(out),
+            Self::ChangeNodes(nodes_job) => nodes_job.write(out),
             Self::Keyspace(create) => write_request(out, 1, create),
-            Self::Doubted(_) => write_request(out, 1, &KeyspaceListRequest),
+            Self::ConfirmKeyspace(_) => write_request(out, 1, &KeyspaceListRequest),
             Self::Replace(replace) => write_request(out, 1, replace),
-            Self::Examine(..) => {
+            Self::ReplaceLost(..) => {
                 let request = StatusRequest {
                     from_group: GroupId::SYSTEM,
                     groups_max: 1,
                 };
                 write_request(out, 1, &request)
             }
-            Self::Moving(moving) => moving.write(out),
-            Self::Limiting(limiting) => limiting.write(out),
-            Self::Passing(passing) => match passing.deletion() {
+            Self::Move(move_job) => move_job.write(out),
+            Self::ChangeLimits(limit_job) => limit_job.write(out),
+            Self::TemporaryKeyspace(temporary) => match temporary.deletion() {
                 Some(delete) => write_request(out, 1, &delete),
-                None => write_request(out, 1, &passing.create),
+                None => write_request(out, 1, &temporary.create),
             },
             Self::Set(setting, value) => {
                 let mut request = SettingsRequest::default();
@@ -165,7 +165,7 @@ impl Errand {
     /// Whether this answer refuses a keyspace because the nodes that answer are too few for its replicas.
     pub(crate) fn lacks_nodes(&self, output: &[u8]) -> bool {
         let (Self::Keyspace(create)
-        | Self::Passing(Passing {
+        | Self::TemporaryKeyspace(TemporaryKeyspace {
             create,
             created: None,
             ..
@@ -184,7 +184,7 @@ impl Errand {
     }
 
     /// Judges an answer that is not a refusal. After a refusal, the request is repeated.
-    pub(crate) fn judge(&self, output: &[u8]) -> Verdict {
+    pub(crate) fn evaluate(&self, output: &[u8]) -> Verdict {
         match self {
             Self::Bootstrap(node) => match answer_of::<Bootstrap>(output) {
                 Some(BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt) => Verdict::Done,
@@ -192,32 +192,32 @@ impl Errand {
             },
             Self::Set(..) => match answer_of::<SettingsRequest>(output) {
                 Some(Ok(_)) => Verdict::Done,
-                Some(Err(ChangeRefusal::RulesNeeded)) => Verdict::Again,
+                Some(Err(ChangeRefusal::RulesNeeded)) => Verdict::Retry,
                 other => Verdict::Wrong(format!("{self:?} is answered with {other:?}")),
             },
             Self::Keyspace(create) => match answer_of::<KeyspaceCreate>(output) {
                 Some(KeyspaceCreated::Created(keyspace) | KeyspaceCreated::Existed(keyspace)) => {
-                    Verdict::Made(Made {
-                        asked: create.clone(),
+                    Verdict::Created(CreatedKeyspace {
+                        request: create.clone(),
                         groups: keyspace.groups,
                     })
                 }
-                Some(TOO_FEW_ANSWER) => Verdict::Again,
+                Some(TOO_FEW_NODES_UP) => Verdict::Retry,
                 // Another operator has altered it since the first attempt, whose answer was lost.
                 Some(KeyspaceCreated::Refused(KeyspaceRefusal::Exists)) => {
-                    Verdict::Then(Self::Doubted(create.clone()))
+                    Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
                 // The leader's node cannot create the machine of this keyspace.
                 Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => {
-                    Verdict::Then(Self::Doubted(create.clone()))
+                    Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
                 other => Verdict::Wrong(format!("keyspace {} is answered {other:?}", create.name)),
             },
-            Self::Doubted(create) => judge_list(create, output),
+            Self::ConfirmKeyspace(create) => evaluate_list(create, output),
             // Versions are raised step by step, and the raise waits for nodes that are away.
             Self::Raise(raise) => match answer_of::<UpgradeRequest>(output) {
                 Some(versions) if is_in_force(raise, &versions) => Verdict::Done,
-                Some(_) => Verdict::Again,
+                Some(_) => Verdict::Retry,
                 None => Verdict::Wrong("an answer about versions cannot be read".to_owned()),
             },
             Self::Replace(replace) => match answer_of::<ReplicaReplace>(output) {
@@ -230,38 +230,38 @@ impl Errand {
                         ..*replace
                     }))
                 }
-                Some(Replacement::UnderWay { .. }) => Verdict::Again,
-                Some(Replacement::Refused(refusal)) => judge_refusal(refusal),
+                Some(Replacement::UnderWay { .. }) => Verdict::Retry,
+                Some(Replacement::Refused(refusal)) => evaluate_refusal(refusal),
                 other => Verdict::Wrong(format!("a replacement is answered {other:?}")),
             },
-            Self::Examine(_, node) => judge_health(*node, output),
-            Self::Moving(moving) => match moving.after(output) {
-                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Moving(it))),
+            Self::ReplaceLost(_, node) => evaluate_health(*node, output),
+            Self::Move(move_job) => match move_job.after(output) {
+                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Move(it))),
                 Err(what) => Verdict::Wrong(what),
             },
-            Self::Limiting(limiting) => match limiting.after(output) {
-                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Limiting(it))),
+            Self::ChangeLimits(limit_job) => match limit_job.after(output) {
+                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::ChangeLimits(it))),
                 Err(what) => Verdict::Wrong(what),
             },
-            Self::Reshaping(reshaping) => match reshaping.after(output) {
-                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Reshaping(it))),
+            Self::ChangeNodes(nodes_job) => match nodes_job.after(output) {
+                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::ChangeNodes(it))),
                 Err(what) => Verdict::Wrong(what),
             },
-            Self::Passing(passing) => passing.judge(output),
+            Self::TemporaryKeyspace(temporary) => temporary.evaluate(output),
         }
     }
 }
 
-impl Passing {
+impl TemporaryKeyspace {
     fn deletion(&self) -> Option<KeyspaceDelete> {
         let name = self.create.name.clone();
         self.created.map(|created| KeyspaceDelete { name, created })
     }
 
-    fn judge(&self, output: &[u8]) -> Verdict {
+    fn evaluate(&self, output: &[u8]) -> Verdict {
         let then = |created, left| {
             let create = self.create.clone();
-            Verdict::Then(Errand::Passing(Self {
+            Verdict::Then(Job::TemporaryKeyspace(Self {
                 create,
                 created,
                 left,
@@ -272,7 +272,7 @@ impl Passing {
                 Some(KeyspaceCreated::Created(it) | KeyspaceCreated::Existed(it)) => {
                     then(Some(it.created), self.left)
                 }
-                Some(TOO_FEW_ANSWER) => Verdict::Again,
+                Some(TOO_FEW_NODES_UP) => Verdict::Retry,
                 other => Verdict::Wrong(format!("a passing keyspace is answered {other:?}")),
             };
         }
@@ -282,27 +282,30 @@ impl Passing {
             }
             Some(KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone) => Verdict::Done,
             // The rules are raised later in the run.
-            Some(KeyspaceDeleted::RulesNeeded(_)) => Verdict::Again,
+            Some(KeyspaceDeleted::RulesNeeded(_)) => Verdict::Retry,
             None => Verdict::Wrong("an answer about a deletion cannot be read".to_owned()),
         }
     }
 }
 
-fn judge_list(asked: &KeyspaceCreate, output: &[u8]) -> Verdict {
+fn evaluate_list(request: &KeyspaceCreate, output: &[u8]) -> Verdict {
     let Some(list) = answer_of::<KeyspaceListRequest>(output) else {
         return Verdict::Wrong("a list of keyspaces cannot be read".to_owned());
     };
-    let found = list.keyspaces.into_iter().find(|it| it.name == asked.name);
+    let found = list
+        .keyspaces
+        .into_iter()
+        .find(|it| it.name == request.name);
     found.map_or(Verdict::Done, |keyspace| {
-        Verdict::Made(Made {
-            asked: asked.clone(),
+        Verdict::Created(CreatedKeyspace {
+            request: request.clone(),
             groups: keyspace.groups,
         })
     })
 }
 
 /// Group 0 comes first, as the manual says.
-fn judge_health(node: NodeId, output: &[u8]) -> Verdict {
+fn evaluate_health(node: NodeId, output: &[u8]) -> Verdict {
     let Some(status) = answer_of::<StatusRequest>(output) else {
         return Verdict::Wrong("the status of a node cannot be read".to_owned());
     };
@@ -310,7 +313,7 @@ fn judge_health(node: NodeId, output: &[u8]) -> Verdict {
     let lost = reasons.filter(|it| it.code == Code::LostReplica.number());
     let first = lost.filter_map(|it| it.group).min();
     first.map_or(Verdict::Done, |group| {
-        Verdict::Then(Errand::Replace(ReplicaReplace {
+        Verdict::Then(Job::Replace(ReplicaReplace {
             group,
             node,
             replica: None,
@@ -319,9 +322,9 @@ fn judge_health(node: NodeId, output: &[u8]) -> Verdict {
     })
 }
 
-fn judge_refusal(refusal: ReplaceRefusal) -> Verdict {
+fn evaluate_refusal(refusal: ReplaceRefusal) -> Verdict {
     match refusal {
-        ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay => Verdict::Again,
+        ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay => Verdict::Retry,
         ReplaceRefusal::NoReplica
         | ReplaceRefusal::RulesNeeded(_)
         | ReplaceRefusal::TooManyMembers => Verdict::Done,

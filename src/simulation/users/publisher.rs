@@ -9,7 +9,7 @@ use margay_types::Random;
 use std::time::Duration;
 
 /// Its name in the registry.
-pub const HERALD: &str = "herald";
+pub const PUBLISHER: &str = "herald";
 
 /// Whether a repeating timer cancels itself at this index, so that a run comes to an end. With one divisor alone, a
 /// steady rhythm of entries could miss it for ever.
@@ -19,45 +19,45 @@ pub(crate) fn is_last_repeat(index: u64) -> bool {
 
 /// What a command does besides counting.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Deed {
+pub(crate) enum SideEffect {
     /// So many events for its own session.
-    Own(u64),
+    PublishToSession(u64),
     /// One event for all.
-    All,
+    PublishToAll,
     /// Sets the timer with this number: delay and period in milliseconds.
-    Set(u64, u64, Option<u64>),
-    Cancel(u64),
+    SetTimer(u64, u64, Option<u64>),
+    CancelTimer(u64),
 }
 
-impl Deed {
+impl SideEffect {
     pub(crate) fn of(payload: &[u8]) -> Self {
         let mut random = Random::new(bench::next_hash(0, payload));
         let (timer, after_ms, period_ms) = (random.below(24), random.below(900), random.below(200));
         match random.below(300) {
             // Two of these are more than a session may have pending.
-            0 | 1 => Self::Own(700),
-            2..150 => Self::Own(random.below(3)),
-            150..240 => Self::All,
-            240..290 => Self::Set(timer, after_ms, random.chance(1, 2).then_some(period_ms)),
-            _ => Self::Cancel(timer),
+            0 | 1 => Self::PublishToSession(700),
+            2..150 => Self::PublishToSession(random.below(3)),
+            150..240 => Self::PublishToAll,
+            240..290 => Self::SetTimer(timer, after_ms, random.chance(1, 2).then_some(period_ms)),
+            _ => Self::CancelTimer(timer),
         }
     }
 }
 
 /// An event: its cause, and two numbers.
-pub(crate) type Said = (char, u64, u64);
+pub(crate) type EventPayload = (char, u64, u64);
 
 /// The option that makes it pause: any byte. The default has none, so that old seeds keep their entries.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Pausing(bool);
+pub struct PauseOption(bool);
 
-impl Decode<'_> for Pausing {
+impl Decode<'_> for PauseOption {
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         Ok(Self(!bytes.is_empty()))
     }
 }
 
-impl Encode for Pausing {
+impl Encode for PauseOption {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.0.then_some(1));
     }
@@ -65,7 +65,7 @@ impl Encode for Pausing {
 
 /// Whether a machine pauses, and how often the present callback has.
 #[derive(Debug, Default)]
-struct Pauses {
+struct PauseState {
     is_on: bool,
     count: u64,
 }
@@ -75,15 +75,15 @@ const HALF_DONE: u64 = 1 << 40;
 
 /// The number of all commands, and count and hash of those of each session.
 #[derive(Debug, Default)]
-pub struct Herald(u64, shared::Map<u64, (u64, u64)>, Pauses);
-operations! { Herald { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }
+pub struct Publisher(u64, shared::Map<u64, (u64, u64)>, PauseState);
+operations! { Publisher { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }
 
 const FITS: &str = "events are small, and timers are few";
 
-impl Herald {
+impl Publisher {
     /// Some entries pause up to 20 times. Returns whether this call has.
     fn pauses(&mut self, context: &mut Context<Self>) -> bool {
-        let Self(total, _, Pauses { is_on, count }) = self;
+        let Self(total, _, PauseState { is_on, count }) = self;
         let wanted = Random::new(context.index().number())
             .below(160)
             .saturating_sub(140);
@@ -96,12 +96,12 @@ impl Herald {
     }
 }
 
-impl Machine for Herald {
-    type Options = Pausing;
-    type Event = Said;
+impl Machine for Publisher {
+    type Options = PauseOption;
+    type Event = EventPayload;
     const EVENT_WAIT_MS_MAX: u32 = 1_500;
 
-    fn new(options: Pausing) -> Self {
+    fn new(options: PauseOption) -> Self {
         Self::restore(options, Default::default())
     }
 
@@ -128,7 +128,7 @@ impl Machine for Herald {
     }
 }
 
-impl Apply<Append<'_>> for Herald {
+impl Apply<Append<'_>> for Publisher {
     type Output = Appended;
     const OUTPUT_BYTES_MAX: usize = size_of::<Appended>();
 
@@ -144,20 +144,20 @@ impl Apply<Append<'_>> for Herald {
                 total: 0.into(),
             };
         }
-        match Deed::of(payload) {
-            Deed::Own(count) => {
+        match SideEffect::of(payload) {
+            SideEffect::PublishToSession(count) => {
                 (0..count).for_each(|it| context.publish(session, &('o', it, 0)).expect(FITS))
             }
-            Deed::All => context
+            SideEffect::PublishToAll => context
                 .publish_all(&('a', session.number(), 0))
                 .expect(FITS),
-            Deed::Set(timer, after_ms, period_ms) => {
+            SideEffect::SetTimer(timer, after_ms, period_ms) => {
                 let ms = Duration::from_millis;
                 context
                     .schedule((0, timer), ms(after_ms), period_ms.map(ms))
                     .expect(FITS);
             }
-            Deed::Cancel(timer) => drop(context.cancel((0, timer))),
+            SideEffect::CancelTimer(timer) => drop(context.cancel((0, timer))),
         }
         self.0 += 1;
         let own = self.1.get_or_insert_with(&session.number(), || (0, 0));
@@ -170,7 +170,7 @@ impl Apply<Append<'_>> for Herald {
     }
 }
 
-impl Answer<Mine> for Herald {
+impl Answer<Mine> for Publisher {
     type Output<'a> = Tally;
 
     fn answer(&self, _: Mine, view: &View) -> Tally {
@@ -185,7 +185,7 @@ impl Answer<Mine> for Herald {
     }
 }
 
-impl Answer<Total> for Herald {
+impl Answer<Total> for Publisher {
     type Output<'a> = GrandTotal;
 
     fn answer(&self, _: Total, _: &View) -> GrandTotal {
@@ -195,14 +195,14 @@ impl Answer<Total> for Herald {
     }
 }
 
-impl Residual for Herald {
+impl Residual for Publisher {
     type Frozen = (u64, shared::Map<u64, (u64, u64)>);
 
     fn freeze(&self) -> Self::Frozen {
         (self.0, self.1.clone())
     }
 
-    fn restore(Pausing(is_on): Pausing, (total, sessions): Self::Frozen) -> Self {
-        Self(total, sessions, Pauses { is_on, count: 0 })
+    fn restore(PauseOption(is_on): PauseOption, (total, sessions): Self::Frozen) -> Self {
+        Self(total, sessions, PauseState { is_on, count: 0 })
     }
 }

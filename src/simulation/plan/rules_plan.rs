@@ -7,10 +7,10 @@
 //!   raised cluster        the first rules, until an operator raises them at any time of the run
 //! ```
 
-use crate::faults::mistaken::MISTAKEN;
+use crate::faults::faulty_machine::MISTAKEN;
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
-use crate::users::errand::Errand;
+use crate::users::job::Job;
 use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::Raise;
@@ -20,14 +20,14 @@ const MACHINES: [&str; 3] = ["bench", "map", MISTAKEN];
 
 /// The rules of a world, over its whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rulebook {
+pub enum RulesPlan {
     /// The same rules from beginning to end.
     Fixed(Rules),
     /// The first rules until this time, in virtual nanoseconds. Then the newest.
     Raised(u64),
 }
 
-impl Rulebook {
+impl RulesPlan {
     pub(crate) fn draw(options: &RunOptions) -> Self {
         let mut random = Random::new(options.seed ^ 0x7275_6C65_7300);
         match random.below(4) {
@@ -39,7 +39,7 @@ impl Rulebook {
     }
 
     /// The rules in the genesis.
-    pub(crate) fn at_first(self) -> Rules {
+    pub(crate) fn initial(self) -> Rules {
         match self {
             Self::Fixed(rules) => rules,
             Self::Raised(_) => Rules::FIRST,
@@ -47,7 +47,7 @@ impl Rulebook {
     }
 
     /// The rules in force after all errands are done.
-    pub(crate) fn at_last(self) -> Rules {
+    pub(crate) fn eventual(self) -> Rules {
         match self {
             Self::Fixed(rules) => rules,
             Self::Raised(_) => Rules::NEWEST,
@@ -61,7 +61,7 @@ impl Rulebook {
                 machines: MACHINES.map(|name| (name.to_owned(), 1)).into(),
                 without: Vec::new(),
             };
-            operator.add(at_ns, Errand::Raise(raise));
+            operator.add(at_ns, Job::Raise(raise));
         }
     }
 }

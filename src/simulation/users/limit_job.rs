@@ -13,7 +13,7 @@ const LIMIT_BYTES_MAX: u64 = 2_000;
 
 /// The limits that are left.
 #[derive(Clone, Debug)]
-pub struct Limiting {
+pub struct LimitJob {
     pub(crate) group: GroupId,
     /// The last one comes first. There is at least one.
     limits: Vec<u64>,
@@ -21,7 +21,7 @@ pub struct Limiting {
     answer_count: u32,
 }
 
-impl Limiting {
+impl LimitJob {
     pub(crate) fn draw(random: &mut Random, group: GroupId) -> Self {
         let limits = (0..=random.below(8))
             .map(|_| random.below(LIMIT_BYTES_MAX))

@@ -7,9 +7,9 @@
 //! It is worse than the command: it asks one group after the other, takes any replica that believes that it leads,
 //! stalls between its steps, and sometimes dies. No claim may depend on its being quick.
 
-use crate::checkers::moments::Moments;
-use crate::network::Place;
-use crate::run::terminal::{Terminal, play};
+use crate::checkers::commit_timeline::CommitTimeline;
+use crate::network::NetworkSlot;
+use crate::run::terminal::{Terminal, run_script};
 use crate::world::world::World;
 use margay_types::{GroupId, Index, Random};
 use margay_wire::admin::backup::{
@@ -38,7 +38,7 @@ const GROUPS_MAX: u64 = 4;
 struct Backup<'a> {
     terminal: Terminal<'a>,
     run: u64,
-    leaders: BTreeMap<GroupId, Place>,
+    leaders: BTreeMap<GroupId, NetworkSlot>,
 }
 
 /// Lets about this much time pass. Also returns how many backups have claimed one moment, all of them rightly.
@@ -48,7 +48,7 @@ pub(crate) fn run_with_backups(
     time_ns: u64,
 ) -> Result<(World, u64), String> {
     let end_ns = world.now_ns + time_ns;
-    let (world, moments) = (RefCell::new(world), RefCell::new(Moments::default()));
+    let (world, moments) = (RefCell::new(world), RefCell::new(CommitTimeline::default()));
     let script = async {
         let (terminal, mut random) = (Terminal::new(&world, 0), Random::new(seed ^ 0x68_6F6C_6473));
         let mut claims = 0;
@@ -56,7 +56,7 @@ pub(crate) fn run_with_backups(
             let backup = Backup::draw(terminal, &mut random);
             if let Some(pins) = backup.take(&mut random).await {
                 terminal.note(&format!("a backup is of one moment: {pins:?}"));
-                moments.borrow().judge(&pins)?;
+                moments.borrow().check_pins(&pins)?;
                 claims += u64::from(pins.len() > 1);
                 backup.read(&pins).await?;
             }
@@ -67,9 +67,9 @@ pub(crate) fn run_with_backups(
         }
         Ok(claims)
     };
-    let claims = play(&world, script, |world| {
+    let claims = run_script(&world, script, |world| {
         world.step(world.now_ns + REPEAT_PAUSE_NS)?;
-        moments.borrow_mut().look(&world.agreement);
+        moments.borrow_mut().sample(&world.agreement);
         Ok(())
     })?;
     Ok((world.into_inner(), claims))

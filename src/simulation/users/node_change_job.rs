@@ -1,6 +1,6 @@
 //! An operator changes the nodes of the cluster, one step after the other.
 
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use margay_types::Incarnation;
 use margay_wire::WireError;
 use margay_wire::admin::{
@@ -15,28 +15,28 @@ const LEAVE_TRIES_MAX: u32 = 30;
 #[derive(Clone, Debug)]
 pub enum Step {
     /// Admits the blank node at this place.
-    Join(Place, NodeChange),
+    Join(NetworkSlot, NodeChange),
     /// Tells it so.
-    Welcome(Place, Welcome),
+    Welcome(NetworkSlot, Welcome),
     /// Waits while a node has this state.
     Await(Incarnation, NodeState),
     /// Gives the node at this place new addresses of all nodes.
-    Addresses(Place, AddressesSet),
+    Addresses(NetworkSlot, AddressesSet),
     /// Stops the node at this place, and removes it.
-    Remove(Place, Incarnation),
+    Remove(NetworkSlot, Incarnation),
     /// Any other change.
     Change(NodeChange),
 }
 
 /// The steps that are left.
 #[derive(Clone, Debug)]
-pub struct Reshaping {
+pub struct NodeChangeJob {
     /// The last one comes first. There is at least one.
     steps: Vec<Step>,
     try_count: u32,
 }
 
-impl Reshaping {
+impl NodeChangeJob {
     /// These steps, in this order. `None` if there are none.
     pub(crate) fn new(mut steps: Vec<Step>) -> Option<Self> {
         steps.reverse();
@@ -49,9 +49,9 @@ impl Reshaping {
     }
 
     /// The node that must be asked; `None` for the leader of group 0.
-    pub(crate) fn place(&self) -> Option<Place> {
+    pub(crate) fn slot(&self) -> Option<NetworkSlot> {
         match self.step() {
-            Step::Welcome(place, _) | Step::Addresses(place, _) => Some(*place),
+            Step::Welcome(slot, _) | Step::Addresses(slot, _) => Some(*slot),
             Step::Join(..) | Step::Await(..) | Step::Remove(..) | Step::Change(_) => None,
         }
     }
@@ -71,7 +71,7 @@ impl Reshaping {
     pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
         let mut next = self.clone();
         let step = next.steps.pop().expect("there is at least one");
-        let then = self.judge(&step, output);
+        let then = self.evaluate(&step, output);
         let then = then.map_err(|answer| format!("{step:?} is answered {answer}"))?;
         next.try_count = if then.is_some() {
             self.try_count + 1
@@ -83,7 +83,7 @@ impl Reshaping {
     }
 
     /// The step that takes the place of one that was answered, if any.
-    fn judge(&self, step: &Step, output: &[u8]) -> Result<Option<Step>, String> {
+    fn evaluate(&self, step: &Step, output: &[u8]) -> Result<Option<Step>, String> {
         let again = Ok(Some(step.clone()));
         if let Step::Welcome(..) = step {
             return match read_answer::<NodeReplace>(output) {
@@ -104,9 +104,9 @@ impl Reshaping {
             (_, Err(NodeRefusal::Groups(_))) if self.try_count < LEAVE_TRIES_MAX => again,
             (_, Err(NodeRefusal::Groups(_))) => Ok(None),
             (_, Err(refusal)) => Err(format!("{refusal:?}")),
-            (Step::Join(place, _), Ok(changed)) => {
+            (Step::Join(slot, _), Ok(changed)) => {
                 let welcome = changed.welcome.ok_or("without a welcome")?;
-                Ok(Some(Step::Welcome(*place, welcome)))
+                Ok(Some(Step::Welcome(*slot, welcome)))
             }
             (Step::Await(node, state), Ok(changed)) => match changed.table.row_of(*node) {
                 Some(row) if row.state == *state => again,

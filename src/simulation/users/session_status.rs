@@ -2,20 +2,20 @@
 //!
 //! Whether a session expired while it counted as open is known only from the log (`checkers::replay`).
 
-use crate::users::habits::Clock;
+use crate::users::client_variation::DriftingClock;
 use crate::users::history::History;
-use crate::users::workload::OwnSession;
+use crate::users::workload::ClientSession;
 use margay_client::Protocol;
 
 /// Takes the changes that a protocol reports.
 ///
 /// # Errors
 /// A session is suspended, or open again, and the application was not told.
-pub(crate) fn follow(
+pub(crate) fn sync_session_status(
     protocol: &mut Protocol,
-    sessions: &mut [OwnSession],
+    sessions: &mut [ClientSession],
     now_ns: u64,
-    clock: Clock,
+    clock: DriftingClock,
     history: &mut History,
 ) -> Result<(), String> {
     let shown_ns = clock.at(now_ns);

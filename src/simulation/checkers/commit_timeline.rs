@@ -3,30 +3,30 @@
 //!
 //! An entry counts as committed from the step in which any replica knows that it is.
 
-use crate::checkers::agreement::Agreement;
+use crate::checkers::agreement::AgreementChecker;
 use margay_types::{GroupId, Index};
 use std::collections::BTreeMap;
 
 /// When the commit index of each group has moved.
 #[derive(Debug, Default)]
-pub(crate) struct Moments {
+pub(crate) struct CommitTimeline {
     step: u64,
     /// For each commit index that a group had, the step in which it got it.
     reached: BTreeMap<GroupId, BTreeMap<Index, u64>>,
 }
 
-impl Moments {
+impl CommitTimeline {
     /// Called after each step.
-    pub(crate) fn look(&mut self, agreement: &Agreement) {
+    pub(crate) fn sample(&mut self, agreement: &AgreementChecker) {
         self.step += 1;
-        for (group, agreed) in &agreement.groups {
+        for (group, observed) in &agreement.groups {
             let reached = self.reached.entry(*group).or_default();
-            reached.entry(agreed.commit_index()).or_insert(self.step);
+            reached.entry(observed.commit_index()).or_insert(self.step);
         }
     }
 
     /// Judges the pinned entries of a backup whose holds were all called unbroken.
-    pub(crate) fn judge(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
+    pub(crate) fn check_pins(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
         let step_at = |group: &GroupId, index: Index| {
             let first = self
                 .reached
@@ -59,16 +59,16 @@ mod tests {
 
     #[test]
     fn only_entries_that_ended_their_logs_at_the_same_time_are_a_moment() {
-        let (mut moments, mut agreement) = (Moments::default(), Agreement::default());
+        let (mut moments, mut agreement) = (CommitTimeline::default(), AgreementChecker::default());
         for (group, index) in [(1, 1), (2, 1), (1, 2), (2, 2)] {
-            let agreed = agreement.groups.entry(GroupId::new(group)).or_default();
-            agreed.committed.insert(Index::new(index), Term::new(1));
-            moments.look(&agreement);
+            let observed = agreement.groups.entry(GroupId::new(group)).or_default();
+            observed.committed.insert(Index::new(index), Term::new(1));
+            moments.sample(&agreement);
         }
         let is_moment = |(one, two)| {
             let pins =
                 [(1, one), (2, two)].map(|(group, at)| (GroupId::new(group), Index::new(at)));
-            moments.judge(&pins.into()).is_ok()
+            moments.check_pins(&pins.into()).is_ok()
         };
         assert_eq!(
             [(1, 1), (2, 1), (2, 2), (1, 2), (2, 3)].map(is_moment),

@@ -1,8 +1,8 @@
 //! An operator who runs `margay recover`. The requests are those of the command, and its own code makes the decisions.
 
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};
-use crate::world::world::Repair;
+use crate::world::world::ScheduledAction;
 use margay_engine::admin::recovery::decisions::{Decision, Decisions};
 use margay_types::{Ballot, GroupId, NodeId, Random, Stamp};
 use margay_wire::admin::{
@@ -17,52 +17,52 @@ const TRIES_MAX: u32 = 100;
 /// The power of a node fails within this time after a request, if it does.
 const POWER_CUT_NS: u64 = 40_000_000;
 /// How long nodes take at most to create the groups that they learn of.
-const BIRTHS_NS: u64 = 500_000_000;
+const CREATION_NS: u64 = 500_000_000;
 const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
 
 /// One operator.
-pub(crate) struct Rescuer<'a> {
+pub(crate) struct RecoveryOperator<'a> {
     pub(crate) terminal: Terminal<'a>,
     pub(crate) random: Random,
     /// The nodes that it reaches. It takes all others for lost.
-    pub(crate) reached: Vec<Place>,
+    pub(crate) reached: Vec<NetworkSlot>,
     /// Whether it recovers group 0, too, and starts groups again of which nothing is left.
     pub(crate) takes_all: bool,
     /// The node whose logs it keeps, whatever that loses.
-    pub(crate) keep: Option<Place>,
+    pub(crate) keep: Option<NetworkSlot>,
     /// Whether the command, or the node that it asks, may die at any step.
     pub(crate) is_unlucky: bool,
 }
 
 /// Founders are numbered in the order of their places.
-fn node_at(place: Place) -> NodeId {
-    NodeId::new(u16::try_from(place + 1).expect("few nodes"))
+fn node_at(slot: NetworkSlot) -> NodeId {
+    NodeId::new(u16::try_from(slot + 1).expect("few nodes"))
 }
 
-pub(crate) fn place_of(node: NodeId) -> Place {
+pub(crate) fn slot_of(node: NodeId) -> NetworkSlot {
     usize::from(node.number()) - 1
 }
 
-impl Rescuer<'_> {
+impl RecoveryOperator<'_> {
     /// One run of `recover apply`, for all groups that are stuck. It may fail, and can be repeated.
     pub(crate) async fn apply(&mut self) -> Result<(), String> {
         // A recovered group 0 may create groups.
-        if self.pass().await? {
-            self.terminal.pause(BIRTHS_NS).await;
-            self.pass().await?;
+        if self.run_pass().await? {
+            self.terminal.pause(CREATION_NS).await;
+            self.run_pass().await?;
         }
         Ok(())
     }
 
     /// Returns whether it has recovered group 0.
-    async fn pass(&mut self) -> Result<bool, String> {
-        let (mut decisions, groups) = self.survey().await?;
-        let system = self.look(&decisions, GroupId::SYSTEM, Ballot::default());
+    async fn run_pass(&mut self) -> Result<bool, String> {
+        let (mut decisions, groups) = self.cluster_snapshot().await?;
+        let system = self.find_survivors(&decisions, GroupId::SYSTEM, Ballot::default());
         let system = system.await?;
         decisions.learn_system(system);
         let mut chosen = Vec::new();
         for group in groups.iter().copied() {
-            let replicas = self.look_for_logs(&decisions, group).await?;
+            let replicas = self.find_filled_replicas(&decisions, group).await?;
             let is_meant = self.takes_all || group != GroupId::SYSTEM && !replicas.is_empty();
             if is_meant && decisions.is_stuck(group, &replicas) {
                 match decisions.decide(group, replicas) {
@@ -72,9 +72,9 @@ impl Rescuer<'_> {
                 }
             }
         }
-        let run = self.get_promises(&decisions).await?;
+        let run = self.obtain_promises(&decisions).await?;
         for (group, decision) in &mut chosen {
-            let replicas = self.look(&decisions, *group, run.ballot).await?;
+            let replicas = self.find_survivors(&decisions, *group, run.ballot).await?;
             let now = decisions.decide(*group, replicas)?;
             if now != *decision {
                 return Err(format!("the replicas of group {group} have changed"));
@@ -84,7 +84,9 @@ impl Rescuer<'_> {
         for (group, decision) in chosen.extract_if(.., |it| it.0 == GroupId::SYSTEM) {
             self.carry_out(&decisions, run, group, decision).await?;
         }
-        let system = self.look(&decisions, GroupId::SYSTEM, run.ballot).await?;
+        let system = self
+            .find_survivors(&decisions, GroupId::SYSTEM, run.ballot)
+            .await?;
         if !decisions.is_stuck(GroupId::SYSTEM, &system) {
             let last = groups.last().copied().unwrap_or_default();
             self.conclude(&decisions, last).await?;
@@ -97,13 +99,13 @@ impl Rescuer<'_> {
 
     /// The replicas of a group, or none if they were never filled. Who starts such groups again drops those first, as
     /// the command advises.
-    async fn look_for_logs(
+    async fn find_filled_replicas(
         &mut self,
         decisions: &Decisions,
         group: GroupId,
     ) -> Result<Vec<Survivor>, String> {
         let run = Run::new(decisions.cluster(), Ballot::default());
-        let replicas = self.look(decisions, group, run.ballot).await?;
+        let replicas = self.find_survivors(decisions, group, run.ballot).await?;
         let is_stuck = group != GroupId::SYSTEM && decisions.is_stuck(group, &replicas);
         if !is_stuck || !decisions.are_all_new(group, &replicas) {
             return Ok(replicas);
@@ -117,7 +119,7 @@ impl Rescuer<'_> {
     }
 
     /// What the nodes that answer know, and all groups that they know or have.
-    pub(crate) async fn survey(&self) -> Result<(Decisions, BTreeSet<GroupId>), String> {
+    pub(crate) async fn cluster_snapshot(&self) -> Result<(Decisions, BTreeSet<GroupId>), String> {
         let (mut answers, mut groups) = (Vec::new(), BTreeSet::new());
         let status = StatusRequest {
             from_group: GroupId::SYSTEM,
@@ -132,8 +134,8 @@ impl Rescuer<'_> {
             let status = self.terminal.ask(node, &status).await?;
             groups.extend(status.groups.iter().map(|it| it.group));
         }
-        let places = 0..self.terminal.world.borrow().nodes.len();
-        let lost = places.filter(|it| !self.reached.contains(it)).map(node_at);
+        let slots = 0..self.terminal.world.borrow().nodes.len();
+        let lost = slots.filter(|it| !self.reached.contains(it)).map(node_at);
         let decisions = Decisions::new(answers, lost.collect(), self.keep.map(node_at));
         if decisions.up().next().is_none() {
             return Err("no node answers".to_owned());
@@ -143,25 +145,26 @@ impl Rescuer<'_> {
     }
 
     /// The replicas of a group on the nodes that answer.
-    pub(crate) async fn look(
+    pub(crate) async fn find_survivors(
         &self,
         decisions: &Decisions,
         group: GroupId,
         ballot: Ballot,
     ) -> Result<Vec<Survivor>, String> {
         let run = Run::new(decisions.cluster(), ballot);
-        let look = RecoveryAction::Step(RecoverStep::Look);
-        let asked = RecoveryStep::new(run, (group, Stamp::default()), look);
+        let action = RecoveryAction::Step(RecoverStep::Look);
+        let request = RecoveryStep::new(run, (group, Stamp::default()), action);
         let mut replicas = Vec::new();
         for node in decisions.up() {
-            if let RecoveryAnswer::Found(it) = self.terminal.ask(&[place_of(node)], &asked).await? {
+            if let RecoveryAnswer::Found(it) = self.terminal.ask(&[slot_of(node)], &request).await?
+            {
                 replicas.push(*it);
             }
         }
         Ok(replicas)
     }
 
-    async fn get_promises(&mut self, decisions: &Decisions) -> Result<Run, String> {
+    async fn obtain_promises(&mut self, decisions: &Decisions) -> Result<Run, String> {
         let mut run = Run::new(decisions.cluster(), Ballot::default());
         let promised = self.promises(decisions, run).await?;
         run.ballot = promised.next(self.random.next_number());
@@ -173,8 +176,8 @@ impl Rescuer<'_> {
 
     async fn promises(&mut self, decisions: &Decisions, run: Run) -> Result<Ballot, String> {
         let mut greatest = Ballot::default();
-        for node in decisions.up().map(place_of) {
-            greatest = greatest.max(self.tell(&[node], &RecoveryPromise(run)).await?);
+        for node in decisions.up().map(slot_of) {
+            greatest = greatest.max(self.send_change(&[node], &RecoveryPromise(run)).await?);
         }
         Ok(greatest)
     }
@@ -190,50 +193,51 @@ impl Rescuer<'_> {
         self.terminal.note(&line);
         match what {
             Decision::Empty(node) => {
-                let (node, asked) = ([place_of(node)], RecoveryRestart(run, group));
-                let mut answer = self.tell(&node, &asked).await?;
+                let (node, request) = ([slot_of(node)], RecoveryRestart(run, group));
+                let mut answer = self.send_change(&node, &request).await?;
                 for _ in 0..TRIES_MAX {
-                    let replicas = self.look(decisions, group, run.ballot).await?;
+                    let replicas = self.find_survivors(decisions, group, run.ballot).await?;
                     if answer != DONE || replicas.iter().any(|it| it.remains.leader.is_some()) {
                         return (answer == DONE).then_some(()).ok_or(format!("{answer:?}"));
                     }
                     self.terminal.pause(PAUSE_NS).await;
-                    answer = self.terminal.ask(&node, &asked).await?;
+                    answer = self.terminal.ask(&node, &request).await?;
                 }
                 Err(format!("group {group} has no leader yet"))
             }
             Decision::Steps(steps) => {
                 for (node, stamp, step) in steps {
-                    let asked = RecoveryStep::new(run, (group, stamp), RecoveryAction::Step(step));
-                    self.take_step(place_of(node), &asked).await?;
+                    let request =
+                        RecoveryStep::new(run, (group, stamp), RecoveryAction::Step(step));
+                    self.take_step(slot_of(node), &request).await?;
                 }
                 Ok(())
             }
         }
     }
 
-    async fn take_step(&mut self, node: Place, asked: &RecoveryStep) -> Result<(), String> {
-        let mut answer = self.tell(&[node], asked).await?;
+    async fn take_step(&mut self, node: NetworkSlot, request: &RecoveryStep) -> Result<(), String> {
+        let mut answer = self.send_change(&[node], request).await?;
         for _ in 0..TRIES_MAX {
             if answer != RecoveryAnswer::Step(ReplicaRecovered::Led) {
                 break;
             }
             self.terminal.pause(PAUSE_NS).await;
-            answer = self.terminal.ask(&[node], asked).await?;
+            answer = self.terminal.ask(&[node], request).await?;
         }
         (answer == DONE).then_some(()).ok_or(format!("{answer:?}"))
     }
 
     /// Tells group 0 which nodes are given up, and what it may have forgotten.
     async fn conclude(&mut self, decisions: &Decisions, last: GroupId) -> Result<(), String> {
-        let up: Vec<Place> = decisions.up().map(place_of).collect();
+        let up: Vec<NetworkSlot> = decisions.up().map(slot_of).collect();
         let count_on = GroupsCountOn(decisions.cluster(), last);
-        self.tell(&up, &count_on).await?;
+        self.send_change(&up, &count_on).await?;
         let nothing = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
         let planned = self.terminal.ask(&up, &nothing).await?;
         let table = planned.map_err(|refusal| format!("{refusal:?}"))?.table;
         let merge = NodeChangeRequest::Make(decisions.merge(&table));
-        let merged = self.tell(&up, &merge).await?;
+        let merged = self.send_change(&up, &merge).await?;
         merged.map(drop).map_err(|refusal| format!("{refusal:?}"))
     }
 
@@ -244,7 +248,7 @@ impl Rescuer<'_> {
         group: GroupId,
         replica: &Survivor,
     ) -> Result<(), String> {
-        let (node, stamp) = (place_of(replica.remains.node), replica.stamp);
+        let (node, stamp) = (slot_of(replica.remains.node), replica.stamp);
         let line = format!("drops group {group} on node {node}");
         self.terminal.note(&line);
         if let Some(histories) = &mut self.terminal.world.borrow_mut().histories {
@@ -256,16 +260,23 @@ impl Rescuer<'_> {
     }
 
     /// A request that changes something.
-    async fn tell<R: Request>(&mut self, nodes: &[Place], asked: &R) -> Result<R::Answer, String> {
+    async fn send_change<R: Request>(
+        &mut self,
+        nodes: &[NetworkSlot],
+        request: &R,
+    ) -> Result<R::Answer, String> {
         match self.random.below(24) {
             0 if self.is_unlucky => return Err("the command is killed".to_owned()),
             1 | 2 if self.is_unlucky => {
-                let cut = Repair::PowerCut(*self.random.pick(nodes));
+                let cut = ScheduledAction::PowerCut(*self.random.pick(nodes));
                 let pause_ns = self.random.below(POWER_CUT_NS);
-                self.terminal.world.borrow_mut().repair_after(pause_ns, cut);
+                self.terminal
+                    .world
+                    .borrow_mut()
+                    .schedule_after(pause_ns, cut);
             }
             _ => {}
         }
-        self.terminal.ask(nodes, asked).await
+        self.terminal.ask(nodes, request).await
     }
 }

@@ -13,9 +13,9 @@ use std::rc::Rc;
 /// The types that a simulated shard uses for its disk, clock and outbox.
 ///
 /// Tests that bring a clock and an outbox of their own use them, too. The boxes spare the compiler a second shard.
-pub struct VirtualSeams;
+pub struct VirtualEnvironment;
 
-impl Environment for VirtualSeams {
+impl Environment for VirtualEnvironment {
     type Disk = VirtualDisk;
     type Outbox = Box<dyn Outbox>;
     type Clock = Box<dyn Clock>;
@@ -54,12 +54,12 @@ pub struct Outgoing {
     /// Messages for other shards of the same node.
     pub siblings: Vec<(ShardId, SiblingMessage)>,
     /// Lines for the log of the process.
-    pub news: Vec<margay_engine::shard::Notice>,
+    pub notices: Vec<margay_engine::shard::Notice>,
 }
 
 /// What the shard sent and the world has not taken yet, and the state of its links.
 #[derive(Debug, Default)]
-struct Sent {
+struct OutboxState {
     outgoing: Outgoing,
     wanted: Rc<[PeerAddress]>,
     backlog_bytes: BTreeMap<PeerId, u64>,
@@ -67,7 +67,7 @@ struct Sent {
 
 /// Gathers what a shard sends, until the world takes it at the end of the turn.
 #[derive(Clone, Debug, Default)]
-pub struct VirtualOutbox(Rc<RefCell<Sent>>);
+pub struct VirtualOutbox(Rc<RefCell<OutboxState>>);
 
 impl VirtualOutbox {
     /// Takes everything that was sent in this turn.

@@ -13,12 +13,12 @@ const STALENESS_MS: [u64; 5] = [0, 3, 20, 100, 700];
 
 /// The clock of a client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct DriftingClock {
     /// How far it advances in a million nanoseconds of virtual time.
     pace: u64,
 }
 
-impl Clock {
+impl DriftingClock {
     pub(crate) fn draw(random: &mut Random) -> Self {
         let pace = MILLION - DRIFT_PPM_MAX + DRIFT_PPM_MAX * random.below(3);
         Self { pace }
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn a_clock_shows_a_time_when_it_says_that_it_will() {
         for pace in [MILLION - DRIFT_PPM_MAX, MILLION, MILLION + DRIFT_PPM_MAX] {
-            let clock = Clock { pace };
+            let clock = DriftingClock { pace };
             for shown_ns in (1..100).chain([600_000_000_007]) {
                 assert!(clock.at(clock.when(shown_ns)) >= shown_ns);
                 assert!(clock.at(clock.when(shown_ns) - 1) < shown_ns);

@@ -13,7 +13,7 @@ impl Node {
 
     /// Whether it serves, has no damaged or new replica, and could have one repaired.
     #[must_use]
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         let votes = |view: ReplicaView<'_>| {
             let (replica, configuration) = (view.replica, view.replica.configuration());
             replica.standing().is_intact()

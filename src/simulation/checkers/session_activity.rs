@@ -9,7 +9,7 @@
 //! successor was elected, and can tell nobody of them.
 
 use crate::network::ConnectionNumber;
-use crate::node::input::WholeFrame;
+use crate::node::input::OwnedFrame;
 use margay_types::{GroupId, SessionId, Term};
 use margay_wire::client::{
     Answer, Attachment, attach, attached, command, detached, keep_alive, open, query, response,
@@ -18,48 +18,54 @@ use margay_wire::{AnyKind, Splitter};
 use std::collections::BTreeMap;
 
 /// A session and its group.
-pub type Named = (GroupId, SessionId);
+pub type GroupSession = (GroupId, SessionId);
 
 /// A request of a client that has no answer yet.
 #[derive(Debug)]
-enum Word {
+enum PendingRequest {
     /// Open a new session in this group, or attach to one that exists.
     Bind(GroupId),
     /// A command or a query of this session.
-    Speak(Attachment),
+    Operation(Attachment),
     /// A keep-alive for these sessions.
-    Keep(Vec<Attachment>),
+    KeepAlive(Vec<Attachment>),
 }
 
 /// When the leader of each term last heard from each session.
 #[derive(Debug, Default)]
-pub struct Hearing {
-    words: BTreeMap<(ConnectionNumber, u64), (u64, Word)>,
-    bound: BTreeMap<(ConnectionNumber, Attachment), Named>,
-    heard: BTreeMap<(Named, Term), u64>,
+pub struct SessionActivity {
+    requests: BTreeMap<(ConnectionNumber, u64), (u64, PendingRequest)>,
+    bound: BTreeMap<(ConnectionNumber, Attachment), GroupSession>,
+    last_active_ns: BTreeMap<(GroupSession, Term), u64>,
 }
 
-impl Hearing {
+impl SessionActivity {
     /// Notes a frame of a client that arrived at a running node.
-    pub fn on_frame(&mut self, now_ns: u64, connection: ConnectionNumber, frame: &WholeFrame) {
+    pub fn on_frame(&mut self, now_ns: u64, connection: ConnectionNumber, frame: &OwnedFrame) {
         let (kind, body) = (frame.kind, frame.body.as_slice());
-        let word = if kind == AnyKind::Open {
-            open(body).ok().map(|it| Word::Bind(it.group))
+        let request = if kind == AnyKind::Open {
+            open(body).ok().map(|it| PendingRequest::Bind(it.group))
         } else if kind == AnyKind::Attach {
-            attach(body).ok().map(|it| Word::Bind(it.group))
+            attach(body).ok().map(|it| PendingRequest::Bind(it.group))
         } else if kind == AnyKind::Command {
-            command(body).ok().map(|it| Word::Speak(it.attachment))
+            command(body)
+                .ok()
+                .map(|it| PendingRequest::Operation(it.attachment))
         } else if kind == AnyKind::Query {
-            query(body).ok().map(|it| Word::Speak(it.attachment))
+            query(body)
+                .ok()
+                .map(|it| PendingRequest::Operation(it.attachment))
         } else if kind == AnyKind::KeepAlive {
             let items = keep_alive(body).flatten();
-            Some(Word::Keep(items.map(|it| it.attachment).collect()))
+            Some(PendingRequest::KeepAlive(
+                items.map(|it| it.attachment).collect(),
+            ))
         } else {
             None
         };
-        if let Some(word) = word {
-            self.words
-                .insert((connection, frame.request), (now_ns, word));
+        if let Some(request) = request {
+            self.requests
+                .insert((connection, frame.request), (now_ns, request));
         }
     }
 
@@ -72,32 +78,32 @@ impl Hearing {
     ) {
         let mut splitter = Splitter::default();
         for frame in splitter.split_any(bytes).flatten() {
-            let Some((at_ns, word)) = self.words.remove(&(connection, frame.request)) else {
+            let Some((at_ns, request)) = self.requests.remove(&(connection, frame.request)) else {
                 continue;
             };
             let Ok(Answer::Done(output)) = response(frame.body).map(|it| it.answer) else {
                 continue;
             };
-            let spoke = match word {
-                Word::Bind(group) => {
+            let active = match request {
+                PendingRequest::Bind(group) => {
                     let Ok(it) = attached(output) else { continue };
-                    let named = (group, it.session);
-                    self.bound.insert((connection, it.attachment), named);
+                    let session = (group, it.session);
+                    self.bound.insert((connection, it.attachment), session);
                     vec![it.attachment]
                 }
-                Word::Speak(attachment) => vec![attachment],
-                Word::Keep(mut attachments) => {
+                PendingRequest::Operation(attachment) => vec![attachment],
+                PendingRequest::KeepAlive(mut attachments) => {
                     let refused: Vec<Attachment> =
                         detached(output).flatten().map(|it| it.attachment).collect();
                     attachments.retain(|it| !refused.contains(it));
                     attachments
                 }
             };
-            for attachment in spoke {
-                let named = self.bound.get(&(connection, attachment)).copied();
-                if let Some(key) = named.and_then(|it| Some((it, led_term(it.0)?))) {
-                    let heard_ns = self.heard.entry(key).or_default();
-                    *heard_ns = at_ns.max(*heard_ns);
+            for attachment in active {
+                let session = self.bound.get(&(connection, attachment)).copied();
+                if let Some(key) = session.and_then(|it| Some((it, led_term(it.0)?))) {
+                    let active_ns = self.last_active_ns.entry(key).or_default();
+                    *active_ns = at_ns.max(*active_ns);
                 }
             }
         }
@@ -105,7 +111,7 @@ impl Hearing {
 
     /// How long the leader of a term has not heard from a session, in nanoseconds. `None` if it never did.
     #[must_use]
-    pub fn silence_ns(&self, now_ns: u64, named: Named, term: Term) -> Option<u64> {
-        Some(now_ns - self.heard.get(&(named, term))?)
+    pub fn silence_ns(&self, now_ns: u64, session: GroupSession, term: Term) -> Option<u64> {
+        Some(now_ns - self.last_active_ns.get(&(session, term))?)
     }
 }

@@ -2,25 +2,25 @@
 //!
 //! Everything is drawn in a fixed order, so that the seed alone decides it.
 
-use crate::checkers::histories::Histories;
+use crate::checkers::histories::HistoryChecker;
 use crate::disk::options::DiskOptions;
-use crate::faults::schedule::{FaultKind, Schedule, draw_network};
+use crate::faults::schedule::{FaultKind, FaultSchedule, draw_network};
 use crate::faults::trials::Trial;
-use crate::network::{Network, Order, between};
+use crate::network::{Network, Transport, between};
 use crate::node::node::{Node, small_log_options};
-use crate::plan::keyspaces::{Others, plan_herald, plan_usual};
+use crate::plan::keyspaces::{OptionalKeyspaces, plan_publisher, plan_usual};
 use crate::plan::moves::plan_moves;
 use crate::plan::nodes::{plan_nodes, spare_count};
 use crate::plan::options::RunOptions;
-use crate::plan::passing::plan_passing;
 use crate::plan::replacements::plan_replacements;
-use crate::plan::rulebook::Rulebook;
+use crate::plan::rules_plan::RulesPlan;
+use crate::plan::temporary_keyspaces::plan_temporary_keyspaces;
 use crate::plan::timing::plan_timing;
 use crate::trace::Trace;
 use crate::users::client::Client;
 use crate::users::operator::Operator;
 use crate::users::workload::WorkloadOptions;
-use crate::world::world::{Repair, World};
+use crate::world::world::{ScheduledAction, World};
 use margay_types::{Random, Rules};
 use margay_wire::genesis::{Genesis, GenesisNode};
 use std::time::Duration;
@@ -66,33 +66,33 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
         1 | 2 => 5,
         _ => 3,
     });
-    let others = Others::draw(options, node_count);
+    let optional = OptionalKeyspaces::draw(options, node_count);
     let mut workload = draw_workload(&mut random, options.seed % 8 == 5);
     let network = draw_network(&mut random);
     let peer_order = match random.chance(1, 4) {
-        true => Order::Datagram,
-        false => Order::Stream,
+        true => Transport::Datagram,
+        false => Transport::Stream,
     };
     let all_count = node_count + spare_count(options);
     let mut nodes = make_nodes(&mut random, all_count, options.shard_count);
-    if options.seed % 3 == 1 || others.wants_checkpoints() || others.has_keepers() {
+    if options.seed % 3 == 1 || optional.wants_checkpoints() || optional.has_keepers() {
         let nodes = nodes.iter_mut();
         nodes.for_each(|node| node.log_options = small_log_options());
     }
     configure(&mut nodes, options);
-    if others.wants_checkpoints() {
+    if optional.wants_checkpoints() {
         workload.filler_bytes_max = LARGE_FILLER_BYTES;
     }
     let endpoints: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let clients = make_clients(&mut random, workload, &endpoints, &trace);
-    let place = all_count + clients.len();
-    let rulebook = Rulebook::draw(options);
-    let genesis = first_genesis(&nodes[..node_count], options, rulebook);
-    let mut operator = Operator::new(place, node_count, genesis.encode());
+    let slot = all_count + clients.len();
+    let rules_plan = RulesPlan::draw(options);
+    let genesis = first_genesis(&nodes[..node_count], options, rules_plan);
+    let mut operator = Operator::new(slot, node_count, genesis.encode());
     plan_usual(&mut operator, &mut random, options, node_count);
-    others.plan(&mut operator);
-    plan_changes(&mut operator, options, rulebook, node_count);
-    plan_nodes(&mut operator, options, &described(&nodes));
+    optional.plan(&mut operator);
+    plan_changes(&mut operator, options, rules_plan, node_count);
+    plan_nodes(&mut operator, options, &genesis_nodes(&nodes));
     let slow_ppm = plan_timing(&mut operator, options, all_count);
     for (node, slow_ppm) in nodes.iter_mut().zip(slow_ppm) {
         (node.is_bare_metal, node.clock_slow_ppm) = (true, slow_ppm);
@@ -102,12 +102,15 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let nodes_and_faults = format!("seed {seed}: {node_count} nodes, {peer_order:?}, {kinds:?}");
     trace.note(0, &nodes_and_faults);
     trace.note(0, &format!("trials {:?}", options.trials));
-    trace.note(0, &format!("{rulebook:?} {network:?} {workload:?}"));
+    trace.note(0, &format!("{rules_plan:?} {network:?} {workload:?}"));
     let network = Network::new(network, random.next_number());
     let mut world = World::new(nodes, network, operator, random, trace);
-    (world.clients, world.peer_order, world.schedule) = (clients, peer_order, schedule);
-    (world.trials, world.rulebook) = (options.trials, rulebook);
-    world.histories = options.trials.has(Trial::Recovery).then(Histories::default);
+    (world.clients, world.peer_transport, world.schedule) = (clients, peer_order, schedule);
+    (world.trials, world.rules_plan) = (options.trials, rules_plan);
+    world.histories = options
+        .trials
+        .has(Trial::Recovery)
+        .then(HistoryChecker::default);
     start_nodes(&mut world);
     world
 }
@@ -116,23 +119,23 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
 fn plan_changes(
     operator: &mut Operator,
     options: &RunOptions,
-    rulebook: Rulebook,
+    rules_plan: RulesPlan,
     node_count: usize,
 ) {
-    if rulebook.at_first() >= Rules::EVENTS {
-        plan_herald(operator, options.trials.has(Trial::Pauses));
+    if rules_plan.initial() >= Rules::EVENTS {
+        plan_publisher(operator, options.trials.has(Trial::Pauses));
     }
-    rulebook.plan(operator);
+    rules_plan.plan(operator);
     plan_replacements(operator, options, node_count);
     plan_moves(operator, options, node_count);
-    plan_passing(operator, options, rulebook);
+    plan_temporary_keyspaces(operator, options, rules_plan);
 }
 
-fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -> Schedule {
+fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -> FaultSchedule {
     if !options.has_faults {
-        return Schedule::none();
+        return FaultSchedule::none();
     }
-    let mut schedule = Schedule::draw(random, node_count);
+    let mut schedule = FaultSchedule::draw(random, node_count);
     if node_count > 2 && options.trials.has(Trial::Flips) {
         schedule.add(FaultKind::Flip, FLIP_NS);
     }
@@ -147,13 +150,13 @@ fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -
 
 /// Starts each node after its own random delay.
 pub(crate) fn start_nodes(world: &mut World) {
-    for place in 0..world.nodes.len() {
+    for slot in 0..world.nodes.len() {
         let pause_ns = world.random.below(100 * MS);
-        world.repair_after(pause_ns, Repair::Start(place));
+        world.schedule_after(pause_ns, ScheduledAction::Start(slot));
     }
 }
 
-pub(crate) fn described(nodes: &[Node]) -> Vec<GenesisNode> {
+pub(crate) fn genesis_nodes(nodes: &[Node]) -> Vec<GenesisNode> {
     let members = nodes.iter().map(|node| GenesisNode {
         incarnation: node.incarnation,
         address: node.address.clone(),
@@ -163,21 +166,21 @@ pub(crate) fn described(nodes: &[Node]) -> Vec<GenesisNode> {
 }
 
 pub(crate) fn genesis_of(nodes: &[Node]) -> Genesis {
-    Genesis::new(NAME.to_owned(), described(nodes)).expect("legal names")
+    Genesis::new(NAME.to_owned(), genesis_nodes(nodes)).expect("legal names")
 }
 
 /// Operators who recover name nodes by their numbers, so there these follow the places.
-fn first_genesis(nodes: &[Node], options: &RunOptions, rulebook: Rulebook) -> Genesis {
-    let rules = rulebook.at_first();
+fn first_genesis(nodes: &[Node], options: &RunOptions, rules_plan: RulesPlan) -> Genesis {
+    let rules = rules_plan.initial();
     match options.trials.has(Trial::Recovery) {
-        true => Genesis::listed(NAME.to_owned(), described(nodes), rules).expect("legal names"),
+        true => Genesis::listed(NAME.to_owned(), genesis_nodes(nodes), rules).expect("legal names"),
         false => genesis_of(nodes).with_rules(rules),
     }
 }
 
 fn make_nodes(random: &mut Random, count: usize, shard_count: Option<u16>) -> Vec<Node> {
     let latency_ns = between(random, MS / 20, 5 * MS);
-    let make = |place| {
+    let make = |slot| {
         let disk = DiskOptions {
             seed: random.next_number(),
             latency_min: Duration::from_nanos(MS / 50),
@@ -186,7 +189,7 @@ fn make_nodes(random: &mut Random, count: usize, shard_count: Option<u16>) -> Ve
         };
         let drawn = draw_shard_count(random);
         let shard_count = shard_count.unwrap_or(drawn);
-        let mut node = Node::format(place, random.next_number(), shard_count, disk);
+        let mut node = Node::format(slot, random.next_number(), shard_count, disk);
         node.clock_fast_ppm = random.below(200);
         node
     };
@@ -210,8 +213,8 @@ pub(crate) fn make_clients(
     trace: &Trace,
 ) -> Vec<Client> {
     let make = |at| {
-        let (place, seed) = (endpoints.len() + at, random.next_number());
-        Client::new(place, seed, workload, endpoints.to_vec(), trace.clone())
+        let (slot, seed) = (endpoints.len() + at, random.next_number());
+        Client::new(slot, seed, workload, endpoints.to_vec(), trace.clone())
     };
     (0..workload.client_count).map(make).collect()
 }

@@ -2,11 +2,11 @@
 //!
 //! It counts as `bench` does, so the same model can judge its answers. Its options, a [`Chart`], say what is wrong
 //! with it and where: on all replicas, as with a mistake in the code, or on one, as when memory or a processor fails.
-//! For the first `SOUND_COMMANDS` commands it works.
+//! For the first `COMMANDS_BEFORE_MISTAKE` commands it works.
 //!
 //! Its panics print nothing. If a panic gets past the guard around machines, it ends the run, and the run reports it.
 
-use crate::network::Place;
+use crate::network::NetworkSlot;
 use margay_machine::{
     Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Never, Residual,
     SessionChange, View, operations,
@@ -18,22 +18,22 @@ use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 
 /// The message of a planned panic.
-pub const AS_CHARTED: &str = "panics, as its chart says";
+pub const PLANNED_PANIC: &str = "panics, as its chart says";
 
 /// The name of the machine in the registry.
 pub const MISTAKEN: &str = "mistaken";
 /// How many commands are applied before a mistake shows.
-const SOUND_COMMANDS: u64 = 20;
+const COMMANDS_BEFORE_MISTAKE: u64 = 20;
 /// Encodes a mistake that all replicas make, in place of a node's number.
 const EVERYWHERE: u8 = u8::MAX;
 
 thread_local! {
-    static PLACE: Cell<Place> = const { Cell::new(0) };
+    static CURRENT_NODE: Cell<NetworkSlot> = const { Cell::new(0) };
 }
 
 /// Says which node has its turn now. The machines that run in this turn are on that node.
-pub(crate) fn enter(place: Place) {
-    PLACE.set(place);
+pub(crate) fn set_current_node(slot: NetworkSlot) {
+    CURRENT_NODE.set(slot);
 }
 
 /// The mistake of the author.
@@ -77,7 +77,7 @@ pub struct Chart {
     /// The mistake; `None` if the machine works.
     pub mistake: Option<Mistake>,
     /// The only node with the mistake; `None` if all nodes have it.
-    pub place: Option<Place>,
+    pub place: Option<NetworkSlot>,
     /// Size of the padding in the state, in KiB.
     pub ballast_kib: u16,
 }
@@ -85,8 +85,8 @@ pub struct Chart {
 impl Chart {
     /// Whether the mistake may stop the machine on this node.
     #[must_use]
-    pub fn may_stop(&self, place: Place) -> bool {
-        let stops = |mistake| mistake != Mistake::Answer && self.is_at(mistake, place);
+    pub fn may_stop(&self, slot: NetworkSlot) -> bool {
+        let stops = |mistake| mistake != Mistake::Answer && self.is_at(mistake, slot);
         self.mistake.is_some_and(stops)
     }
 
@@ -99,18 +99,18 @@ impl Chart {
 
     /// Whether the machine on this node has this mistake.
     #[must_use]
-    pub fn is_at(&self, mistake: Mistake, place: Place) -> bool {
-        self.mistake == Some(mistake) && self.place.is_none_or(|only| only == place)
+    pub fn is_at(&self, mistake: Mistake, slot: NetworkSlot) -> bool {
+        self.mistake == Some(mistake) && self.place.is_none_or(|only| only == slot)
     }
 
     /// Whether the mistake shows now, after this many commands, on the node that has its turn.
     fn shows(&self, mistake: Mistake, commands: u64) -> bool {
-        commands >= SOUND_COMMANDS && self.is_at(mistake, PLACE.get())
+        commands >= COMMANDS_BEFORE_MISTAKE && self.is_at(mistake, CURRENT_NODE.get())
     }
 
     fn panic_at(&self, mistake: Mistake, commands: u64) {
         if self.shows(mistake, commands) {
-            resume_unwind(Box::new(format!("{mistake:?} {AS_CHARTED}")));
+            resume_unwind(Box::new(format!("{mistake:?} {PLANNED_PANIC}")));
         }
     }
 }
@@ -121,48 +121,48 @@ impl Encode for Chart {
             .iter()
             .position(|it| Some(*it) == self.mistake)
             .unwrap_or(Mistake::ALL.len());
-        let place = self.place.unwrap_or(usize::from(EVERYWHERE));
+        let slot = self.place.unwrap_or(usize::from(EVERYWHERE));
         let [low, high] = self.ballast_kib.to_le_bytes();
         let small = |number: usize| u8::try_from(number).expect("nodes and mistakes are few");
-        out.extend_from_slice(&[small(mistake), small(place), low, high]);
+        out.extend_from_slice(&[small(mistake), small(slot), low, high]);
     }
 }
 
 impl Decode<'_> for Chart {
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let &[mistake, place, low, high] = bytes else {
+        let &[mistake, slot, low, high] = bytes else {
             return Err(DecodeError);
         };
         Ok(Self {
             mistake: Mistake::ALL.get(usize::from(mistake)).copied(),
-            place: (place != EVERYWHERE).then_some(usize::from(place)),
+            place: (slot != EVERYWHERE).then_some(usize::from(slot)),
             ballast_kib: u16::from_le_bytes([low, high]),
         })
     }
 }
 
 /// A machine that counts as `bench` does, until its mistake shows.
-pub struct Mistaken {
-    chart: Chart,
+pub struct FaultyMachine {
+    mistake_plan: Chart,
     total: u64,
     sessions: BTreeMap<u64, (u64, u64)>,
 }
 
-operations! { Mistaken {
+operations! { FaultyMachine {
     command 1 Append<'_>;
     query 1 Mine;
     query 2 Total;
     residual
 } }
 
-impl Machine for Mistaken {
+impl Machine for FaultyMachine {
     type Options = Chart;
     type Event = Never;
 
-    fn new(chart: Chart) -> Self {
-        chart.panic_at(Mistake::New, SOUND_COMMANDS);
+    fn new(mistake_plan: Chart) -> Self {
+        mistake_plan.panic_at(Mistake::New, COMMANDS_BEFORE_MISTAKE);
         Self {
-            chart,
+            mistake_plan,
             total: 0,
             sessions: BTreeMap::new(),
         }
@@ -178,12 +178,12 @@ impl Machine for Mistaken {
     }
 }
 
-impl Apply<Append<'_>> for Mistaken {
+impl Apply<Append<'_>> for FaultyMachine {
     type Output = Appended;
     const OUTPUT_BYTES_MAX: usize = size_of::<Appended>();
 
     fn apply(&mut self, commit: Commit<Append<'_>>, _: &mut Context<Self>) -> Appended {
-        self.chart.panic_at(Mistake::Apply, self.total);
+        self.mistake_plan.panic_at(Mistake::Apply, self.total);
         self.total += 1;
         let session = commit.session.map(SessionId::number);
         let tally = session.and_then(|session| self.sessions.get_mut(&session));
@@ -192,7 +192,7 @@ impl Apply<Append<'_>> for Mistaken {
             *hash = next_hash(*hash, commit.command.payload);
             (*count, *hash)
         });
-        let error = u64::from(self.chart.shows(Mistake::Differs, self.total));
+        let error = u64::from(self.mistake_plan.shows(Mistake::Differs, self.total));
         Appended {
             count: count.into(),
             hash: hash.into(),
@@ -201,11 +201,11 @@ impl Apply<Append<'_>> for Mistaken {
     }
 }
 
-impl Answer<Mine> for Mistaken {
+impl Answer<Mine> for FaultyMachine {
     type Output<'a> = Tally;
 
     fn answer(&self, _: Mine, view: &View) -> Tally {
-        self.chart.panic_at(Mistake::Answer, self.total);
+        self.mistake_plan.panic_at(Mistake::Answer, self.total);
         let session = view.session.map(SessionId::number);
         let tally = session.and_then(|session| self.sessions.get(&session));
         let (count, hash) = tally.copied().unwrap_or_default();
@@ -216,11 +216,11 @@ impl Answer<Mine> for Mistaken {
     }
 }
 
-impl Answer<Total> for Mistaken {
+impl Answer<Total> for FaultyMachine {
     type Output<'a> = GrandTotal;
 
     fn answer(&self, _: Total, _: &View) -> GrandTotal {
-        self.chart.panic_at(Mistake::Answer, self.total);
+        self.mistake_plan.panic_at(Mistake::Answer, self.total);
         GrandTotal {
             total: self.total.into(),
         }
@@ -228,41 +228,41 @@ impl Answer<Total> for Mistaken {
 }
 
 /// The encoded state: the chart, the total, the number of sessions, (session, count, hash) for each, and the padding.
-pub struct FrozenMistaken {
-    chart: Chart,
+pub struct FrozenFaultyMachine {
+    mistake_plan: Chart,
     total: u64,
     sessions: BTreeMap<u64, (u64, u64)>,
 }
 
-impl Encode for FrozenMistaken {
+impl Encode for FrozenFaultyMachine {
     fn encode(&self, out: &mut Vec<u8>) {
-        self.chart.panic_at(Mistake::Encode, self.total);
-        self.chart.encode(out);
+        self.mistake_plan.panic_at(Mistake::Encode, self.total);
+        self.mistake_plan.encode(out);
         let mut put = |number: u64| out.extend_from_slice(&number.to_le_bytes());
         put(self.total);
         put(self.sessions.len() as u64);
         for (session, (count, hash)) in &self.sessions {
             [*session, *count, *hash].into_iter().for_each(&mut put);
         }
-        let error = usize::from(self.chart.shows(Mistake::Unreadable, self.total));
+        let error = usize::from(self.mistake_plan.shows(Mistake::Unreadable, self.total));
         out.resize(out.len() + self.ballast_bytes() + error, 7);
     }
 }
 
-impl FrozenMistaken {
+impl FrozenFaultyMachine {
     fn ballast_bytes(&self) -> usize {
-        usize::from(self.chart.ballast_kib) << 10
+        usize::from(self.mistake_plan.ballast_kib) << 10
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
-        let (chart, mut rest) = bytes.split_at_checked(4)?;
+        let (mistake_plan, mut rest) = bytes.split_at_checked(4)?;
         let mut take = || {
             let (number, behind) = rest.split_first_chunk()?;
             rest = behind;
             Some(u64::from_le_bytes(*number))
         };
         let mut frozen = Self {
-            chart: Chart::decode(chart).ok()?,
+            mistake_plan: Chart::decode(mistake_plan).ok()?,
             total: take()?,
             sessions: BTreeMap::new(),
         };
@@ -274,28 +274,28 @@ impl FrozenMistaken {
     }
 }
 
-impl Decode<'_> for FrozenMistaken {
+impl Decode<'_> for FrozenFaultyMachine {
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         Self::read(bytes).ok_or(DecodeError)
     }
 }
 
-impl Residual for Mistaken {
-    type Frozen = FrozenMistaken;
+impl Residual for FaultyMachine {
+    type Frozen = FrozenFaultyMachine;
 
-    fn freeze(&self) -> FrozenMistaken {
-        self.chart.panic_at(Mistake::Freeze, self.total);
-        FrozenMistaken {
-            chart: self.chart,
+    fn freeze(&self) -> FrozenFaultyMachine {
+        self.mistake_plan.panic_at(Mistake::Freeze, self.total);
+        FrozenFaultyMachine {
+            mistake_plan: self.mistake_plan,
             total: self.total,
             sessions: self.sessions.clone(),
         }
     }
 
-    fn restore(chart: Chart, frozen: FrozenMistaken) -> Self {
-        chart.panic_at(Mistake::Restore, frozen.total);
+    fn restore(mistake_plan: Chart, frozen: FrozenFaultyMachine) -> Self {
+        mistake_plan.panic_at(Mistake::Restore, frozen.total);
         Self {
-            chart,
+            mistake_plan,
             total: frozen.total,
             sessions: frozen.sessions,
         }
@@ -308,17 +308,17 @@ mod tests {
 
     #[test]
     fn a_chart_comes_back_as_it_was_written() {
-        let places = [None, Some(0), Some(4)];
+        let slots = [None, Some(0), Some(4)];
         let mistakes = Mistake::ALL.map(Some).into_iter().chain([None]);
-        for (mistake, place) in mistakes.flat_map(|it| places.map(|place| (it, place))) {
-            let chart = Chart {
+        for (mistake, slot) in mistakes.flat_map(|it| slots.map(|slot| (it, slot))) {
+            let mistake_plan = Chart {
                 mistake,
-                place,
+                place: slot,
                 ballast_kib: 5_000,
             };
             let mut bytes = Vec::new();
-            chart.encode(&mut bytes);
-            assert_eq!(Chart::decode(&bytes), Ok(chart));
+            mistake_plan.encode(&mut bytes);
+            assert_eq!(Chart::decode(&bytes), Ok(mistake_plan));
         }
     }
 
@@ -326,19 +326,19 @@ mod tests {
     #[test]
     fn only_an_unreadable_state_is_not_read() {
         for (mistake, is_read) in [(None, true), (Some(Mistake::Unreadable), false)] {
-            let frozen = FrozenMistaken {
-                chart: Chart {
+            let frozen = FrozenFaultyMachine {
+                mistake_plan: Chart {
                     mistake,
                     place: None,
                     ballast_kib: 3,
                 },
-                total: SOUND_COMMANDS,
+                total: COMMANDS_BEFORE_MISTAKE,
                 sessions: BTreeMap::from([(4, (5, 6))]),
             };
             let mut bytes = Vec::new();
             frozen.encode(&mut bytes);
             assert!(bytes.len() > 3 << 10);
-            let read = FrozenMistaken::decode(&bytes);
+            let read = FrozenFaultyMachine::decode(&bytes);
             assert_eq!(read.is_ok(), is_read);
             assert!(read.is_ok_and(|it| it.sessions == frozen.sessions) == is_read);
         }

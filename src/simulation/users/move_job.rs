@@ -13,13 +13,13 @@ const TRIES_WHILE_MISSING_MAX: u32 = 20;
 
 /// What is left of one change. Without orders, the operator waits.
 #[derive(Clone, Debug)]
-pub struct Moving {
+pub struct MoveJob {
     /// The last one comes first.
     orders: Vec<Order>,
     try_count: u32,
 }
 
-impl Moving {
+impl MoveJob {
     /// An order, and then perhaps the cancellation of its change.
     pub(crate) fn new(order: Order, cancelled: Option<Cause>) -> Self {
         let orders = cancelled.map(Order::Cancel).into_iter().chain([order]);

@@ -1,14 +1,14 @@
 //! The events that the clients of one group have got, and where answers stood between them.
 
-use crate::users::herald::Said;
+use crate::users::publisher::EventPayload;
 use margay_types::{Index, SessionId};
 use std::collections::BTreeMap;
 
 /// Something that a session has passed to its application.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Heard {
+pub(crate) enum Delivery {
     /// With its number.
-    Event(u64, Index, Said),
+    Event(u64, Index, EventPayload),
     Answer(Index),
     QueryAnswer(Index),
 }
@@ -25,8 +25,8 @@ pub(crate) struct Receipt {
 
 /// What all sessions of a group have heard.
 #[derive(Debug, Default)]
-pub struct Ears {
-    pub(crate) sessions: BTreeMap<SessionId, Vec<Heard>>,
+pub struct Deliveries {
+    pub(crate) sessions: BTreeMap<SessionId, Vec<Delivery>>,
     /// The last event that has arrived at the library of each session.
     pub(crate) arrived: BTreeMap<SessionId, u64>,
     /// The present commit index.
@@ -34,9 +34,9 @@ pub struct Ears {
     pub(crate) receipts: Vec<Receipt>,
 }
 
-impl Ears {
-    pub(crate) fn note(&mut self, session: SessionId, heard: Heard) {
-        self.sessions.entry(session).or_default().push(heard);
+impl Deliveries {
+    pub(crate) fn note(&mut self, session: SessionId, delivery: Delivery) {
+        self.sessions.entry(session).or_default().push(delivery);
     }
 
     pub(crate) fn note_receipt(&mut self, index: Index) {
@@ -49,10 +49,10 @@ impl Ears {
 
     /// The last event that a session has passed to its application.
     pub(crate) fn last_of(&self, session: SessionId) -> u64 {
-        let mut heard = self.sessions.get(&session).into_iter().flatten().rev();
-        let last = heard.find_map(|heard| match heard {
-            Heard::Event(number, ..) => Some(*number),
-            Heard::Answer(_) | Heard::QueryAnswer(_) => None,
+        let mut delivery = self.sessions.get(&session).into_iter().flatten().rev();
+        let last = delivery.find_map(|delivery| match delivery {
+            Delivery::Event(number, ..) => Some(*number),
+            Delivery::Answer(_) | Delivery::QueryAnswer(_) => None,
         });
         last.unwrap_or(0)
     }

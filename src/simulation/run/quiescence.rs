@@ -9,7 +9,7 @@ const MS: u64 = 1_000_000;
 /// How long earlier work may still cause writes: checkpoints, segments, leaders that move home.
 const CALM_NS: u64 = 5_000 * MS;
 /// How long the rest is measured.
-const REST_NS: u64 = 10_000 * MS;
+const QUIESCENCE_NS: u64 = 10_000 * MS;
 
 /// A log gives spare segments back after ten quiet seconds, which begin anew with a checkpoint.
 const GIVE_BACK_NS: u64 = 15_000 * MS;
@@ -41,7 +41,7 @@ const SEGMENTS_RESERVED: u64 = 2;
 
 /// What a node has written so far, and what it stores.
 #[derive(Clone, Copy, Debug)]
-struct Measure {
+struct DiskUsage {
     written_bytes: u64,
     used_bytes: u64,
     entries: u64,
@@ -54,14 +54,14 @@ impl World {
     ///
     /// # Errors
     /// A node that writes or keeps too much, or another broken promise.
-    pub fn rest(&mut self) -> Result<(), String> {
-        self.pass(CALM_NS)?;
+    pub fn check_quiescence(&mut self) -> Result<(), String> {
+        self.advance_time(CALM_NS)?;
         let before = self.measure();
-        self.pass(REST_NS)?;
+        self.advance_time(QUIESCENCE_NS)?;
         let after = self.measure();
-        let mut swollen = Vec::new();
-        for (place, (before, after)) in before.iter().zip(&after).enumerate() {
-            let node = &self.nodes[place];
+        let mut oversized = Vec::new();
+        for (slot, (before, after)) in before.iter().zip(&after).enumerate() {
+            let node = &self.nodes[slot];
             // The process of a node that is gone has ended, and its disk stays as it was.
             if !node.is_listening() && self.dismissed.contains(&node.incarnation) {
                 continue;
@@ -76,7 +76,7 @@ impl World {
                 + before.keeping_bytes;
             if written_bytes > allowed_bytes {
                 return Err(format!(
-                    "node {place} has written {written_bytes} bytes at rest, for {entries} entries"
+                    "node {slot} has written {written_bytes} bytes at rest, for {entries} entries"
                 ));
             }
             let reserved_bytes = u64::from(node.log_options.reserves_checkpoints)
@@ -88,22 +88,22 @@ impl World {
             if after.used_bytes > kept_bytes && !self.agreement.may_keep_entries() {
                 // A segment that was just freed is there beside the spare that was made for it.
                 let under_way_bytes = segments_bytes + STATES_UNDER_WAY * self.state_bytes();
-                self.check_room(place, kept_bytes + under_way_bytes)?;
-                swollen.push((place, kept_bytes));
+                self.check_used_bytes(slot, kept_bytes + under_way_bytes)?;
+                oversized.push((slot, kept_bytes));
             }
         }
         // The rest may have ended within a checkpoint. Its room must come back.
-        if !swollen.is_empty() {
-            self.pass(GIVE_BACK_NS)?;
+        if !oversized.is_empty() {
+            self.advance_time(GIVE_BACK_NS)?;
         }
-        let mut swollen = swollen.into_iter();
-        swollen.try_for_each(|(place, kept_bytes)| self.check_room(place, kept_bytes))
+        let mut oversized = oversized.into_iter();
+        oversized.try_for_each(|(slot, kept_bytes)| self.check_used_bytes(slot, kept_bytes))
     }
 
-    fn check_room(&self, place: usize, allowed_bytes: u64) -> Result<(), String> {
-        match self.nodes[place].disk.used_bytes() {
+    fn check_used_bytes(&self, slot: usize, allowed_bytes: u64) -> Result<(), String> {
+        match self.nodes[slot].disk.used_bytes() {
             used_bytes if used_bytes > allowed_bytes => Err(format!(
-                "node {place} keeps {used_bytes} bytes at rest; {allowed_bytes} should do"
+                "node {slot} keeps {used_bytes} bytes at rest; {allowed_bytes} should do"
             )),
             _ => Ok(()),
         }
@@ -111,11 +111,13 @@ impl World {
 
     /// The size of all padded states together, in bytes.
     fn state_bytes(&self) -> u64 {
-        let charts = self.agreement.charts.values();
-        charts.map(|chart| u64::from(chart.ballast_kib) << 10).sum()
+        let mistake_plans = self.agreement.mistake_plans.values();
+        mistake_plans
+            .map(|mistake_plan| u64::from(mistake_plan.ballast_kib) << 10)
+            .sum()
     }
 
-    pub(super) fn pass(&mut self, time_ns: u64) -> Result<(), String> {
+    pub(super) fn advance_time(&mut self, time_ns: u64) -> Result<(), String> {
         let end_ns = self.now_ns + time_ns;
         while self.now_ns < end_ns {
             self.step(end_ns)?;
@@ -123,8 +125,8 @@ impl World {
         Ok(())
     }
 
-    fn measure(&self) -> Vec<Measure> {
-        let measure = self.nodes.iter().map(|node| Measure {
+    fn measure(&self) -> Vec<DiskUsage> {
+        let measure = self.nodes.iter().map(|node| DiskUsage {
             written_bytes: node.disk.written_bytes(),
             used_bytes: node.disk.used_bytes(),
             keeping_bytes: keeping_bytes(node),

@@ -1,13 +1,13 @@
 //! One run: a world from a seed, a phase with faults, and a phase in which all work must end correctly.
 
-use crate::checkers::histories::Histories;
+use crate::checkers::histories::HistoryChecker;
 use crate::faults::trials::Trial;
 use crate::node::node::Node;
 use crate::plan::options::RunOptions;
-use crate::run::making::make_world;
-use crate::run::{disaster, holding};
+use crate::run::setup::make_world;
+use crate::run::{backups, disaster};
 use crate::trace::Trace;
-use crate::users::history::Readings;
+use crate::users::history::ReadCounters;
 use crate::world::world::World;
 use margay_engine::limits::BACKUP_PIN_TIMEOUT_NS;
 use margay_engine::shard::Shard;
@@ -29,7 +29,7 @@ pub struct Report {
     /// How many sessions were lost, not closed.
     pub lost_sessions: u64,
     /// What clients did at followers and with tokens, and how often their sessions were suspended.
-    pub readings: Readings,
+    pub readings: ReadCounters,
     /// How many entries were committed.
     pub entries: u64,
     /// How many of these entries are checkpoints.
@@ -72,19 +72,19 @@ pub struct Report {
 /// The first promise that is broken, in words.
 pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     if options.trials.has(Trial::Recovery) {
-        let options = disaster::fit(options);
+        let options = disaster::adapt_options(options);
         let mut world = make_world(&options, trace.clone());
         world.run_for(options.faulty_ns)?;
         return Ok(report_of(&disaster::recover(world, &options)?, 0, 0));
     }
     let mut world = make_world(options, trace.clone());
     if options.trials.has(Trial::DamagedFrames) {
-        world.network.flip_bits_below(world.operator.place());
+        world.network.flip_bits_below(world.operator.slot());
     }
     let mut moments = 0;
     match options.trials.has(Trial::Holds) {
         true => {
-            (world, moments) = holding::run_with_backups(world, options.seed, options.faulty_ns)?
+            (world, moments) = backups::run_with_backups(world, options.seed, options.faulty_ns)?
         }
         false => world.run_for(options.faulty_ns)?,
     }
@@ -96,20 +96,20 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     if options.trials.has(Trial::Twins) {
         fences += world.run_twin(options.faulty_ns)?;
     }
-    world.limp(options.seed)?;
+    world.run_degraded(options.seed)?;
     world.settle()?;
-    if options.trials.has(Trial::Rest) {
+    if options.trials.has(Trial::Quiescence) {
         if options.trials.has(Trial::Holds) {
             // A backup whose operator has died keeps its checkpoints, and so their segments, for this long.
-            world.pass(BACKUP_PIN_TIMEOUT_NS)?;
+            world.advance_time(BACKUP_PIN_TIMEOUT_NS)?;
         }
-        world.rest()?;
+        world.check_quiescence()?;
     }
     Ok(report_of(&world, fences, moments))
 }
 
 fn report_of(world: &World, fences: u64, moments: u64) -> Report {
-    let count = |of: fn(&Histories) -> u64| world.histories.as_ref().map_or(0, of);
+    let count = |of: fn(&HistoryChecker) -> u64| world.histories.as_ref().map_or(0, of);
     let groups = || world.agreement.groups.values();
     let committed = |kind| groups().map(|group| group.count_committed(kind)).sum();
     let shards = world.nodes.iter().flat_map(Node::shards);
@@ -141,9 +141,9 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
         alterations: world.operator.alter_count,
         moments,
         falls: world.fall_count,
-        recoveries: count(Histories::recovery_count),
-        forks: count(Histories::fork_count),
-        drops: count(Histories::drop_count),
+        recoveries: count(HistoryChecker::recovery_count),
+        forks: count(HistoryChecker::fork_count),
+        drops: count(HistoryChecker::drop_count),
         fingerprint: world.trace.fingerprint(),
         virtual_ms: world.now_ns / MS,
     }
@@ -155,10 +155,10 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
 /// The first promise that is broken, or the message of the panic.
 pub fn run_caught(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     catch_unwind(AssertUnwindSafe(|| run(options, trace)))
-        .unwrap_or_else(|panic| Err(format!("a panic: {}", said(panic.as_ref()))))
+        .unwrap_or_else(|panic| Err(format!("a panic: {}", panic_message(panic.as_ref()))))
 }
 
-fn said(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied())
         .unwrap_or("without words")

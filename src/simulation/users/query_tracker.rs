@@ -7,9 +7,9 @@
 //!   the strong levels   what any client had seen when it asked
 //! ```
 
-use crate::users::ears::Heard;
-use crate::users::history::{AnsweredQuery, History, Question};
-use crate::users::workload::{OwnSession, WorkloadOptions, draw_query};
+use crate::users::deliveries::Delivery;
+use crate::users::history::{AnsweredQuery, ClientQuery, History};
+use crate::users::workload::{ClientSession, WorkloadOptions, draw_query};
 use margay_client::protocol::Question as Asking;
 use margay_client::{Protocol, QueryKey, ReadAt, SessionKey, Strategy};
 use margay_types::{GroupId, Index, Random, SequenceNumber, SessionId};
@@ -22,7 +22,7 @@ struct PendingQuery {
     session: Option<(SessionKey, SessionId)>,
     group: GroupId,
     /// `None` if it asks whether the group has reached the index of a token.
-    question: Option<Question>,
+    kind: Option<ClientQuery>,
     level: QueryLevel,
     /// The oldest state that it may see, and why.
     at_least: (Index, &'static str),
@@ -34,14 +34,14 @@ struct PendingQuery {
 
 /// What a client has asked, and the tokens that it has taken.
 #[derive(Debug)]
-pub(crate) struct Questions {
+pub(crate) struct QueryTracker {
     random: Random,
     options: WorkloadOptions,
     pending: BTreeMap<QueryKey, PendingQuery>,
     given: BTreeMap<GroupId, Index>,
 }
 
-impl Questions {
+impl QueryTracker {
     pub(crate) const fn new(random: Random, options: WorkloadOptions) -> Self {
         Self {
             random,
@@ -67,17 +67,17 @@ impl Questions {
         let given = self.given.entry(group).or_default();
         *given = index.max(*given);
         if self.random.chance(1, 8) {
-            let asked = PendingQuery {
+            let query = PendingQuery {
                 session: None,
                 group,
-                question: None,
+                kind: None,
                 level: QueryLevel::Causal,
                 at_least: (index, "a token"),
                 issued: SequenceNumber::new(0),
                 is_at_follower: false,
             };
             let key = protocol.identify((group, index), read_at, u64::MAX);
-            self.pending.insert(key, asked);
+            self.pending.insert(key, query);
         }
     }
 
@@ -85,7 +85,7 @@ impl Questions {
     pub(crate) fn ask(
         &mut self,
         protocol: &mut Protocol,
-        session: &OwnSession,
+        session: &ClientSession,
         strategy: Strategy,
         now_ns: u64,
         history: &History,
@@ -93,9 +93,9 @@ impl Questions {
         let (Some(id), group) = (session.id, session.group) else {
             return;
         };
-        let (operation, bytes, question, level) =
+        let (operation, bytes, kind, level) =
             draw_query(&mut self.random, session.machine, &self.options);
-        let has_session = question == Question::Mine || self.random.chance(2, 3);
+        let has_session = kind == ClientQuery::Mine || self.random.chance(2, 3);
         if has_session && session.is_closing {
             return;
         }
@@ -124,17 +124,17 @@ impl Questions {
             deadline_ns: u64::MAX,
         };
         let newest = session.submitted.back();
-        let asked = PendingQuery {
+        let query = PendingQuery {
             session: has_session.then_some((session.key, id)),
             group,
-            question: Some(question),
+            kind: Some(kind),
             level,
             at_least,
             issued: newest.map_or(SequenceNumber::new(0), |it| it.sequence),
             is_at_follower: session.reads_at.is_some() && level != QueryLevel::BoundedLinearizable,
         };
         let key = protocol.ask_as(asking, strategy, |out| out.extend_from_slice(&bytes));
-        self.pending.insert(key, asked);
+        self.pending.insert(key, query);
     }
 
     /// Checks an answer. A refusal promises nothing.
@@ -144,50 +144,50 @@ impl Questions {
         index: Index,
         outcome: Result<Vec<u8>, String>,
         protocol: &Protocol,
-        sessions: &mut [OwnSession],
+        sessions: &mut [ClientSession],
         history: &mut History,
     ) -> Result<(), String> {
-        let asked = self.pending.remove(&key);
-        let asked = asked.ok_or("a query completes that was not asked")?;
+        let query = self.pending.remove(&key);
+        let query = query.ok_or("a query completes that was not asked")?;
         let Ok(output) = outcome else { return Ok(()) };
-        if index < asked.at_least.0 {
+        if index < query.at_least.0 {
             return Err(format!(
-                "a {:?} query saw index {index}, but had to see {} because of {}: {asked:?}",
-                asked.level, asked.at_least.0, asked.at_least.1
+                "a {:?} query saw index {index}, but had to see {} because of {}: {query:?}",
+                query.level, query.at_least.0, query.at_least.1
             ));
         }
-        if let Some((key, id)) = asked.session
+        if let Some((key, id)) = query.session
             && let Some(session) = sessions.iter_mut().find(|it| it.key == key)
         {
             if index < session.last_query {
                 return Err(format!(
-                    "the reads of a session go back from {} to {index}: {asked:?}",
+                    "the reads of a session go back from {} to {index}: {query:?}",
                     session.last_query
                 ));
             }
             (session.last_query, session.seen) = (index, session.seen.max(index));
-            session.hear(history, Heard::QueryAnswer(index));
-            if asked.level != QueryLevel::Causal {
-                session.promised.push((asked.issued, index));
-                history.demand_seen(asked.group, id, asked.issued, index)?;
+            session.note_delivery(history, Delivery::QueryAnswer(index));
+            if query.level != QueryLevel::Causal {
+                session.promised.push((query.issued, index));
+                history.require_seen(query.group, id, query.issued, index)?;
             }
-            if asked.is_at_follower && session.reads_at.is_some() {
+            if query.is_at_follower && session.reads_at.is_some() {
                 history.readings.follower_reads += 1;
                 history.readings.linearizable_follower_reads +=
-                    u64::from(asked.level == QueryLevel::Linearizable);
+                    u64::from(query.level == QueryLevel::Linearizable);
             }
         }
-        if let Some(question) = asked.question {
-            if asked.session.is_none() {
-                give_token(protocol, asked.group, index, history)?;
+        if let Some(kind) = query.kind {
+            if query.session.is_none() {
+                give_token(protocol, query.group, index, history)?;
             }
             let answered = AnsweredQuery {
                 index,
-                session: asked.session.map(|(_, id)| id),
-                question,
+                session: query.session.map(|(_, id)| id),
+                query: kind,
                 output,
             };
-            history.on_query(asked.group, answered);
+            history.on_query(query.group, answered);
         }
         Ok(())
     }
@@ -199,7 +199,7 @@ impl Questions {
     /// The queries without an answer, in words, each with its group.
     pub(crate) fn unanswered(&self) -> impl Iterator<Item = (GroupId, String)> {
         let pending = self.pending.values();
-        pending.map(|asked| (asked.group, format!("{asked:?} is unanswered")))
+        pending.map(|query| (query.group, format!("{query:?} is unanswered")))
     }
 }
 

@@ -3,7 +3,7 @@
 //! A change to a name is durable only after its directory was synced. Until then, a power cut decides about each
 //! change separately.
 
-use crate::disk::fault::{Fate, Judge};
+use crate::disk::fault::{CrashOutcome, CrashOutcomes};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,12 +21,12 @@ enum Entry {
 
 /// All names of one disk, by path.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
+pub(crate) struct Namespace {
     visible: BTreeMap<PathBuf, Entry>,
     durable: BTreeMap<PathBuf, Entry>,
 }
 
-impl Names {
+impl Namespace {
     pub(crate) fn file(&self, path: &Path) -> io::Result<FileId> {
         match self.visible.get(path) {
             Some(Entry::File(id)) => Ok(*id),
@@ -36,7 +36,7 @@ impl Names {
     }
 
     pub(crate) fn create_file(&mut self, path: &Path, id: FileId) -> io::Result<()> {
-        self.demand_parent(path)?;
+        self.require_parent(path)?;
         if self.visible.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -49,7 +49,7 @@ impl Names {
             Some(Entry::Directory) => Ok(()),
             Some(Entry::File(_)) => Err(io::ErrorKind::AlreadyExists.into()),
             None => {
-                self.demand_parent(path)?;
+                self.require_parent(path)?;
                 self.visible.insert(path.to_path_buf(), Entry::Directory);
                 Ok(())
             }
@@ -86,7 +86,7 @@ impl Names {
     }
 
     /// Cuts the power. Each change that is not durable gets its own fate, in the order of the paths.
-    pub(crate) fn crash(&mut self, judge: &mut Judge) {
+    pub(crate) fn crash(&mut self, outcomes: &mut CrashOutcomes) {
         let mut changed: Vec<PathBuf> = Vec::new();
         for path in self.visible.keys().chain(self.durable.keys()) {
             if self.visible.get(path) != self.durable.get(path) {
@@ -96,10 +96,10 @@ impl Names {
         changed.sort();
         changed.dedup();
         for path in changed {
-            match judge.next_fate() {
-                Fate::Kept => copy(&path, &self.visible, &mut self.durable),
-                Fate::Lost => copy(&path, &self.durable, &mut self.visible),
-                Fate::Readable => {}
+            match outcomes.next_outcome() {
+                CrashOutcome::Kept => copy(&path, &self.visible, &mut self.durable),
+                CrashOutcome::Lost => copy(&path, &self.durable, &mut self.visible),
+                CrashOutcome::Readable => {}
             }
         }
         self.drop_orphans();
@@ -113,7 +113,7 @@ impl Names {
         })
     }
 
-    fn demand_parent(&self, path: &Path) -> io::Result<()> {
+    fn require_parent(&self, path: &Path) -> io::Result<()> {
         match path.parent() {
             Some(parent) if is_root(parent) => Ok(()),
             Some(parent) => match self.visible.get(parent) {
@@ -151,38 +151,38 @@ fn copy(path: &Path, from: &BTreeMap<PathBuf, Entry>, to: &mut BTreeMap<PathBuf,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::fault::Loss;
+    use crate::disk::fault::CrashLoss;
 
     #[test]
     fn a_name_is_lost_until_its_directory_was_synced() {
-        let mut names = Names::default();
+        let mut names = Namespace::default();
         names.create_directory(Path::new("d")).unwrap();
         names.sync_directory(Path::new(""));
         names.create_file(Path::new("d/kept"), FileId(1)).unwrap();
         names.sync_directory(Path::new("d"));
         names.create_file(Path::new("d/lost"), FileId(2)).unwrap();
-        names.crash(&mut Loss::All(Fate::Lost).judge());
+        names.crash(&mut CrashLoss::All(CrashOutcome::Lost).outcomes());
         assert_eq!(names.list(Path::new("d")).unwrap(), vec!["kept"]);
     }
 
     #[test]
     fn a_removal_that_was_not_synced_may_be_undone() {
-        let mut names = Names::default();
+        let mut names = Namespace::default();
         names.create_file(Path::new("f"), FileId(1)).unwrap();
         names.sync_directory(Path::new(""));
         names.remove(Path::new("f")).unwrap();
         assert!(names.file(Path::new("f")).is_err());
-        names.crash(&mut Loss::All(Fate::Lost).judge());
+        names.crash(&mut CrashLoss::All(CrashOutcome::Lost).outcomes());
         assert_eq!(names.file(Path::new("f")).unwrap(), FileId(1));
     }
 
     #[test]
     fn a_lost_directory_takes_its_files_along() {
-        let mut names = Names::default();
+        let mut names = Namespace::default();
         names.create_directory(Path::new("d")).unwrap();
         names.create_file(Path::new("d/f"), FileId(1)).unwrap();
         names.sync_directory(Path::new("d"));
-        names.crash(&mut Loss::All(Fate::Lost).judge());
+        names.crash(&mut CrashLoss::All(CrashOutcome::Lost).outcomes());
         assert!(names.file(Path::new("d/f")).is_err());
         assert_eq!(names.files().count(), 0);
     }

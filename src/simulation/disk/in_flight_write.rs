@@ -1,6 +1,6 @@
 //! A write in flight: how it will end, and what the log is told then.
 
-use crate::disk::names::FileId;
+use crate::disk::namespace::FileId;
 use margay_engine::storage::disk::WriteToken;
 use margay_types::ShardId;
 use std::io;
@@ -8,9 +8,9 @@ use std::time::Duration;
 
 /// How a write that has begun will end.
 #[derive(Clone, Debug)]
-pub(crate) enum Ending {
+pub(crate) enum WriteOutcome {
     /// Its bytes arrive in the file.
-    Reaches {
+    Written {
         /// The file that they arrive in.
         file: FileId,
         /// The number of the pending write in that file.
@@ -19,21 +19,21 @@ pub(crate) enum Ending {
         reported: usize,
     },
     /// The write reports success, but nothing arrives.
-    Vanishes {
+    Lost {
         /// The byte count that the write reports.
         reported: usize,
     },
     /// The write reports this error. The next power cut decides what it left on the disk, if anything.
-    Fails(io::ErrorKind),
+    Failed(io::ErrorKind),
 }
 
 /// A durable write under way.
 #[derive(Clone, Debug)]
-pub(crate) struct Flight {
+pub(crate) struct InFlightWrite {
     pub(crate) shard: ShardId,
     pub(crate) token: WriteToken,
     pub(crate) due: Duration,
-    pub(crate) ending: Ending,
+    pub(crate) outcome: WriteOutcome,
 }
 
 /// The end of a durable write, as the driver passes it on to the log.

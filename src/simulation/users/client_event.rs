@@ -4,13 +4,13 @@
 //! In this world, a session ends only because it was closed or not heard from, and every applied command has an
 //! output. Any other result is a mistake of the product, whatever the faults were.
 
-use crate::users::ears::Heard;
+use crate::users::deliveries::Delivery;
 use margay_client::{Completion, Outcome, QueryKey, SessionKey};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::Code;
 
 /// A result that the protocol reports to the application.
-pub(crate) enum News {
+pub(crate) enum ClientEvent {
     /// A session is open.
     Opened(SessionKey, SessionId),
     /// A session ended, for this reason. True if the client did not close it.
@@ -22,7 +22,7 @@ pub(crate) enum News {
     /// A command was applied, and has no output.
     NoOutput(SessionKey, SequenceNumber, String),
     /// An event came.
-    Event(SessionKey, Heard),
+    Event(SessionKey, Delivery),
     /// A query got no answer in time.
     TimedOut(QueryKey),
     /// A result that breaks a promise, in words.
@@ -31,7 +31,7 @@ pub(crate) enum News {
     Other,
 }
 
-impl News {
+impl ClientEvent {
     pub(crate) fn of(completion: Completion<'_>) -> Self {
         match completion {
             Completion::Opened { session, id } => Self::Opened(session, id),
@@ -75,7 +75,7 @@ impl News {
                 index,
                 payload,
             } => match postcard::from_bytes(payload) {
-                Ok(said) => Self::Event(session, Heard::Event(number, index, said)),
+                Ok(event) => Self::Event(session, Delivery::Event(number, index, event)),
                 Err(error) => Self::Broken(format!("event {number} does not decode: {error}")),
             },
             Completion::Pending { .. } => Self::Other,

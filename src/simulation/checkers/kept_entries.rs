@@ -21,8 +21,8 @@ pub(crate) struct KeptStates {
 impl KeptStates {
     /// Compares a host with the others. Returns `false` if it cannot be compared now.
     pub(crate) fn compare(&mut self, host: &Host) -> Result<bool, String> {
-        let is_whole = host.stopped().is_none() && host.next_to_reinstate().is_none();
-        let Some(live) = host.live().filter(|_| is_whole) else {
+        let is_intact = host.stopped().is_none() && host.next_to_reinstate().is_none();
+        let Some(live) = host.live().filter(|_| is_intact) else {
             return Ok(false);
         };
         let entries = live.from(Index::ZERO);
@@ -51,16 +51,16 @@ pub(crate) fn absent_entry(node: &Node) -> Option<String> {
     node.shards().find_map(|shard| {
         let mut keeping = shard.replicas().filter(|it| it.host.live().is_some());
         keeping.find_map(|view| {
-            let (place, group) = (node.place, view.group);
+            let (slot, group) = (node.place, view.group);
             let absent = shard.absent_kept_entries(group);
             (!absent.is_empty())
-                .then(|| format!("node {place} lacks the kept entries {absent:?} of group {group}"))
+                .then(|| format!("node {slot} lacks the kept entries {absent:?} of group {group}"))
         })
     })
 }
 
 #[derive(Debug)]
-struct Stored {
+struct StoredValue {
     index: Index,
     part: u16,
     session: SessionId,
@@ -73,7 +73,7 @@ struct Stored {
 #[derive(Debug)]
 pub(crate) struct KeeperModel {
     keeper: Keeper,
-    keys: BTreeMap<u8, Stored>,
+    keys: BTreeMap<u8, StoredValue>,
     ended_count: u64,
 }
 
@@ -87,7 +87,7 @@ impl KeeperModel {
     }
 
     /// Fires the timers that are due at an entry.
-    pub(crate) fn enter(&mut self, now: LogTime) {
+    pub(crate) fn begin_entry(&mut self, now: LogTime) {
         let keys = self.keys.iter();
         let timers = keys.filter_map(|(key, it)| Some((it.deadline?, it.index, *key)));
         let mut due: Vec<_> = timers.filter(|it| it.0 <= now).collect();
@@ -101,7 +101,7 @@ impl KeeperModel {
     pub(crate) fn on_ended(&mut self, session: SessionId) {
         if self.keeper == Keeper::Rental {
             let is_own =
-                |key: &u8, it: &mut Stored| ends_with_session(*key) && it.session == session;
+                |key: &u8, it: &mut StoredValue| ends_with_session(*key) && it.session == session;
             self.ended_count += self.keys.extract_if(.., is_own).count() as u64;
         }
     }
@@ -131,7 +131,7 @@ impl KeeperModel {
             let expected = expected.or((self.keeper == Keeper::Pallets).then_some(0));
             if expected.is_none_or(|it| it == found) {
                 let deadline = now.plus_ns(lease_ms(key) * 1_000_000);
-                let stored = Stored {
+                let stored = StoredValue {
                     index,
                     part,
                     session,
@@ -156,7 +156,7 @@ impl KeeperModel {
     }
 
     /// Compares the parts that live after the entry at `index` with those that replicas kept there.
-    pub(crate) fn judge(&self, index: Index, states: &KeptStates) -> Result<(), String> {
+    pub(crate) fn check_live_parts(&self, index: Index, states: &KeptStates) -> Result<(), String> {
         let Some((_, kept)) = states.digests.get(&index) else {
             return Ok(());
         };

@@ -3,15 +3,19 @@
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
-use crate::plan::rulebook::Rulebook;
-use crate::users::errand::{Errand, Passing};
+use crate::plan::rules_plan::RulesPlan;
+use crate::users::job::{Job, TemporaryKeyspace};
 use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::KeyspaceCreate;
 
 /// Plans some such keyspaces, if the run has them and its rules can delete.
-pub(crate) fn plan_passing(operator: &mut Operator, options: &RunOptions, rulebook: Rulebook) {
-    if rulebook.at_last() < Rules::HEALING || !options.trials.has(Trial::Deleting) {
+pub(crate) fn plan_temporary_keyspaces(
+    operator: &mut Operator,
+    options: &RunOptions,
+    rules_plan: RulesPlan,
+) {
+    if rules_plan.eventual() < Rules::HEALING || !options.trials.has(Trial::Deleting) {
         return;
     }
     let mut random = Random::new(options.seed ^ 0x6465_6C65_7465);
@@ -24,12 +28,12 @@ pub(crate) fn plan_passing(operator: &mut Operator, options: &RunOptions, rulebo
             groups: random.between(1, 5),
             replicas: 0,
         };
-        let passing = Passing {
+        let temporary = TemporaryKeyspace {
             create,
             created: None,
             left: random.between(1, 5),
         };
         let at_ns = random.below(options.faulty_ns.max(1));
-        operator.add(at_ns, Errand::Passing(passing));
+        operator.add(at_ns, Job::TemporaryKeyspace(temporary));
     }
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The options that describe a load. A file cannot say where the load goes, or which program runs.
-const KEYS: [&str; 22] = [
+const WORKLOAD_KEYS: [&str; 22] = [
     "machine",
     "batch",
     "outstanding",
@@ -51,43 +51,46 @@ const BUILT_IN: [(&str, &str); 7] = [
 const HELP_COLUMNS: usize = 90;
 
 /// What the user asks for. Help, and words that do not parse, end the process.
-pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
-    let command = Arguments::command().mut_subcommands(|verb| verb.mut_args(wrapped));
-    let matches = command.get_matches_from(&words);
+pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Verb, Failure> {
+    let command = Arguments::command().mut_subcommands(|verb| verb.mut_args(wrap_help));
+    let matches = command.get_matches_from(&arguments);
     let mut workload = None;
     if let Some(("run" | "sweep" | "tune", typed)) = matches.subcommand()
         && let Some(path) = typed.get_one::<PathBuf>("workload")
     {
-        let options = read(path)
+        let options = read_workload(path)
             .and_then(|text| options(&text))
             .map_err(|reason| {
                 Failure::new(Exit::Usage, "cannot use the workload")
                     .with("workload", path.display())
                     .with("reason", reason)
             })?;
-        for (key, word) in options {
+        for (key, argument) in options {
             if typed.value_source(&key.replace('-', "_")) != Some(ValueSource::CommandLine) {
-                words.push(word.into());
+                arguments.push(argument.into());
             }
         }
         workload = Some(path);
     }
-    let verb = Arguments::parse_from(words).verb;
-    let sense = match &verb {
-        Verb::Run(run) => run.contradiction(),
+    let verb = Arguments::parse_from(arguments).verb;
+    let validity = match &verb {
+        Verb::Run(run) => run.validate(),
         Verb::Sweep(Sweep { steps, run }) => run
-            .demand_plain()
-            .and(steps.can_begin_at(run.rate))
-            .and(run.contradiction()),
-        Verb::Tune(tune) => tune.run.demand_plain().and(tune.run.contradiction()),
+            .require_no_run_only_options()
+            .and(steps.check_first_rate(run.rate))
+            .and(run.validate()),
+        Verb::Tune(tune) => tune
+            .run
+            .require_no_run_only_options()
+            .and(tune.run.validate()),
         Verb::Etcd(etcd) => etcd
             .load
-            .contradiction()
-            .and(etcd.steps.can_begin_at(etcd.load.rate)),
+            .validate()
+            .and(etcd.steps.check_first_rate(etcd.load.rate)),
         Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => Ok(()),
     };
     match (
-        sense.map_err(|text| Failure::new(Exit::Usage, text)),
+        validity.map_err(|text| Failure::new(Exit::Usage, text)),
         workload,
     ) {
         (Ok(()), _) => Ok(verb),
@@ -97,7 +100,7 @@ pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
 }
 
 /// clap is built without its own wrapping.
-fn wrapped(option: Arg) -> Arg {
+fn wrap_help(option: Arg) -> Arg {
     let help = option
         .get_help()
         .map(ToString::to_string)
@@ -112,7 +115,7 @@ fn wrapped(option: Arg) -> Arg {
     option.long_help(lines.join("\n"))
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read_workload(path: &Path) -> Result<String, String> {
     if let Some((_, text)) = BUILT_IN.iter().find(|(name, _)| path == Path::new(name)) {
         return Ok((*text).to_owned());
     }
@@ -138,24 +141,24 @@ fn options(text: &str) -> Result<Vec<(String, String)>, String> {
     let table = text.parse::<Table>().map_err(|error| error.to_string())?;
     let mut options = Vec::new();
     for (key, value) in &table {
-        if !KEYS.contains(&key.as_str()) {
+        if !WORKLOAD_KEYS.contains(&key.as_str()) {
             return Err(format!(
                 "unknown key `{key}`\nthe keys are {}",
-                KEYS.join(", ")
+                WORKLOAD_KEYS.join(", ")
             ));
         }
         let list = value
             .as_array()
             .filter(|_| key == "fault" || key == "fail-if");
         for value in list.map_or(std::slice::from_ref(value), Vec::as_slice) {
-            options.push((key.clone(), word(key, value)?));
+            options.push((key.clone(), argument(key, value)?));
         }
     }
     Ok(options)
 }
 
-fn word(key: &str, value: &Value) -> Result<String, String> {
-    let word = match value {
+fn argument(key: &str, value: &Value) -> Result<String, String> {
+    let argument = match value {
         Value::String(text) => format!("--{key}={text}"),
         Value::Integer(_) | Value::Float(_) => format!("--{key}={value}"),
         Value::Boolean(_) | Value::Datetime(_) | Value::Array(_) | Value::Table(_) => {
@@ -163,12 +166,12 @@ fn word(key: &str, value: &Value) -> Result<String, String> {
         }
     };
     // Tried alone, so that the error names the file and not a command line that nobody typed.
-    if let Err(error) = Arguments::try_parse_from(["loadgen", "run", &word]) {
+    if let Err(error) = Arguments::try_parse_from(["loadgen", "run", &argument]) {
         let text = error.to_string();
         let cause = text.split("\n\n").next().unwrap_or_default();
         return Err(cause.trim_start_matches("error: ").to_owned());
     }
-    Ok(word)
+    Ok(argument)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl Console {
     }
 
     /// Prints a finished stage. Errors are ignored, because a reader that closed the pipe needs no more lines.
-    pub(crate) fn stage(self, line: &str) {
+    pub(crate) fn print_stage(self, line: &str) {
         if self.has_stages {
             self.print(&format!("{line}\n"));
         }
@@ -73,7 +73,7 @@ impl Console {
 
     /// Prints the result. A closed pipe is no error, because its reader needs no more. Any other error is one, such as
     /// a full disk.
-    pub(crate) fn result(self, text: &str) -> Result<(), Failure> {
+    pub(crate) fn print_result(self, text: &str) -> Result<(), Failure> {
         match writeln!(stdout(), "{text}").and_then(|()| stdout().flush()) {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => {
                 Err(Failure::of_io("print the result", &error))
@@ -84,6 +84,6 @@ impl Console {
 }
 
 /// Prints the reason why a run failed.
-pub(crate) fn complain(failure: &Failure) {
+pub(crate) fn print_failure(failure: &Failure) {
     let _ = writeln!(stderr(), "{failure}");
 }

@@ -62,18 +62,18 @@ fn main() -> ExitCode {
         Verb::Compare(options) => studies::compare::execute(options),
         Verb::Report(options) => studies::page::execute(options),
         Verb::Floor(options) => {
-            stop::obey_as_init();
+            stop::exit_on_signal_as_init();
             floor::execute(options)
         }
         Verb::Etcd(options) => etcd::execute(options),
     });
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => give_up(&failure),
+        Err(failure) => report_failure(&failure),
     }
 }
 
-fn give_up(failure: &Failure) -> ExitCode {
-    console::complain(failure);
+fn report_failure(failure: &Failure) -> ExitCode {
+    console::print_failure(failure);
     ExitCode::from(failure.exit().number())
 }

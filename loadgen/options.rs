@@ -25,7 +25,7 @@ const SPAWN_DEFAULT: u16 = 3;
 const CONNECTIONS_DEFAULT_MAX: u16 = 8;
 
 /// The options of `run` that the verbs which build on it refuse.
-const ONLY_OF_RUN: [&str; 6] = ["pair", "b_profile", "b_set", "rounds", "fault", "fail_if"];
+const RUN_ONLY_OPTIONS: [&str; 6] = ["pair", "b_profile", "b_set", "rounds", "fault", "fail_if"];
 
 /// The exit codes of `failure::Exit`.
 const EXIT_CODES: &str = "\
@@ -216,7 +216,7 @@ pub(crate) struct Run {
 #[derive(Args, Clone, Debug, PartialEq)]
 #[command(mut_arg("rate", |it| it.default_value("1k").help("First rate; each step doubles it")))]
 #[command(mut_arg("patience", |it| it.help("Longest wait for a free client [default: 1s more than --slo]")))]
-#[command(mut_args(|it| hidden(it, &ONLY_OF_RUN)))]
+#[command(mut_args(|it| hide_if_listed(it, &RUN_ONLY_OPTIONS)))]
 pub(crate) struct Sweep {
     #[command(flatten)]
     pub(crate) steps: Steps,
@@ -227,9 +227,9 @@ pub(crate) struct Sweep {
 
 /// Try settings on your disk and load, and write a profile of those that help
 #[derive(Args, Clone, Debug, PartialEq)]
-#[command(mut_args(|it| hidden(it, &ONLY_OF_RUN)))]
-#[command(mut_args(|it| hidden(it, &["endpoints", "cluster", "spawn", "check"])))]
-#[command(mut_args(|it| hidden(it, &["tls_ca", "tls_cert", "tls_key"])))]
+#[command(mut_args(|it| hide_if_listed(it, &RUN_ONLY_OPTIONS)))]
+#[command(mut_args(|it| hide_if_listed(it, &["endpoints", "cluster", "spawn", "check"])))]
+#[command(mut_args(|it| hide_if_listed(it, &["tls_ca", "tls_cert", "tls_key"])))]
 #[command(mut_arg("profile", |it| it.help("Profile to start from")))]
 #[command(mut_arg("warmup", |it| it.help("Longest warm-up of a run")))]
 #[command(mut_arg("duration", |it| it.default_value("1m").help("Longest measurement of a run")))]
@@ -391,7 +391,7 @@ impl Run {
     /// The part of the load that one thread drives. The parts add up to the whole.
     pub(crate) fn part(&self, thread: u16) -> Self {
         let (thread, threads) = (u64::from(thread), u64::from(self.threads));
-        let part = |whole: u64| whole / threads + u64::from(thread < whole % threads);
+        let part = |total: u64| total / threads + u64::from(thread < total % threads);
         let fits = "a part is no greater than the whole";
         Self {
             clients: part(self.clients.into()).try_into().expect(fits),
@@ -401,15 +401,15 @@ impl Run {
         }
     }
 
-    /// Fails if it has one of [`ONLY_OF_RUN`].
-    pub(crate) fn demand_plain(&self) -> Result<(), &'static str> {
+    /// Fails if it has one of [`RUN_ONLY_OPTIONS`].
+    pub(crate) fn require_no_run_only_options(&self) -> Result<(), &'static str> {
         let is_plain = self.sides().is_none() && self.fault.is_empty() && self.fail_if.is_empty();
         let text = "pairs, --fault and --fail-if belong to `run`; this verb is judged by --slo";
         is_plain.then_some(()).ok_or(text)
     }
 
     /// Fails if options contradict each other.
-    pub(crate) fn contradiction(&self) -> Result<(), &'static str> {
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
         if self.duration.is_zero() {
             return Err("--duration must be longer than 0");
         }
@@ -449,8 +449,8 @@ impl Run {
         if self.fault.iter().any(|fault| fault.at >= self.duration) {
             return Err("--fault would never happen: its at= must be less than --duration");
         }
-        self.target.can_divide(self.groups(), self.clients)?;
-        self.target.contradiction(self.size, self.reads)
+        self.target.check_divisible(self.groups(), self.clients)?;
+        self.target.validate(self.size, self.reads)
     }
 }
 
@@ -468,7 +468,7 @@ impl Compare {
     }
 }
 
-fn hidden(option: Arg, names: &[&str]) -> Arg {
+fn hide_if_listed(option: Arg, names: &[&str]) -> Arg {
     let is_hidden = option.is_hide_set() || names.contains(&option.get_id().as_str());
     option.hide(is_hidden)
 }
@@ -536,7 +536,7 @@ mod tests {
         let run = parse(line).expect("it is an interface");
         assert_eq!((run.outstanding(), run.groups()), (1_024, 1));
         assert_eq!(run.duration, Duration::from_secs(5));
-        assert_eq!((run.output, run.contradiction()), (Output::Json, Ok(())));
+        assert_eq!((run.output, run.validate()), (Output::Json, Ok(())));
     }
 
     #[test]
@@ -630,21 +630,24 @@ mod tests {
             "--b-profile vm -e n1",
             "--rounds 3 --server margay",
         ] {
-            let contradiction = parse(text).map(|run| run.contradiction());
-            assert!(!matches!(contradiction, Ok(Ok(()))), "{text}");
+            let validate = parse(text).map(|run| run.validate());
+            assert!(!matches!(validate, Ok(Ok(()))), "{text}");
         }
         let open = parse("--rate 1.5M --arrival poisson").expect("it makes sense");
-        assert_eq!(open.contradiction(), Ok(()));
+        assert_eq!(open.validate(), Ok(()));
         assert_eq!(open.rate.map(Rate::per_s), Some(1_500_000));
         assert_eq!(open.arrival(), Arrival::Poisson);
         let reads = parse("--reads 0.5 --level causal").expect("it makes sense");
-        assert_eq!(reads.contradiction(), Ok(()));
+        assert_eq!(reads.validate(), Ok(()));
     }
 
     #[test]
     fn settings_of_side_b_make_a_pair_and_come_last() {
         let run = parse("--server m --rounds 2 --profile vm --set a=1 --b-set a=2").unwrap();
-        let words = run.sides().unwrap().map(|it| it.nodes.words().join(" "));
+        let words = run
+            .sides()
+            .unwrap()
+            .map(|it| it.nodes.arguments().join(" "));
         assert_eq!(
             words,
             ["--profile=vm --set=a=1", "--profile=vm --set=a=1 --set=a=2"]

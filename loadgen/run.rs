@@ -6,26 +6,28 @@
 //!
 //! After any failure, everything that was started for the run is removed: the cluster ends when it is dropped.
 
-use crate::checks::agreement::{Agreed, agree, await_catching_up, hex};
+use crate::checks::agreement::{Agreement, await_catch_up, check_all_groups, hex};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::host::facts::Host;
-use crate::host::floor::{FloorLine, measure_line};
-use crate::load::crew;
-use crate::load::results::Load;
-use crate::load::worker::Tallied;
+use crate::host::floor::{FloorSummary, measure_summary};
+use crate::load::coordinator;
+use crate::load::results::LoadResult;
+use crate::load::worker::RunTally;
 use crate::options::{Output, Run};
 use crate::plan::rate::Rate;
 use crate::plan::target::Target;
-use crate::reports::directory::Directory;
-use crate::reports::report::{Checked, FloorUs, Margay, Report, Shape, Topology};
+use crate::reports::directory::ReportDirectory;
+use crate::reports::report::{
+    CheckReport, FloorUs, Report, ServerVersion, Topology, WorkloadShape,
+};
 use crate::reports::report_text;
-use crate::reports::verdict::{self, demand_valid};
+use crate::reports::verdict::{self, require_valid};
 use crate::reports::write_time::WriteTime;
 use crate::servers::build;
 use crate::servers::cluster::{self, Cluster, NodeFacts};
 use crate::servers::processes::Processes;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use margay_client::blocking::Client;
 use margay_client::clock::now_ns;
 use margay_machine::{Decode, Encode, Query};
@@ -36,14 +38,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long one request may take, apart from those of the load. A disk may still be busy with that.
-const ASK_TIME: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A cluster that is ready for load, and what is known about it.
 #[derive(Debug)]
 pub(crate) struct Testbed {
     cluster: Cluster,
     facts: NodeFacts,
-    floor: Option<FloorLine>,
+    floor: Option<FloorSummary>,
     /// The round of `--pair` that it was started for.
     pub(crate) round: Option<String>,
 }
@@ -51,25 +53,28 @@ pub(crate) struct Testbed {
 /// Runs and prints each stage. As soon as there are measurements, a report is written, even if a later stage fails.
 pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let console = Console::new(options.output);
-    let stop = Stop::on_signals()?;
-    let out = Directory::of(options.out.as_deref(), options.output)?;
+    let stop = StopFlag::on_signals()?;
+    let out = ReportDirectory::of(options.out.as_deref(), options.output)?;
     let mut testbed = prepare(options, console, &stop)?;
     let (report, ended) = testbed.measure(options, out.as_ref(), console, &stop)?;
-    show(console, &report);
-    console.stage(&report_text::durable(
+    print_report(console, &report);
+    console.print_stage(&report_text::durable(
         &report,
-        out.as_ref().map(Directory::path),
+        out.as_ref().map(ReportDirectory::path),
     ));
     if console.output() == Output::Json {
-        console.result(&report.json())?;
+        console.print_result(&report.json())?;
     }
     ended?;
-    Failure::first_of(demand_valid(&report), demand_limits(options, &report))
+    Failure::first_of(
+        require_valid(&report),
+        require_within_limits(options, &report),
+    )
 }
 
 impl Testbed {
     /// Gives started nodes the settings of these options. They keep their data.
-    pub(crate) fn restart(&mut self, options: &Run, stop: &Stop) -> Result<(), Failure> {
+    pub(crate) fn restart(&mut self, options: &Run, stop: &StopFlag) -> Result<(), Failure> {
         self.cluster.restart(options, stop)?;
         self.facts = self.cluster.node_facts();
         Ok(())
@@ -79,25 +84,25 @@ impl Testbed {
     pub(crate) fn measure(
         &mut self,
         options: &Run,
-        out: Option<&Directory>,
+        out: Option<&ReportDirectory>,
         console: Console,
-        stop: &Stop,
+        stop: &StopFlag,
     ) -> Result<(Report, Result<(), Failure>), Failure> {
         let before = totals(&self.cluster, options)?;
-        let (load, tallied) = crew::drive(&mut self.cluster, options, console, stop)?;
-        let newest = tallied.as_ref().ok().and_then(|it| it.map.as_ref());
+        let (load, tally) = coordinator::drive(&mut self.cluster, options, console, stop)?;
+        let newest = tally.as_ref().ok().and_then(|it| it.map.as_ref());
         if let Some(newest) = newest.filter(|_| self.cluster.processes().is_none()) {
-            self.cluster.follow(newest);
+            self.cluster.refresh_map(newest);
         }
-        let proven = tallied.and_then(|it| prove(&self.cluster, options, it, &before, stop));
-        let mut report = report(options, self, &load, proven.clone().unwrap_or_default());
-        let ended = load.conclude(&mut report, proven.map(drop), out);
+        let verified = tally.and_then(|it| verify(&self.cluster, options, it, &before, stop));
+        let mut report = report(options, self, &load, verified.clone().unwrap_or_default());
+        let ended = load.conclude(&mut report, verified.map(drop), out);
         Ok((report, ended))
     }
 }
 
 /// Fails if a condition of `--fail-if` is true.
-pub(crate) fn demand_limits(options: &Run, report: &Report) -> Result<(), Failure> {
+pub(crate) fn require_within_limits(options: &Run, report: &Report) -> Result<(), Failure> {
     let missed = verdict::missed(&options.fail_if, &report.operations);
     if missed.is_empty() {
         return Ok(());
@@ -107,36 +112,40 @@ pub(crate) fn demand_limits(options: &Run, report: &Report) -> Result<(), Failur
 }
 
 /// If the run is checked, applies the rules that need the end of the run.
-fn prove(
+fn verify(
     cluster: &Cluster,
     options: &Run,
-    mut tallied: Tallied,
+    mut tally: RunTally,
     before: &BTreeMap<GroupId, u64>,
-    stop: &Stop,
-) -> Result<Option<Checked>, Failure> {
+    stop: &StopFlag,
+) -> Result<Option<CheckReport>, Failure> {
     if !options.is_checked() {
         return Ok(None);
     }
     // A started node is sure to come back, be it from a fault or from a stall of its disk.
     if cluster.directory().is_some() {
-        await_catching_up(cluster, &tallied.seen, stop)?;
+        await_catch_up(cluster, &tally.seen, stop)?;
     }
     let after = totals(cluster, options)?;
-    judge(cluster, &mut tallied, (before, &after), stop).map(Some)
+    check_final_state(cluster, &mut tally, (before, &after), stop).map(Some)
 }
 
 /// Prepares the cluster, and prints the stages until it is ready.
-pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Testbed, Failure> {
+pub(crate) fn prepare(
+    options: &Run,
+    console: Console,
+    stop: &StopFlag,
+) -> Result<Testbed, Failure> {
     let Some(nodes) = options.nodes_to_spawn() else {
         let started_ns = now_ns();
         let cluster = Cluster::join(options, stop)?;
         let facts = cluster.node_facts();
         let host = Host::of(None);
-        introduce(console, &facts.version, &host);
-        cluster::announce(console, &cluster, &facts, since(started_ns));
+        print_header(console, &facts.version, &host);
+        cluster::print_ready(console, &cluster, &facts, elapsed_since(started_ns));
         if options.is_other_group_count(cluster.groups().len()) {
             let line = "note    the keyspace exists already, so --groups has no effect";
-            console.stage(line);
+            console.print_stage(line);
         }
         let (groups, shards) = (cluster.groups().len(), facts.shards);
         if groups < shards * cluster.map().nodes.len() && shards > 1 && !options.target.is_kv() {
@@ -144,7 +153,7 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
                 "take a new --keyspace, --groups {} and as many --clients",
                 8 * shards
             );
-            console.stage(&format!(
+            console.print_stage(&format!(
                 "note    with {groups} groups, some shards lead none: {remedy}"
             ));
         }
@@ -158,20 +167,20 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
     let processes = Processes::prepare(nodes, options.server.as_deref(), &options.nodes)?;
     let host = Host::of(Some(processes.directory()));
     let version = processes.version().unwrap_or_default();
-    introduce(console, &version, &host);
+    print_header(console, &version, &host);
     // Measured before the nodes start, so that they do not use the disk at the same time.
     // `tune` has no time for it in each of its runs.
     let has_floor = options.nodes.parent.is_none();
     let floor = has_floor
-        .then(|| measure_line(processes.directory()))
+        .then(|| measure_summary(processes.directory()))
         .transpose()?;
     let started_ns = now_ns();
     let cluster = Cluster::spawn(processes, options, stop)?;
     let facts = cluster.node_facts();
-    cluster::announce(console, &cluster, &facts, since(started_ns));
+    cluster::print_ready(console, &cluster, &facts, elapsed_since(started_ns));
     if let Some(floor) = floor {
-        console.stage(&report_text::floor(floor));
-        console.stage(&report_text::note(&host));
+        console.print_stage(&report_text::floor(floor));
+        console.print_stage(&report_text::note(&host));
     }
     Ok(Testbed {
         cluster,
@@ -182,16 +191,16 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
 }
 
 /// Prints what runs where. Nobody should wait for the end of a run to learn that it measures nothing.
-fn introduce(console: Console, version: &str, host: &Host) {
-    console.stage(&report_text::head(&Margay::parse(version), host));
-    if let Some(complaint) = build::complaint(&build::unoptimised(version)) {
-        console.stage(&format!(
-            "note    this is not a valid measurement: {complaint}"
+fn print_header(console: Console, version: &str, host: &Host) {
+    console.print_stage(&report_text::head(&ServerVersion::parse(version), host));
+    if let Some(warning) = build::warning(&build::unoptimised(version)) {
+        console.print_stage(&format!(
+            "note    this is not a valid measurement: {warning}"
         ));
     }
 }
 
-fn since(started_ns: u64) -> Duration {
+fn elapsed_since(started_ns: u64) -> Duration {
     Duration::from_nanos(now_ns().saturating_sub(started_ns))
 }
 
@@ -203,7 +212,8 @@ fn totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Fa
     }
     let failed = |error| Failure::of_client("read the totals", &error);
     let options = margay_client::Options::default();
-    let mut client = Client::connect(cluster.endpoints(), options, ASK_TIME).map_err(failed)?;
+    let mut client =
+        Client::connect(cluster.endpoints(), options, REQUEST_TIMEOUT).map_err(failed)?;
     let mut question = Vec::new();
     Total {}.encode(&mut question);
     for group in cluster.groups() {
@@ -224,19 +234,19 @@ fn totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u64>, Fa
 }
 
 /// Applies the rules that can be checked only after everything was answered.
-fn judge(
+fn check_final_state(
     cluster: &Cluster,
-    tallied: &mut Tallied,
+    tally: &mut RunTally,
     (before, after): (&BTreeMap<GroupId, u64>, &BTreeMap<GroupId, u64>),
-    stop: &Stop,
-) -> Result<Checked, Failure> {
+    stop: &StopFlag,
+) -> Result<CheckReport, Failure> {
     for (group, total) in after {
         let before = before.get(group).copied().unwrap_or_default();
-        let counted = tallied.counted.get(group).copied().unwrap_or_default();
-        tallied.check.on_sum(*group, (before, *total), counted);
+        let counted = tally.counted.get(group).copied().unwrap_or_default();
+        tally.check.on_sum(*group, (before, *total), counted);
     }
-    tallied.check.verdict()?;
-    let agreed: Agreed = agree(cluster, &tallied.seen, stop).map_err(|failure| {
+    tally.check.verdict()?;
+    let agreement: Agreement = check_all_groups(cluster, &tally.seen, stop).map_err(|failure| {
         // If a node has ended, that explains best why its replica does not answer.
         let ended = cluster.processes().map(Processes::check_alive);
         match ended {
@@ -247,20 +257,25 @@ fn judge(
             Some(Ok(())) | None => failure,
         }
     })?;
-    Ok(Checked {
-        commands: tallied.counted.values().sum(),
-        items: tallied.items,
+    Ok(CheckReport {
+        commands: tally.counted.values().sum(),
+        items: tally.items,
         applied_exactly_once: true,
         replicas_agree: true,
-        index: agreed.index.number(),
-        replicas: agreed.replicas,
-        members: agreed.members,
-        effect_chain: hex(&agreed.hash),
-        repeated: tallied.check.repeats_compared(),
+        index: agreement.index.number(),
+        replicas: agreement.replicas,
+        members: agreement.members,
+        effect_chain: hex(&agreement.hash),
+        repeated: tally.check.repeats_compared(),
     })
 }
 
-fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>) -> Report {
+fn report(
+    options: &Run,
+    testbed: &Testbed,
+    load: &LoadResult,
+    check: Option<CheckReport>,
+) -> Report {
     let (cluster, facts) = (&testbed.cluster, &testbed.facts);
     let given = options.nodes.set.iter().cloned();
     let settings = given.chain(facts.settings.clone()).collect();
@@ -272,7 +287,7 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
         profile: options.nodes.profile.clone(),
         write_time: WriteTime::new(load.times, &settings),
         settings,
-        margay: Margay::parse(&facts.version),
+        margay: ServerVersion::parse(&facts.version),
         host: Host::of(cluster.directory()),
         cluster: topology(cluster, facts, options),
         floor: testbed.floor.map(|floor| FloorUs {
@@ -284,7 +299,7 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
         check,
         unoptimised: build::unoptimised(&facts.version),
         round: testbed.round.clone(),
-        ..load.report(shape(options))
+        ..load.report(workload_shape(options))
     }
 }
 
@@ -302,10 +317,10 @@ fn topology(cluster: &Cluster, facts: &NodeFacts, options: &Run) -> Topology {
     }
 }
 
-fn shape(options: &Run) -> Shape {
+fn workload_shape(options: &Run) -> WorkloadShape {
     let queue = Some(&options.target).filter(|it| it.is_queue());
     let keyed = Some(&options.target).filter(|it| it.has_keys());
-    Shape {
+    WorkloadShape {
         keys: keyed.map(Target::keys),
         key_bytes: keyed.map(Target::key_bytes),
         skew: keyed.map(|it| it.skew().to_string()),
@@ -325,47 +340,47 @@ fn shape(options: &Run) -> Shape {
         threads: options.threads,
         patience_s: options.patience.map(|it| it.as_secs_f64()),
         fault: options.fault.iter().map(ToString::to_string).collect(),
-        ..Shape::default()
+        ..WorkloadShape::default()
     }
 }
 
 /// Prints what was measured, and the verdict.
-pub(crate) fn show(console: Console, report: &Report) {
-    console.stage(&report_text::table(report));
+pub(crate) fn print_report(console: Console, report: &Report) {
+    console.print_stage(&report_text::table(report));
     if report.cluster.machine == "bench" {
-        console.stage("note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does");
+        console.print_stage("note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does");
     }
     for fault in &report.faults {
-        console.stage(&format!("fault    {fault}"));
+        console.print_stage(&format!("fault    {fault}"));
     }
     for remark in report_text::remarks(report) {
-        console.stage(&remark);
+        console.print_stage(&remark);
     }
     if let Some(write) = &report.write_time {
-        console.stage(&report_text::write_time(write));
+        console.print_stage(&report_text::write_time(write));
     }
     if let Some(generator) = &report.generator {
-        console.stage(&report_text::generator(generator, &report.workload));
+        console.print_stage(&report_text::generator(generator, &report.workload));
     }
     if let Some(line) = report_text::cores(report) {
-        console.stage(&line);
+        console.print_stage(&line);
     }
     if let Some(verdict) = &report.verdict {
-        console.stage(&format!("verdict  {}", verdict.text));
+        console.print_stage(&format!("verdict  {}", verdict.text));
     }
     if let Some(check) = &report.check {
-        console.stage(&report_text::checked(check));
+        console.print_stage(&report_text::checked(check));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::report::Generator;
+    use crate::reports::report::GeneratorReport;
     use crate::reports::report::tests::report;
 
     fn late(valid: bool) -> Report {
-        let generator = Generator {
+        let generator = GeneratorReport {
             late_us_p99: 812.4,
             late_us_max: 900.0,
             valid,
@@ -382,12 +397,12 @@ mod tests {
 
     #[test]
     fn a_run_whose_generator_was_late_ends_with_a_code_of_its_own() {
-        let failure = demand_valid(&late(false)).expect_err("its numbers are the generator's too");
+        let failure = require_valid(&late(false)).expect_err("its numbers are the generator's too");
         assert_eq!(failure.exit().number(), 11);
         assert!(failure.to_string().contains("by 812 us"), "{failure}");
-        assert_eq!(demand_valid(&late(true)), Ok(()));
+        assert_eq!(require_valid(&late(true)), Ok(()));
         assert_eq!(
-            demand_valid(&report()),
+            require_valid(&report()),
             Ok(()),
             "a closed loop has no schedule"
         );
@@ -396,7 +411,7 @@ mod tests {
     #[test]
     fn an_invalid_run_names_a_missed_limit_too() {
         let missed = Failure::new(Exit::ConditionFalse, "missed").with("found", "p99 is 12 ms");
-        let both = Failure::first_of(demand_valid(&late(false)), Err(missed)).unwrap_err();
+        let both = Failure::first_of(require_valid(&late(false)), Err(missed)).unwrap_err();
         assert_eq!(both.exit(), Exit::Invalid);
         assert!(both.to_string().contains("p99 is 12 ms"), "{both}");
     }
@@ -406,7 +421,7 @@ mod tests {
         let mut report = report();
         let write = report.operations.write.as_mut().unwrap();
         (write.count, write.errors) = (0, 9);
-        assert_eq!(demand_valid(&report).unwrap_err().exit(), Exit::Invalid);
+        assert_eq!(require_valid(&report).unwrap_err().exit(), Exit::Invalid);
     }
 
     /// If the nodes run on the same machine, the generator always limits them, and nobody takes that for a
@@ -415,9 +430,9 @@ mod tests {
     fn a_closed_loop_that_the_generator_limits_is_invalid_where_it_measures() {
         let mut report = report();
         report.client_busy = Some(0.96);
-        assert_eq!(demand_valid(&report), Ok(()));
+        assert_eq!(require_valid(&report), Ok(()));
         report.cluster.spawned = false;
-        let failure = demand_valid(&report).expect_err("it measured itself");
+        let failure = require_valid(&report).expect_err("it measured itself");
         assert_eq!(failure.exit().number(), 11);
         assert!(failure.to_string().contains("96 %"), "{failure}");
     }
@@ -426,9 +441,9 @@ mod tests {
     fn a_run_through_which_the_generator_slept_is_invalid() {
         let mut report = report();
         report.cluster.spawned = false;
-        assert_eq!(demand_valid(&report), Ok(()));
+        assert_eq!(require_valid(&report), Ok(()));
         report.client_stalled_s = Some(2.0);
-        let failure = demand_valid(&report).expect_err("it measured itself");
+        let failure = require_valid(&report).expect_err("it measured itself");
         assert_eq!(failure.exit().number(), 11);
         assert!(failure.to_string().contains("2.0 s"), "{failure}");
         report
@@ -441,7 +456,7 @@ mod tests {
             .unwrap()
             .max = 9.7e6;
         assert_eq!(
-            demand_valid(&report),
+            require_valid(&report),
             Ok(()),
             "the cluster was down for much longer"
         );

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 /// Set when the run was asked to stop, or its time is over.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Stop {
+pub(crate) struct StopFlag {
     is_raised: Arc<AtomicBool>,
     /// On the clock of `now_ns`.
     end: Option<Duration>,
 }
 
-impl Stop {
+impl StopFlag {
     /// A flag that is set by the first signal from now on.
     pub(crate) fn on_signals() -> Result<Self, Failure> {
         let stop = Self::default();
@@ -28,15 +28,15 @@ impl Stop {
     }
 
     /// The same flag, which also stops after this time at the latest.
-    pub(crate) fn within(&self, time: Duration) -> Self {
-        let end = Some(Duration::from_nanos(now_ns()) + time.min(self.left()));
+    pub(crate) fn with_timeout(&self, time: Duration) -> Self {
+        let end = Some(Duration::from_nanos(now_ns()) + time.min(self.time_left()));
         Self {
             end,
             ..self.clone()
         }
     }
 
-    pub(crate) fn left(&self) -> Duration {
+    pub(crate) fn time_left(&self) -> Duration {
         self.end.map_or(Duration::MAX, |it| {
             it.saturating_sub(Duration::from_nanos(now_ns()))
         })
@@ -44,8 +44,8 @@ impl Stop {
 
     /// Fails if the run was asked to stop, or its time is over.
     pub(crate) fn check(&self) -> Result<(), Failure> {
-        self.demand_no_signal()?;
-        match self.left().is_zero() {
+        self.require_no_signal()?;
+        match self.time_left().is_zero() {
             true => Err(Failure::new(
                 Exit::NotReached,
                 "the time for this run is over",
@@ -54,7 +54,7 @@ impl Stop {
         }
     }
 
-    pub(crate) fn demand_no_signal(&self) -> Result<(), Failure> {
+    pub(crate) fn require_no_signal(&self) -> Result<(), Failure> {
         if self.is_raised.load(Ordering::Relaxed) {
             return Err(Failure::new(
                 Exit::NotReached,
@@ -73,7 +73,7 @@ impl Stop {
 }
 
 /// For a verb without the flag. The kernel drops a signal for process 1 of a container, unless it has a handler.
-pub(crate) fn obey_as_init() {
+pub(crate) fn exit_on_signal_as_init() {
     if rustix::process::getpid().is_init() {
         for signal in [SIGINT, SIGTERM] {
             flag::register_conditional_shutdown(signal, 128 + signal, Arc::new(true.into()))
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_raised_flag_ends_every_wait() {
-        let stop = Stop::default();
+        let stop = StopFlag::default();
         assert_eq!(stop.check(), Ok(()));
         stop.is_raised.store(true, Ordering::Relaxed);
         let ended = stop.pause(Duration::from_secs(3600));

@@ -25,10 +25,10 @@ impl TlsOptions {
         (choice.mode, choice.authorities) = (self.tls, self.tls_ca.clone());
         (choice.certificate, choice.key) = (self.tls_cert.clone(), self.tls_key.clone());
         let chosen = choice.or_environment().and_then(|it| it.resolve());
-        chosen.map_err(unfit)
+        chosen.map_err(tls_failure)
     }
 }
 
-pub(crate) fn unfit(error: impl std::fmt::Display) -> Failure {
+pub(crate) fn tls_failure(error: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::Usage, "cannot use TLS").with("reason", error)
 }

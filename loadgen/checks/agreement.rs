@@ -6,7 +6,7 @@
 
 use crate::failure::{Exit, Failure};
 use crate::servers::cluster::Cluster;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use margay_client::operator::{self, OperatorError};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{Chain, ChainLink};
@@ -14,23 +14,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The pause between two rounds of questions.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many rounds the replicas have to agree: about five seconds.
-const QUESTIONS_MAX: usize = 50;
+const POLLS_MAX: usize = 50;
 
 /// How many rounds wait for every member. After that, a quorum is enough, if all that answer agree.
-const QUESTIONS_TO_ALL: usize = 10;
+const POLLS_AWAITING_ALL: usize = 10;
 
 /// How many rounds a node has to catch up: about a minute.
-const CATCH_UP_QUESTIONS_MAX: usize = 600;
+const CATCH_UP_POLLS_MAX: usize = 600;
 
 /// How long one answer may take.
-const ASK_TIME: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The hash that all replicas share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Agreed {
+pub(crate) struct Agreement {
     /// The index of the entry after which it was taken.
     pub(crate) index: Index,
     /// The effect chain at that index.
@@ -43,29 +43,30 @@ pub(crate) struct Agreed {
 
 /// The result of comparing the replicas of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Opinion {
-    One(ChainLink),
+enum ChainComparison {
+    Equal(ChainLink),
     /// No index is shared by all, or too few replicas answered.
-    None,
+    NoCommonIndex,
     /// Two nodes report different hashes at this index.
-    Many(Index, [NodeId; 2]),
+    Diverged(Index, [NodeId; 2]),
 }
 
-/// Gives nodes that were away the time to apply what they missed. One that does not is left for [`agree`] to name.
-pub(crate) fn await_catching_up(
+/// Gives nodes that were away the time to apply what they missed. One that does not is left for [`check_all_groups`] to
+/// name.
+pub(crate) fn await_catch_up(
     cluster: &Cluster,
     reached: &BTreeMap<GroupId, Index>,
-    stop: &Stop,
+    stop: &StopFlag,
 ) -> Result<(), Failure> {
-    let mut questions = 0..CATCH_UP_QUESTIONS_MAX;
+    let mut polls = 0..CATCH_UP_POLLS_MAX;
     for (group, index) in reached {
         for (_, address) in cluster.members(*group) {
-            let is_there = |chain: Chain| chain.applied.index >= *index;
-            while !operator::chain(&address, *group, ASK_TIME).is_ok_and(is_there)
-                && questions.next().is_some()
+            let has_caught_up = |chain: Chain| chain.applied.index >= *index;
+            while !operator::chain(&address, *group, REQUEST_TIMEOUT).is_ok_and(has_caught_up)
+                && polls.next().is_some()
             {
                 cluster.check_alive()?;
-                stop.pause(PAUSE)?;
+                stop.pause(POLL_INTERVAL)?;
             }
         }
     }
@@ -74,41 +75,41 @@ pub(crate) fn await_catching_up(
 
 /// Compares the replicas of all groups. Returns the result of the group with the highest index. `reached` is the
 /// highest index that this run has seen in each group.
-pub(crate) fn agree(
+pub(crate) fn check_all_groups(
     cluster: &Cluster,
     reached: &BTreeMap<GroupId, Index>,
-    stop: &Stop,
-) -> Result<Agreed, Failure> {
-    let mut greatest: Option<Agreed> = None;
+    stop: &StopFlag,
+) -> Result<Agreement, Failure> {
+    let mut greatest: Option<Agreement> = None;
     let mut fewest = (usize::MAX, 0);
     let mut silent = BTreeSet::new();
     for group in cluster.groups() {
         let reached = reached.get(group).copied().unwrap_or_default();
-        let agreed = agree_on(cluster, *group, reached, &mut silent, stop)?;
-        fewest = fewest.min((agreed.replicas, agreed.members));
-        let is_greater = greatest.is_none_or(|known| known.index < agreed.index);
+        let agreement = check_group(cluster, *group, reached, &mut silent, stop)?;
+        fewest = fewest.min((agreement.replicas, agreement.members));
+        let is_greater = greatest.is_none_or(|known| known.index < agreement.index);
         if is_greater {
-            greatest = Some(agreed);
+            greatest = Some(agreement);
         }
     }
     let (replicas, members) = fewest;
-    let told = greatest.map(|greatest| Agreed {
+    let result = greatest.map(|greatest| Agreement {
         replicas,
         members,
         ..greatest
     });
-    told.ok_or_else(|| Failure::new(Exit::Refused, "the keyspace has no group"))
+    result.ok_or_else(|| Failure::new(Exit::Refused, "the keyspace has no group"))
 }
 
 /// Compares the replicas of one group. In a cluster that was not started here, nodes that never answered are added to
 /// `silent` and not asked again; otherwise each group would wait for them. A quorum is always asked.
-fn agree_on(
+fn check_group(
     cluster: &Cluster,
     group: GroupId,
     reached: Index,
     silent: &mut BTreeSet<NodeId>,
-    stop: &Stop,
-) -> Result<Agreed, Failure> {
+    stop: &StopFlag,
+) -> Result<Agreement, Failure> {
     let members = cluster.members(group);
     // In a cluster that was not started for this run, a node may be down. Otherwise, all nodes must answer.
     let quorum = match cluster.processes() {
@@ -116,38 +117,42 @@ fn agree_on(
         None => members.len() / 2 + 1,
     };
     let mut chains = Vec::new();
-    for question in 0..QUESTIONS_MAX {
+    for poll in 0..POLLS_MAX {
         let asked = members.iter().filter(|(node, _)| !silent.contains(node));
         let asked: Vec<&(NodeId, String)> = asked.collect();
-        let wanted = if question < QUESTIONS_TO_ALL {
+        let wanted = if poll < POLLS_AWAITING_ALL {
             asked.len().max(quorum)
         } else {
             quorum
         };
         chains.clear();
-        let mut unheard = Vec::new();
+        let mut unanswered = Vec::new();
         for (node, address) in &asked {
-            match operator::chain(address, group, ASK_TIME) {
+            match operator::chain(address, group, REQUEST_TIMEOUT) {
                 Ok(chain) => chains.push((*node, chain)),
                 // The node is up, but has no complete replica of this group.
                 Err(OperatorError::Refused { .. }) => {}
-                Err(_) => unheard.push(*node),
+                Err(_) => unanswered.push(*node),
             }
         }
-        if question + 1 == QUESTIONS_TO_ALL && asked.len() - unheard.len() >= quorum {
-            silent.extend(unheard);
+        if poll + 1 == POLLS_AWAITING_ALL && asked.len() - unanswered.len() >= quorum {
+            silent.extend(unanswered);
         }
-        match opinion(&chains, wanted) {
-            Opinion::One(link) if link.index >= reached => {
-                return Ok(Agreed {
+        match compare_chains(&chains, wanted) {
+            ChainComparison::Equal(link) if link.index >= reached => {
+                return Ok(Agreement {
                     index: link.index,
                     hash: link.hash,
                     replicas: chains.len(),
                     members: members.len(),
                 });
             }
-            Opinion::One(_) | Opinion::None => stop.pause(PAUSE)?,
-            Opinion::Many(index, nodes) => return Err(contradiction(group, index, nodes, &chains)),
+            ChainComparison::Equal(_) | ChainComparison::NoCommonIndex => {
+                stop.pause(POLL_INTERVAL)?
+            }
+            ChainComparison::Diverged(index, nodes) => {
+                return Err(divergence_failure(group, index, nodes, &chains));
+            }
         }
     }
     Err(no_common_index(group, members.len(), &chains).with("wanted", format!("index {reached}")))
@@ -155,29 +160,32 @@ fn agree_on(
 
 /// Finds the highest index that all replicas share, if at least `wanted` answered. If two of them differ at any index,
 /// returns that instead.
-fn opinion(chains: &[(NodeId, Chain)], wanted: usize) -> Opinion {
-    let mut said: BTreeMap<Index, BTreeMap<NodeId, [u8; 16]>> = BTreeMap::new();
+fn compare_chains(chains: &[(NodeId, Chain)], wanted: usize) -> ChainComparison {
+    let mut reported: BTreeMap<Index, BTreeMap<NodeId, [u8; 16]>> = BTreeMap::new();
     for (node, chain) in chains {
         for link in chain.samples.iter().chain([&chain.applied]) {
-            said.entry(link.index).or_default().insert(*node, link.hash);
+            reported
+                .entry(link.index)
+                .or_default()
+                .insert(*node, link.hash);
         }
     }
-    let mut common = Opinion::None;
-    for (index, hashes) in said {
+    let mut common = ChainComparison::NoCommonIndex;
+    for (index, hashes) in reported {
         let Some((first, hash)) = hashes.first_key_value() else {
             continue;
         };
         if let Some((other, _)) = hashes.iter().find(|(_, other)| *other != hash) {
-            return Opinion::Many(index, [*first, *other]);
+            return ChainComparison::Diverged(index, [*first, *other]);
         }
         if hashes.len() == chains.len() && hashes.len() >= wanted {
-            common = Opinion::One(ChainLink { index, hash: *hash });
+            common = ChainComparison::Equal(ChainLink { index, hash: *hash });
         }
     }
     common
 }
 
-fn contradiction(
+fn divergence_failure(
     group: GroupId,
     index: Index,
     nodes: [NodeId; 2],
@@ -236,7 +244,10 @@ mod tests {
     #[test]
     fn replicas_at_one_index_agree_when_they_have_one_value() {
         let chains = [chain(1, link(9, 5), &[]), chain(2, link(9, 5), &[])];
-        assert_eq!(opinion(&chains, 2), Opinion::One(link(9, 5)));
+        assert_eq!(
+            compare_chains(&chains, 2),
+            ChainComparison::Equal(link(9, 5))
+        );
     }
 
     #[test]
@@ -247,25 +258,28 @@ mod tests {
             chain(2, link(8_192, 2), &samples[..1]),
             chain(3, link(8_500, 4), &samples),
         ];
-        assert_eq!(opinion(&chains, 3), Opinion::One(link(8_192, 2)));
+        assert_eq!(
+            compare_chains(&chains, 3),
+            ChainComparison::Equal(link(8_192, 2))
+        );
     }
 
     #[test]
     fn a_replica_that_does_not_answer_or_is_elsewhere_leaves_it_open() {
         let one = [chain(1, link(9, 5), &[])];
-        assert_eq!(opinion(&one, 2), Opinion::None);
+        assert_eq!(compare_chains(&one, 2), ChainComparison::NoCommonIndex);
         let apart = [chain(1, link(9, 5), &[]), chain(2, link(8, 4), &[])];
-        assert_eq!(opinion(&apart, 2), Opinion::None);
+        assert_eq!(compare_chains(&apart, 2), ChainComparison::NoCommonIndex);
     }
 
     /// One node is down. The others still agree.
     #[test]
     fn where_a_quorum_is_enough_all_that_answer_must_agree() {
         let two = [chain(1, link(9, 5), &[]), chain(2, link(9, 5), &[])];
-        assert_eq!(opinion(&two, 3), Opinion::None);
-        assert_eq!(opinion(&two, 2), Opinion::One(link(9, 5)));
+        assert_eq!(compare_chains(&two, 3), ChainComparison::NoCommonIndex);
+        assert_eq!(compare_chains(&two, 2), ChainComparison::Equal(link(9, 5)));
         let behind = [two[0].clone(), two[1].clone(), chain(3, link(8, 4), &[])];
-        assert_eq!(opinion(&behind, 2), Opinion::None);
+        assert_eq!(compare_chains(&behind, 2), ChainComparison::NoCommonIndex);
     }
 
     #[test]
@@ -275,8 +289,11 @@ mod tests {
             chain(3, link(9_001, 7), &[link(4_096, 2)]),
         ];
         let nodes = [NodeId::new(1), NodeId::new(3)];
-        assert_eq!(opinion(&chains, 3), Opinion::Many(Index::new(4_096), nodes));
-        let failure = contradiction(GroupId::new(2), Index::new(4_096), nodes, &chains);
+        assert_eq!(
+            compare_chains(&chains, 3),
+            ChainComparison::Diverged(Index::new(4_096), nodes)
+        );
+        let failure = divergence_failure(GroupId::new(2), Index::new(4_096), nodes, &chains);
         assert_eq!(failure.exit(), Exit::ConditionFalse);
         assert!(failure.to_string().contains(&"02".repeat(16)));
     }

@@ -8,8 +8,8 @@
 //! Only the first broken rule is reported, because later ones are mostly its consequences.
 
 use crate::checks::chain::Chain;
-use crate::checks::items::Breach;
-use crate::checks::totals::{Totals, TotalsFault};
+use crate::checks::items::Violation;
+use crate::checks::totals::{Totals, TotalsViolation};
 use crate::failure::{Exit, Failure};
 use margay_machine::Decode;
 use margay_resources::bench::Appended;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 /// The command that an answer belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct CommandPosition {
     /// The group of the session.
     pub(crate) group: GroupId,
     /// The session that issued the command.
@@ -31,7 +31,7 @@ pub(crate) struct Place {
 
 /// The newest state of a group in any answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ObservedTotal {
     /// The index of that state.
     pub(crate) index: Index,
     /// How many commands of all sessions it includes.
@@ -40,43 +40,43 @@ pub(crate) struct Seen {
 
 /// What is known of a command that is sent twice. The outputs may arrive in either order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Twice {
-    Nothing,
+enum RepeatState {
+    NoOutput,
     First(Index, Appended),
     Second(Index, Appended),
 }
 
 /// The state of all rules during one run.
 #[derive(Debug)]
-pub(crate) struct Check {
+pub(crate) struct Checker {
     totals: BTreeMap<GroupId, Totals>,
-    twice: BTreeMap<(GroupId, SessionId, SequenceNumber), Twice>,
+    repeats: BTreeMap<(GroupId, SessionId, SequenceNumber), RepeatState>,
     repeats_compared: u64,
-    broken: Option<Failure>,
+    first_violation: Option<Failure>,
 }
 
 /// The failure for a broken rule.
-fn broken(rule: &str) -> Failure {
+fn rule_failure(rule: &str) -> Failure {
     Failure::new(Exit::ConditionFalse, format!("the check failed: {rule}"))
 }
 
-fn broken_at(rule: &str, place: Place) -> Failure {
-    broken(rule)
+fn violation_at(rule: &str, position: CommandPosition) -> Failure {
+    rule_failure(rule)
         .with(
             "command",
             format!(
                 "{} of session {} in group {}",
-                place.sequence, place.session, place.group
+                position.sequence, position.session, position.group
             ),
         )
-        .with("index", place.index)
+        .with("index", position.index)
 }
 
 fn shown(count: u64, hash: u64) -> String {
     format!("count {count}, hash {hash:016x}")
 }
 
-impl Check {
+impl Checker {
     /// Checks these groups, with up to `outstanding` commands under way.
     pub(crate) fn new(groups: &[GroupId], outstanding: usize) -> Self {
         let totals = groups
@@ -84,9 +84,9 @@ impl Check {
             .map(|group| (*group, Totals::new(outstanding)));
         Self {
             totals: totals.collect(),
-            twice: BTreeMap::new(),
+            repeats: BTreeMap::new(),
             repeats_compared: 0,
-            broken: None,
+            first_violation: None,
         }
     }
 
@@ -98,25 +98,30 @@ impl Check {
     /// Takes over the results of another thread, after the load.
     pub(crate) fn add(&mut self, other: Self) {
         self.repeats_compared += other.repeats_compared;
-        self.broken = self.broken.take().or(other.broken);
+        self.first_violation = self.first_violation.take().or(other.first_violation);
     }
 
     /// Fails with the first rule that was broken.
     pub(crate) fn verdict(&self) -> Result<(), Failure> {
-        self.broken.clone().map_or(Ok(()), Err)
+        self.first_violation.clone().map_or(Ok(()), Err)
     }
 
     /// Checks the answer to a command. `chain` is the expected state of its session.
-    pub(crate) fn on_output(&mut self, place: Place, chain: Chain, output: &[u8]) {
-        if self.broken.is_none()
-            && let Err(failure) = self.try_output(place, chain, output)
+    pub(crate) fn on_output(&mut self, position: CommandPosition, chain: Chain, output: &[u8]) {
+        if self.first_violation.is_none()
+            && let Err(failure) = self.try_output(position, chain, output)
         {
-            self.broken = Some(failure);
+            self.first_violation = Some(failure);
         }
     }
 
-    fn try_output(&mut self, place: Place, chain: Chain, output: &[u8]) -> Result<(), Failure> {
-        let appended = decode(place, output)?;
+    fn try_output(
+        &mut self,
+        position: CommandPosition,
+        chain: Chain,
+        output: &[u8],
+    ) -> Result<(), Failure> {
+        let appended = decode(position, output)?;
         let (count, hash) = (appended.count.get(), appended.hash.get());
         let rule = if count != chain.count() {
             Some("a count differs: commands of the session were lost or doubled")
@@ -126,79 +131,80 @@ impl Check {
             None
         };
         if let Some(rule) = rule {
-            return Err(broken_at(rule, place)
+            return Err(violation_at(rule, position)
                 .with("expected", shown(chain.count(), chain.hash()))
                 .with("got", shown(count, hash)));
         }
-        self.check_total(place, appended.total.get())?;
-        self.compare(place, Twice::First(place.index, appended))
+        self.check_total(position, appended.total.get())?;
+        self.compare(position, RepeatState::First(position.index, appended))
     }
 
-    fn check_total(&mut self, place: Place, total: u64) -> Result<(), Failure> {
-        let Some(totals) = self.totals.get_mut(&place.group) else {
+    fn check_total(&mut self, position: CommandPosition, total: u64) -> Result<(), Failure> {
+        let Some(totals) = self.totals.get_mut(&position.group) else {
             return Ok(());
         };
         totals
-            .on_total(total, place.index.number())
+            .on_total(total, position.index.number())
             .map_err(|fault| match fault {
-                TotalsFault::Doubled {
+                TotalsViolation::Doubled {
                     total, other_index, ..
-                } => broken_at("two commands have the same total", place)
+                } => violation_at("two commands have the same total", position)
                     .with("total", total)
                     .with("also at", format!("index {other_index}")),
-                TotalsFault::OutOfOrder {
+                TotalsViolation::OutOfOrder {
                     total,
                     other_total,
                     other_index,
                     ..
-                } => broken_at("totals do not grow with the index", place)
+                } => violation_at("totals do not grow with the index", position)
                     .with("total", total)
                     .with("against", format!("{other_total} at index {other_index}")),
             })
     }
 
     /// Notes that a command is sent twice, so its outputs must be compared.
-    pub(crate) fn expect_repeat(&mut self, place: Place) {
-        self.twice.insert(key(place), Twice::Nothing);
+    pub(crate) fn expect_repeat(&mut self, position: CommandPosition) {
+        self.repeats.insert(key(position), RepeatState::NoOutput);
     }
 
     /// Drops a comparison. The second answer has no output, because it came too late or its connection was lost.
-    pub(crate) fn forget_repeat(&mut self, place: Place) {
-        self.twice.remove(&key(place));
+    pub(crate) fn forget_repeat(&mut self, position: CommandPosition) {
+        self.repeats.remove(&key(position));
     }
 
     /// Checks the second answer to a command.
-    pub(crate) fn on_repeat(&mut self, place: Place, output: &[u8]) {
-        if self.broken.is_some() {
+    pub(crate) fn on_repeat(&mut self, position: CommandPosition, output: &[u8]) {
+        if self.first_violation.is_some() {
             return;
         }
-        let compared = decode(place, output)
-            .and_then(|appended| self.compare(place, Twice::Second(place.index, appended)));
+        let compared = decode(position, output).and_then(|appended| {
+            self.compare(position, RepeatState::Second(position.index, appended))
+        });
         if let Err(failure) = compared {
-            self.broken = Some(failure);
+            self.first_violation = Some(failure);
         }
     }
 
     /// Compares the two outputs of a command when both have arrived.
-    fn compare(&mut self, place: Place, news: Twice) -> Result<(), Failure> {
+    fn compare(&mut self, position: CommandPosition, arrived: RepeatState) -> Result<(), Failure> {
         // Most commands are sent only once, and usually no repeat is under way.
-        if self.twice.is_empty() {
+        if self.repeats.is_empty() {
             return Ok(());
         }
-        let Some(known) = self.twice.get_mut(&key(place)) else {
+        let Some(known) = self.repeats.get_mut(&key(position)) else {
             return Ok(());
         };
-        let ((first_index, first), (second_index, second)) = match (*known, news) {
-            (Twice::First(index, output), Twice::Second(later, again))
-            | (Twice::Second(later, again), Twice::First(index, output)) => {
+        let ((first_index, first), (second_index, second)) = match (*known, arrived) {
+            (RepeatState::First(index, output), RepeatState::Second(later, again))
+            | (RepeatState::Second(later, again), RepeatState::First(index, output)) => {
                 ((index, output), (later, again))
             }
-            (_, news) => {
-                *known = news;
+            (_, arrived) => {
+                *known = arrived;
                 return Ok(());
             }
         };
-        self.twice.remove(&key(place));
+        self.repeats.remove(&key(position));
         self.repeats_compared += 1;
         if (first_index, first) == (second_index, second) {
             return Ok(());
@@ -207,9 +213,9 @@ impl Check {
             let tally = shown(output.count.get(), output.hash.get());
             format!("{tally}, total {} at index {index}", output.total)
         };
-        Err(broken_at(
+        Err(violation_at(
             "a command that was sent twice got two different outputs",
-            place,
+            position,
         )
         .with("first", shown(first_index, first))
         .with("second", shown(second_index, second)))
@@ -217,49 +223,60 @@ impl Check {
 
     /// Checks a read of a session's tally. It must include every command that was complete before the read, and none
     /// that was not issued.
-    pub(crate) fn on_tally(&mut self, place: Place, count: u64, completed: u64) {
-        let issued = place.sequence.number();
-        if self.broken.is_none() && !(completed..=issued).contains(&count) {
-            let failure = broken_at("a read returned an impossible state", place)
+    pub(crate) fn on_tally(&mut self, position: CommandPosition, count: u64, completed: u64) {
+        let issued = position.sequence.number();
+        if self.first_violation.is_none() && !(completed..=issued).contains(&count) {
+            let failure = violation_at("a read returned an impossible state", position)
                 .with("completed before it", completed)
                 .with("issued after it", issued)
                 .with("got", count);
-            self.broken = Some(failure);
+            self.first_violation = Some(failure);
         }
     }
 
     /// Checks a linearizable read of a group's total. It must include everything that any client had seen before the
     /// read.
-    pub(crate) fn on_total(&mut self, place: Place, got: Seen, before: Seen) {
-        if self.broken.is_none() && (got.index < before.index || got.total < before.total) {
-            let failure = broken_at("a read returned an older state than an earlier one", place)
-                .with("index before", before.index)
-                .with("total before", before.total)
-                .with("total", got.total);
-            self.broken = Some(failure);
+    pub(crate) fn on_total(
+        &mut self,
+        position: CommandPosition,
+        got: ObservedTotal,
+        before: ObservedTotal,
+    ) {
+        if self.first_violation.is_none() && (got.index < before.index || got.total < before.total)
+        {
+            let failure = violation_at(
+                "a read returned an older state than an earlier one",
+                position,
+            )
+            .with("index before", before.index)
+            .with("total before", before.total)
+            .with("total", got.total);
+            self.first_violation = Some(failure);
         }
     }
 
     /// Reports a rule of queues that was broken.
-    pub(crate) fn on_breach(&mut self, place: Place, breach: Breach) {
-        let failure = broken_at(breach.rule, place);
-        self.broken.get_or_insert(match breach.item {
+    pub(crate) fn on_violation(&mut self, position: CommandPosition, violation: Violation) {
+        let failure = violation_at(violation.rule, position);
+        self.first_violation.get_or_insert(match violation.item {
             Some(item) => failure.with("item", item),
             None => failure,
         });
     }
 
     /// Reports a rule of keys that was broken.
-    pub(crate) fn on_key_breach(&mut self, place: Place, rule: &str, key: &str) {
-        let failure = broken(rule).with("key", key).with("group", place.group);
-        self.broken
-            .get_or_insert(failure.with("index", place.index));
+    pub(crate) fn on_key_violation(&mut self, position: CommandPosition, rule: &str, key: &str) {
+        let failure = rule_failure(rule)
+            .with("key", key)
+            .with("group", position.group);
+        self.first_violation
+            .get_or_insert(failure.with("index", position.index));
     }
 
     /// Reports a session that ended although its client had not closed it.
-    pub(crate) fn on_lost(&mut self, place: Place, why: &str) {
-        let failure = broken_at("a session was lost", place).with("reason", why);
-        self.broken.get_or_insert(failure);
+    pub(crate) fn on_session_lost(&mut self, position: CommandPosition, why: &str) {
+        let failure = violation_at("a session was lost", position).with("reason", why);
+        self.first_violation.get_or_insert(failure);
     }
 
     /// Checks the growth of a group's total over the run against the commands that its sessions counted.
@@ -267,23 +284,23 @@ impl Check {
         if before.checked_add(counted) == Some(after) {
             return;
         }
-        let failure = broken("the total of a group differs from what its sessions counted")
+        let failure = rule_failure("the total of a group differs from what its sessions counted")
             .with("group", group)
             .with("total before", before)
             .with("total after", after)
             .with("counted", counted)
             .remedy("make sure that no other program writes to the keyspace");
-        self.broken.get_or_insert(failure);
+        self.first_violation.get_or_insert(failure);
     }
 }
 
-fn key(place: Place) -> (GroupId, SessionId, SequenceNumber) {
-    (place.group, place.session, place.sequence)
+fn key(position: CommandPosition) -> (GroupId, SessionId, SequenceNumber) {
+    (position.group, position.session, position.sequence)
 }
 
-fn decode(place: Place, output: &[u8]) -> Result<Appended, Failure> {
+fn decode(position: CommandPosition, output: &[u8]) -> Result<Appended, Failure> {
     Appended::decode(output)
-        .map_err(|_| broken_at("an output is not valid", place).with("bytes", output.len()))
+        .map_err(|_| violation_at("an output is not valid", position).with("bytes", output.len()))
 }
 
 #[cfg(test)]

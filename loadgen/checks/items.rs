@@ -8,13 +8,13 @@ use std::ops::Range;
 
 /// A rule that was broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Breach {
+pub(crate) struct Violation {
     pub(crate) rule: &'static str,
     /// The number of the item, if it is known.
     pub(crate) item: Option<u64>,
 }
 
-impl Breach {
+impl Violation {
     pub(crate) const fn new(rule: &'static str, item: Option<u64>) -> Self {
         Self { rule, item }
     }
@@ -28,13 +28,13 @@ enum Stage {
 
 /// The items that are not acknowledged yet.
 #[derive(Debug, Default)]
-pub(crate) struct Items {
+pub(crate) struct ItemTracker {
     open: BTreeMap<u64, Stage>,
     next: u64,
     acknowledged_count: u64,
 }
 
-impl Items {
+impl ItemTracker {
     pub(crate) fn open_count(&self) -> usize {
         self.open.len()
     }
@@ -61,18 +61,22 @@ impl Items {
         }
     }
 
-    pub(crate) fn on_taken(&mut self, number: u64) -> Result<(), Breach> {
+    pub(crate) fn on_taken(&mut self, number: u64) -> Result<(), Violation> {
         let stage = self.open.get_mut(&number);
         let rule = match stage.map(|it| std::mem::replace(it, Stage::Taken)) {
             Some(Stage::Pushed) => return Ok(()),
             Some(Stage::Taken) => "an item was taken twice",
             None => "an item was taken that is acknowledged, or was never pushed",
         };
-        Err(Breach::new(rule, Some(number)))
+        Err(Violation::new(rule, Some(number)))
     }
 
     /// `was_leased` is what the queue has answered.
-    pub(crate) fn on_acknowledged(&mut self, number: u64, was_leased: bool) -> Result<(), Breach> {
+    pub(crate) fn on_acknowledged(
+        &mut self,
+        number: u64,
+        was_leased: bool,
+    ) -> Result<(), Violation> {
         let rule = match (self.open.remove(&number), was_leased) {
             (Some(Stage::Taken), true) => {
                 self.acknowledged_count += 1;
@@ -81,18 +85,21 @@ impl Items {
             (_, true) => "an item was acknowledged twice",
             (_, false) => "an item had lost its lease when it was acknowledged",
         };
-        Err(Breach::new(rule, Some(number)))
+        Err(Violation::new(rule, Some(number)))
     }
 
     /// The queue was drained, and had so many items when it was deleted.
-    pub(crate) fn on_end(&self, left_count: u64) -> Result<(), Breach> {
+    pub(crate) fn on_end(&self, left_count: u64) -> Result<(), Violation> {
         match (self.open.keys().next(), left_count) {
             (None, 0) => Ok(()),
-            (None, _) => Err(Breach::new(
+            (None, _) => Err(Violation::new(
                 "items are left after all were acknowledged",
                 None,
             )),
-            (lost, _) => Err(Breach::new("an item was never acknowledged", lost.copied())),
+            (lost, _) => Err(Violation::new(
+                "an item was never acknowledged",
+                lost.copied(),
+            )),
         }
     }
 }
@@ -102,8 +109,8 @@ mod tests {
     use super::*;
 
     /// Item 0 is acknowledged, 1 is taken, and 2 waits.
-    fn three() -> Items {
-        let mut items = Items::default();
+    fn three() -> ItemTracker {
+        let mut items = ItemTracker::default();
         items.on_push(items.next_numbers(3));
         items.on_taken(0).unwrap();
         items.on_taken(1).unwrap();

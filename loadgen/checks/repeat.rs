@@ -9,8 +9,8 @@
 //! The second copy of a command races with the first, and either may arrive first. The server must apply one of them
 //! and treat the other as its duplicate. Only a few commands are repeated, so the thread is mostly idle.
 
-use crate::checks::check::Place;
-use crate::checks::repeat_link::{RepeatLink, Repeated, Standing};
+use crate::checks::check::CommandPosition;
+use crate::checks::repeat_link::{Leadership, RepeatLink, RepeatResult};
 use margay_client::clock::now_ns;
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::Map;
@@ -22,13 +22,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The pause between two checks of the connections while answers are missing.
-const LOOK: Duration = Duration::from_millis(1);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The pause between two checks while no answer is missing.
-const IDLE: Duration = Duration::from_millis(100);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many checks in a row may find no answer. Then the connection is given up.
-const SILENT_LOOKS_MAX: u32 = 2_000;
+const SILENT_POLLS_MAX: u32 = 2_000;
 
 /// The pause between two attempts to connect.
 const RETRY_NS: u64 = 200_000_000;
@@ -39,7 +39,7 @@ enum Job {
     /// A session was opened. Its commands may follow.
     Session(Attach),
     /// A command to repeat, with its payload as in the log.
-    Command(Place, Vec<u8>),
+    Command(CommandPosition, Vec<u8>),
     /// The groups may have other members.
     Map(Box<Map>),
 }
@@ -53,14 +53,14 @@ pub(crate) struct Members {
 
 impl Members {
     /// A known node keeps its address, which may be a forwarded port.
-    fn follow(&mut self, map: &Map, group: GroupId) {
+    fn update_from_map(&mut self, map: &Map, group: GroupId) {
         let members = map.group(group).into_iter().flat_map(|it| &it.members);
-        let place = |node: &NodeId| {
+        let with_address = |node: &NodeId| {
             let known = self.addresses.iter().find(|(known, _)| known == node);
             let listed = || Some((*node, map.node(*node)?.address.clone()));
             known.cloned().or_else(listed)
         };
-        self.addresses = members.filter_map(place).collect();
+        self.addresses = members.filter_map(with_address).collect();
     }
 }
 
@@ -68,7 +68,7 @@ impl Members {
 #[derive(Debug)]
 pub(crate) struct Repeater {
     jobs: Option<Sender<Job>>,
-    repeated: Receiver<Repeated>,
+    repeated: Receiver<RepeatResult>,
     thread: Option<JoinHandle<()>>,
     pending: usize,
     map_version: Option<Index>,
@@ -79,11 +79,11 @@ impl Repeater {
     pub(crate) fn start(groups: BTreeMap<GroupId, Members>) -> io::Result<Self> {
         let (jobs, taken) = channel();
         let (results, repeated) = channel();
-        let lanes = groups
+        let repeaters = groups
             .into_iter()
-            .map(|(group, members)| (group, Lane::new(members)));
+            .map(|(group, members)| (group, GroupRepeater::new(members)));
         let mut thread = RepeaterThread {
-            lanes: lanes.collect(),
+            groups: repeaters.collect(),
             jobs: taken,
             results,
         };
@@ -112,9 +112,9 @@ impl Repeater {
     }
 
     /// Sends a command a second time.
-    pub(crate) fn repeat(&mut self, place: Place, payload: Vec<u8>) {
+    pub(crate) fn repeat(&mut self, position: CommandPosition, payload: Vec<u8>) {
         self.pending += 1;
-        self.send(Job::Command(place, payload));
+        self.send(Job::Command(position, payload));
     }
 
     /// How many repeats have no result yet.
@@ -123,7 +123,7 @@ impl Repeater {
     }
 
     /// Takes the result of a repeat, if one has arrived.
-    pub(crate) fn next(&mut self) -> Option<Repeated> {
+    pub(crate) fn next(&mut self) -> Option<RepeatResult> {
         if self.pending == 0 {
             return None;
         }
@@ -151,29 +151,29 @@ impl Drop for Repeater {
 }
 
 /// The state of one group: its connection, and the sessions to attach again after a reconnect.
-struct Lane {
+struct GroupRepeater {
     members: Members,
-    turn: usize,
+    next_member: usize,
     sessions: Vec<Attach>,
     link: Option<RepeatLink>,
-    silent_looks: u32,
+    silent_polls: u32,
     /// No new attempt to connect is made before this time.
     retry_at_ns: u64,
 }
 
 /// The state of the repeating thread.
 struct RepeaterThread {
-    lanes: BTreeMap<GroupId, Lane>,
+    groups: BTreeMap<GroupId, GroupRepeater>,
     jobs: Receiver<Job>,
-    results: Sender<Repeated>,
+    results: Sender<RepeatResult>,
 }
 
 impl RepeaterThread {
     fn run(&mut self) {
         let mut repeated = Vec::new();
         while self.take_jobs(&mut repeated) {
-            for lane in self.lanes.values_mut() {
-                lane.look(&mut repeated);
+            for repeater in self.groups.values_mut() {
+                repeater.poll(&mut repeated);
             }
             for result in repeated.drain(..) {
                 // Fails only if the worker has dropped the receiver, because the run is over.
@@ -183,9 +183,13 @@ impl RepeaterThread {
     }
 
     /// Takes all jobs, after a short wait for the first. Returns false if no more will come.
-    fn take_jobs(&mut self, repeated: &mut Vec<Repeated>) -> bool {
-        let is_waiting = self.lanes.values().any(Lane::is_waiting);
-        match self.jobs.recv_timeout(if is_waiting { LOOK } else { IDLE }) {
+    fn take_jobs(&mut self, repeated: &mut Vec<RepeatResult>) -> bool {
+        let is_waiting = self.groups.values().any(GroupRepeater::is_waiting);
+        match self.jobs.recv_timeout(if is_waiting {
+            BUSY_POLL_INTERVAL
+        } else {
+            IDLE_POLL_INTERVAL
+        }) {
             Ok(job) => self.take(job, repeated),
             Err(RecvTimeoutError::Timeout) => return true,
             Err(RecvTimeoutError::Disconnected) => return false,
@@ -199,34 +203,34 @@ impl RepeaterThread {
         }
     }
 
-    fn take(&mut self, job: Job, repeated: &mut Vec<Repeated>) {
+    fn take(&mut self, job: Job, repeated: &mut Vec<RepeatResult>) {
         match job {
             Job::Session(attach) => {
-                if let Some(lane) = self.lanes.get_mut(&attach.group) {
-                    lane.on_session(attach, repeated);
+                if let Some(repeater) = self.groups.get_mut(&attach.group) {
+                    repeater.on_session(attach, repeated);
                 }
             }
-            Job::Command(place, payload) => match self.lanes.get_mut(&place.group) {
-                Some(lane) => lane.on_command(place, &payload, repeated),
-                None => repeated.push(Repeated::GivenUp(place)),
+            Job::Command(position, payload) => match self.groups.get_mut(&position.group) {
+                Some(repeater) => repeater.on_command(position, &payload, repeated),
+                None => repeated.push(RepeatResult::GivenUp(position)),
             },
             Job::Map(map) => {
-                for (group, lane) in &mut self.lanes {
-                    lane.members.follow(&map, *group);
+                for (group, repeater) in &mut self.groups {
+                    repeater.members.update_from_map(&map, *group);
                 }
             }
         }
     }
 }
 
-impl Lane {
+impl GroupRepeater {
     fn new(members: Members) -> Self {
         Self {
             members,
-            turn: 0,
+            next_member: 0,
             sessions: Vec::new(),
             link: None,
-            silent_looks: 0,
+            silent_polls: 0,
             retry_at_ns: 0,
         }
     }
@@ -235,7 +239,7 @@ impl Lane {
         self.link.as_ref().is_some_and(RepeatLink::is_waiting)
     }
 
-    fn on_session(&mut self, attach: Attach, repeated: &mut Vec<Repeated>) {
+    fn on_session(&mut self, attach: Attach, repeated: &mut Vec<RepeatResult>) {
         self.sessions.push(attach);
         match &mut self.link {
             Some(link) => {
@@ -247,24 +251,29 @@ impl Lane {
         }
     }
 
-    fn on_command(&mut self, place: Place, payload: &[u8], repeated: &mut Vec<Repeated>) {
+    fn on_command(
+        &mut self,
+        position: CommandPosition,
+        payload: &[u8],
+        repeated: &mut Vec<RepeatResult>,
+    ) {
         if self.link.is_none() {
             self.connect(repeated);
         }
         let sent = self
             .link
             .as_mut()
-            .map(|link| link.send_command(place, payload));
+            .map(|link| link.send_command(position, payload));
         match sent {
             Some(Ok(true)) => {}
-            Some(Ok(false)) | None => repeated.push(Repeated::GivenUp(place)),
+            Some(Ok(false)) | None => repeated.push(RepeatResult::GivenUp(position)),
             // The repeats on this connection are given up with it. This one may be among them already.
             Some(Err(_)) => self.give_up(None, repeated),
         }
     }
 
     /// Connects to the leader if it is known, and otherwise to the next member. Attaches all sessions there.
-    fn connect(&mut self, repeated: &mut Vec<Repeated>) {
+    fn connect(&mut self, repeated: &mut Vec<RepeatResult>) {
         if now_ns() < self.retry_at_ns {
             return;
         }
@@ -272,13 +281,13 @@ impl Lane {
         let addresses = &self.members.addresses;
         let known = addresses.iter().find(|(node, _)| Some(*node) == leader);
         let any = self
-            .turn
+            .next_member
             .checked_rem(addresses.len())
             .and_then(|at| addresses.get(at));
         let Some((_, address)) = known.or(any) else {
             return;
         };
-        self.turn += 1;
+        self.next_member += 1;
         let Ok(mut link) = RepeatLink::connect(address) else {
             self.retry_at_ns = now_ns() + RETRY_NS;
             return;
@@ -288,36 +297,36 @@ impl Lane {
             .iter()
             .try_for_each(|session| link.attach(session));
         self.link = Some(link);
-        self.silent_looks = 0;
+        self.silent_polls = 0;
         if attached.is_err() {
             self.give_up(None, repeated);
         }
     }
 
-    fn look(&mut self, repeated: &mut Vec<Repeated>) {
+    fn poll(&mut self, repeated: &mut Vec<RepeatResult>) {
         let Some(link) = self.link.as_mut().filter(|link| link.is_waiting()) else {
-            self.silent_looks = 0;
+            self.silent_polls = 0;
             return;
         };
         let before = repeated.len();
-        let standing = link.receive(repeated);
-        self.silent_looks = if repeated.len() > before {
+        let leadership = link.receive(repeated);
+        self.silent_polls = if repeated.len() > before {
             0
         } else {
-            self.silent_looks + 1
+            self.silent_polls + 1
         };
-        match standing {
-            Ok(Standing::Good) if self.silent_looks < SILENT_LOOKS_MAX => {}
-            Ok(Standing::Good) | Err(_) => self.give_up(None, repeated),
-            Ok(Standing::Elsewhere(leader)) => self.give_up(leader, repeated),
+        match leadership {
+            Ok(Leadership::Here) if self.silent_polls < SILENT_POLLS_MAX => {}
+            Ok(Leadership::Here) | Err(_) => self.give_up(None, repeated),
+            Ok(Leadership::Elsewhere(leader)) => self.give_up(leader, repeated),
         }
     }
 
     /// Closes the connection, and gives up the repeats on it.
-    fn give_up(&mut self, leader: Option<NodeId>, repeated: &mut Vec<Repeated>) {
+    fn give_up(&mut self, leader: Option<NodeId>, repeated: &mut Vec<RepeatResult>) {
         self.members.leader = leader;
         if let Some(link) = self.link.take() {
-            repeated.extend(link.pending().map(Repeated::GivenUp));
+            repeated.extend(link.pending().map(RepeatResult::GivenUp));
         }
     }
 }

@@ -3,7 +3,7 @@
 //! It does not retry, and has no windows. A repeat that is refused, or whose connection is lost, proves nothing and is
 //! given up. Only an output counts as a result.
 
-use crate::checks::check::Place;
+use crate::checks::check::CommandPosition;
 use margay_client::operator::{Deadline, Socket};
 use margay_types::{ClusterId, NodeId, SessionId};
 use margay_wire::client::{Answer, Attach, Attachment, Command, Response, attached, response};
@@ -15,32 +15,32 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 /// How long connecting and the exchange of hellos may take.
-const GREETING_TIME: Duration = Duration::from_millis(500);
+const HELLO_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Most bytes that are received at a time.
 const RECEIVE_BYTES: usize = 16 << 10;
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug)]
-enum Asked {
+enum PendingRequest {
     Attach(SessionId),
-    Command(Place),
+    Command(CommandPosition),
 }
 
 /// The result of a repeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Repeated {
+pub(crate) enum RepeatResult {
     /// The command was answered with this output.
-    Output(Place, Vec<u8>),
+    Output(CommandPosition, Vec<u8>),
     /// The repeat has no output to compare.
-    GivenUp(Place),
+    GivenUp(CommandPosition),
 }
 
 /// Whether the connection goes to the right node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Leadership {
     /// The node leads the group, as far as is known.
-    Good,
+    Here,
     /// Another node leads the group. This is its id, if it is known.
     Elsewhere(Option<NodeId>),
 }
@@ -51,7 +51,7 @@ pub(crate) struct RepeatLink {
     stream: Socket,
     splitter: Splitter,
     attachments: BTreeMap<SessionId, Attachment>,
-    asked: BTreeMap<u64, Asked>,
+    in_flight: BTreeMap<u64, PendingRequest>,
     request: u64,
     out: Vec<u8>,
     received: Vec<u8>,
@@ -60,14 +60,14 @@ pub(crate) struct RepeatLink {
 impl RepeatLink {
     /// Connects and exchanges hellos. After that, reads do not block.
     pub(crate) fn connect(address: &str) -> io::Result<Self> {
-        let place = address
+        let resolved = address
             .to_socket_addrs()?
             .next()
             .ok_or_else(|| io::Error::other("the name has no address"))?;
-        let stream = TcpStream::connect_timeout(&place, GREETING_TIME)?;
-        let mut stream = Socket::new(stream, address, Deadline::after(GREETING_TIME))?;
-        stream.stream().set_read_timeout(Some(GREETING_TIME))?;
-        stream.stream().set_write_timeout(Some(GREETING_TIME))?;
+        let stream = TcpStream::connect_timeout(&resolved, HELLO_TIMEOUT)?;
+        let mut stream = Socket::new(stream, address, Deadline::after(HELLO_TIMEOUT))?;
+        stream.stream().set_read_timeout(Some(HELLO_TIMEOUT))?;
+        stream.stream().set_write_timeout(Some(HELLO_TIMEOUT))?;
         stream.write_all(&Hello::of_client(HelloKind::Client, ClusterId::ZERO).encode())?;
         let mut answer = [0; HELLO_BYTES];
         stream.read_exact(&mut answer)?;
@@ -80,7 +80,7 @@ impl RepeatLink {
             stream,
             splitter: Splitter::default(),
             attachments: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             request: 0,
             out: Vec::new(),
             received: vec![0; RECEIVE_BYTES],
@@ -90,19 +90,24 @@ impl RepeatLink {
     /// Attaches a session to this connection.
     pub(crate) fn attach(&mut self, attach: &Attach) -> io::Result<()> {
         self.request += 1;
-        self.asked
-            .insert(self.request, Asked::Attach(attach.session));
+        self.in_flight
+            .insert(self.request, PendingRequest::Attach(attach.session));
         attach.write(&mut self.out, self.request);
         self.send()
     }
 
     /// Sends a command again. Returns false if its session is not attached here yet.
-    pub(crate) fn send_command(&mut self, place: Place, payload: &[u8]) -> io::Result<bool> {
-        let Some(attachment) = self.attachments.get(&place.session).copied() else {
+    pub(crate) fn send_command(
+        &mut self,
+        position: CommandPosition,
+        payload: &[u8],
+    ) -> io::Result<bool> {
+        let Some(attachment) = self.attachments.get(&position.session).copied() else {
             return Ok(false);
         };
         self.request += 1;
-        self.asked.insert(self.request, Asked::Command(place));
+        self.in_flight
+            .insert(self.request, PendingRequest::Command(position));
         Command {
             attachment,
             payload,
@@ -114,14 +119,14 @@ impl RepeatLink {
 
     /// Whether a request has no answer yet.
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.asked.is_empty()
+        !self.in_flight.is_empty()
     }
 
     /// The commands that were sent and not answered.
-    pub(crate) fn pending(&self) -> impl Iterator<Item = Place> + '_ {
-        self.asked.values().filter_map(|asked| match asked {
-            Asked::Command(place) => Some(*place),
-            Asked::Attach(_) => None,
+    pub(crate) fn pending(&self) -> impl Iterator<Item = CommandPosition> + '_ {
+        self.in_flight.values().filter_map(|request| match request {
+            PendingRequest::Command(position) => Some(*position),
+            PendingRequest::Attach(_) => None,
         })
     }
 
@@ -133,46 +138,46 @@ impl RepeatLink {
     }
 
     /// Reads the answers that have arrived. Returns whether the node still leads.
-    pub(crate) fn receive(&mut self, repeated: &mut Vec<Repeated>) -> io::Result<Standing> {
+    pub(crate) fn receive(&mut self, repeated: &mut Vec<RepeatResult>) -> io::Result<Leadership> {
         let count = match self.stream.read(&mut self.received) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(count) => count,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Standing::Good),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Leadership::Here),
             Err(error) => return Err(error),
         };
-        let mut standing = Standing::Good;
+        let mut leadership = Leadership::Here;
         let bytes = self.received.get(..count).unwrap_or_default();
         for frame in self.splitter.split(bytes) {
             let frame = frame.map_err(io::Error::other)?;
-            let Some(asked) = self.asked.remove(&frame.request) else {
+            let Some(request) = self.in_flight.remove(&frame.request) else {
                 continue;
             };
             let response = response(frame.body).map_err(io::Error::other)?;
             if let Answer::Refused(refusal) = response.answer
                 && let Some((leader, _)) = refusal.leader_hint()
             {
-                standing = Standing::Elsewhere(leader);
+                leadership = Leadership::Elsewhere(leader);
             }
-            match asked {
-                Asked::Attach(session) => {
+            match request {
+                PendingRequest::Attach(session) => {
                     if let Answer::Done(output) = response.answer {
                         let attached = attached(output).map_err(io::Error::other)?;
                         self.attachments.insert(session, attached.attachment);
                     }
                 }
-                Asked::Command(place) => repeated.push(outcome(place, &response)),
+                PendingRequest::Command(position) => repeated.push(outcome(position, &response)),
             }
         }
-        Ok(standing)
+        Ok(leadership)
     }
 }
 
-fn outcome(place: Place, response: &Response<'_>) -> Repeated {
+fn outcome(position: CommandPosition, response: &Response<'_>) -> RepeatResult {
     match response.answer {
         Answer::Done(output) => {
             let index = response.head.index;
-            Repeated::Output(Place { index, ..place }, output.to_vec())
+            RepeatResult::Output(CommandPosition { index, ..position }, output.to_vec())
         }
-        Answer::Refused(_) => Repeated::GivenUp(place),
+        Answer::Refused(_) => RepeatResult::GivenUp(position),
     }
 }

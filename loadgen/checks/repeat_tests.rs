@@ -51,8 +51,8 @@ fn head() -> ResponseHead {
     }
 }
 
-fn place(sequence: u64) -> Place {
-    Place {
+fn position(sequence: u64) -> CommandPosition {
+    CommandPosition {
         group: GROUP,
         session: SESSION,
         sequence: SequenceNumber::new(sequence),
@@ -61,7 +61,10 @@ fn place(sequence: u64) -> Place {
 }
 
 /// Repeats commands until one has a result that is `wanted`. The first commands come before the session is attached.
-fn first_result(answer: fn(&Frame<'_>, &mut Vec<u8>), wanted: fn(&Repeated) -> bool) -> Repeated {
+fn first_result(
+    answer: fn(&Frame<'_>, &mut Vec<u8>),
+    wanted: fn(&RepeatResult) -> bool,
+) -> RepeatResult {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = listener.local_addr().expect("it has one").to_string();
     let server = std::thread::spawn(move || {
@@ -85,7 +88,7 @@ fn first_result(answer: fn(&Frame<'_>, &mut Vec<u8>), wanted: fn(&Repeated) -> b
     let found = loop {
         if repeater.pending() == 0 {
             sequence += 1;
-            repeater.repeat(place(sequence), vec![7; 32]);
+            repeater.repeat(position(sequence), vec![7; 32]);
         }
         match repeater.next() {
             Some(found) if wanted(&found) => break found,
@@ -101,12 +104,12 @@ fn first_result(answer: fn(&Frame<'_>, &mut Vec<u8>), wanted: fn(&Repeated) -> b
 fn the_output_of_the_second_sending_comes_back_with_its_index() {
     let found = first_result(
         |frame, out| write_done(out, frame.request, head(), OUTPUT),
-        |found| matches!(found, Repeated::Output(..)),
+        |found| matches!(found, RepeatResult::Output(..)),
     );
-    let Repeated::Output(place, output) = found else {
+    let RepeatResult::Output(position, output) = found else {
         panic!("{found:?}")
     };
-    assert_eq!(place.index, Index::new(40));
+    assert_eq!(position.index, Index::new(40));
     assert_eq!(output, OUTPUT);
 }
 
@@ -116,9 +119,9 @@ fn a_refusal_is_given_up_and_proves_nothing() {
         |frame, out| write_refusal(out, frame.request, head(), &Refusal::OutputGone),
         |found| match found {
             // By this number, the session has long been attached.
-            Repeated::GivenUp(place) => place.sequence.number() > 10_000,
-            Repeated::Output(..) => true,
+            RepeatResult::GivenUp(position) => position.sequence.number() > 10_000,
+            RepeatResult::Output(..) => true,
         },
     );
-    assert!(matches!(found, Repeated::GivenUp(_)));
+    assert!(matches!(found, RepeatResult::GivenUp(_)));
 }

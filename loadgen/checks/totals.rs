@@ -10,7 +10,7 @@
 
 /// A total that contradicts an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TotalsFault {
+pub(crate) enum TotalsViolation {
     /// Two commands have the same total. One was counted for the other, or one was counted twice.
     Doubled {
         total: u64,
@@ -28,7 +28,7 @@ pub(crate) enum TotalsFault {
 
 /// A total, and the index of its command.
 #[derive(Clone, Copy, Debug, Default)]
-struct Applied {
+struct AppliedTotal {
     total: u64,
     index: u64,
 }
@@ -36,7 +36,7 @@ struct Applied {
 /// The latest totals of one group.
 #[derive(Debug)]
 pub(crate) struct Totals {
-    ring: Vec<Applied>,
+    ring: Vec<AppliedTotal>,
     mask: u64,
 }
 
@@ -45,18 +45,18 @@ impl Totals {
     pub(crate) fn new(outstanding: usize) -> Self {
         let size = (outstanding * 4).next_power_of_two().max(4_096);
         Self {
-            ring: vec![Applied::default(); size],
+            ring: vec![AppliedTotal::default(); size],
             mask: size as u64 - 1,
         }
     }
 
     /// Checks the total of a command that was answered, and keeps it.
-    pub(crate) fn on_total(&mut self, total: u64, index: u64) -> Result<(), TotalsFault> {
-        if let Some(twin) = self.find(total) {
-            return Err(TotalsFault::Doubled {
+    pub(crate) fn on_total(&mut self, total: u64, index: u64) -> Result<(), TotalsViolation> {
+        if let Some(duplicate) = self.find(total) {
+            return Err(TotalsViolation::Doubled {
                 total,
                 index,
-                other_index: twin.index,
+                other_index: duplicate.index,
             });
         }
         let below = total.checked_sub(1).and_then(|below| self.find(below));
@@ -64,7 +64,7 @@ impl Totals {
         let wrong_below = below.filter(|below| below.index >= index);
         let wrong_above = above.filter(|above| above.index <= index);
         if let Some(other) = wrong_below.or(wrong_above) {
-            return Err(TotalsFault::OutOfOrder {
+            return Err(TotalsViolation::OutOfOrder {
                 total,
                 index,
                 other_total: other.total,
@@ -72,11 +72,11 @@ impl Totals {
             });
         }
         let at = self.slot(total);
-        self.ring[at] = Applied { total, index };
+        self.ring[at] = AppliedTotal { total, index };
         Ok(())
     }
 
-    fn find(&self, total: u64) -> Option<Applied> {
+    fn find(&self, total: u64) -> Option<AppliedTotal> {
         let applied = self.ring[self.slot(total)];
         (applied.total == total && applied.index > 0).then_some(applied)
     }
@@ -103,7 +103,7 @@ mod tests {
         let mut totals = Totals::new(4);
         totals.on_total(9, 31).expect("the first one");
         let fault = totals.on_total(9, 32);
-        let doubled = TotalsFault::Doubled {
+        let doubled = TotalsViolation::Doubled {
             total: 9,
             index: 32,
             other_index: 31,
@@ -117,7 +117,7 @@ mod tests {
             let mut totals = Totals::new(4);
             totals.on_total(first.0, first.1).expect("the first one");
             let fault = totals.on_total(second.0, second.1);
-            assert!(matches!(fault, Err(TotalsFault::OutOfOrder { .. })));
+            assert!(matches!(fault, Err(TotalsViolation::OutOfOrder { .. })));
         }
     }
 }

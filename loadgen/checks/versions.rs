@@ -13,7 +13,7 @@ const fn mix(version: u64) -> u64 {
 
 /// What a put has answered.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wrote {
+pub(crate) enum PutResult {
     /// Its version, and the one that it replaced.
     Map(u64, Option<u64>),
     /// Its revision.
@@ -22,7 +22,7 @@ pub(crate) enum Wrote {
 
 /// What a read has found. All is 0 if the key is missing.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct ReadResult {
     pub(crate) version: u64,
     /// The beginning of the value, which names its put.
     pub(crate) stamp: u64,
@@ -32,24 +32,26 @@ pub(crate) struct Found {
 
 /// What is known of one key.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Versions {
+pub(crate) struct KeyVersions {
     newest: u64,
     stamp: u64,
     balance: u64,
 }
 
-impl Versions {
+impl KeyVersions {
     /// The newest version that was acknowledged.
     pub(crate) const fn newest(&self) -> u64 {
         self.newest
     }
 
-    pub(crate) fn on_put(&mut self, stamp: u64, wrote: Wrote) {
-        let (version, change) = match wrote {
+    pub(crate) fn on_put(&mut self, stamp: u64, put: PutResult) {
+        let (version, change) = match put {
             // The first put replaces what an earlier run has left.
-            Wrote::Map(version, _) if self.newest == 0 => (version, mix(version)),
-            Wrote::Map(version, old) => (version, mix(version).wrapping_sub(mix(old.unwrap_or(0)))),
-            Wrote::Kv(revision) => (revision, 1),
+            PutResult::Map(version, _) if self.newest == 0 => (version, mix(version)),
+            PutResult::Map(version, old) => {
+                (version, mix(version).wrapping_sub(mix(old.unwrap_or(0))))
+            }
+            PutResult::Kv(revision) => (revision, 1),
         };
         self.balance = self.balance.wrapping_add(change);
         if version > self.newest {
@@ -58,7 +60,7 @@ impl Versions {
     }
 
     /// `least` is the version that the read must have seen.
-    pub(crate) const fn on_read(&self, least: u64, found: Found) -> Result<(), &'static str> {
+    pub(crate) const fn on_read(&self, least: u64, found: ReadResult) -> Result<(), &'static str> {
         if found.version < least {
             return Err("a read missed a put that was acknowledged before it");
         }
@@ -69,12 +71,12 @@ impl Versions {
     }
 
     /// Learns how many puts a key had before the load.
-    pub(crate) fn on_begin(&mut self, found: Found) {
+    pub(crate) fn on_begin(&mut self, found: ReadResult) {
         self.balance = found.puts.unwrap_or(self.balance);
     }
 
     /// All puts are answered.
-    pub(crate) fn on_end(&self, found: Found) -> Result<(), &'static str> {
+    pub(crate) fn on_end(&self, found: ReadResult) -> Result<(), &'static str> {
         self.on_read(self.newest, found)?;
         if found.version > self.newest || self.balance != found.puts.unwrap_or(mix(self.newest)) {
             return Err("a put was lost or applied twice, or another program writes the keys");
@@ -87,8 +89,8 @@ impl Versions {
 mod tests {
     use super::*;
 
-    fn found(version: u64, puts: Option<u64>) -> Found {
-        Found {
+    fn found(version: u64, puts: Option<u64>) -> ReadResult {
+        ReadResult {
             version,
             stamp: version,
             puts,
@@ -97,9 +99,9 @@ mod tests {
 
     /// After a first put with version 2, these are answered.
     fn end(puts: &[(u64, u64)], last: u64) -> Result<(), &'static str> {
-        let mut key = Versions::default();
+        let mut key = KeyVersions::default();
         for (version, replaced) in [(2, 1)].iter().chain(puts) {
-            key.on_put(*version, Wrote::Map(*version, Some(*replaced)));
+            key.on_put(*version, PutResult::Map(*version, Some(*replaced)));
         }
         key.on_end(found(last, None))
     }
@@ -115,18 +117,18 @@ mod tests {
 
     #[test]
     fn a_kv_must_have_counted_each_put() {
-        let mut key = Versions::default();
-        key.on_put(2, Wrote::Kv(2));
+        let mut key = KeyVersions::default();
+        key.on_put(2, PutResult::Kv(2));
         key.on_begin(found(2, Some(40)));
-        key.on_put(5, Wrote::Kv(5));
+        key.on_put(5, PutResult::Kv(5));
         let ends = [40, 41, 42].map(|puts| key.on_end(found(5, Some(puts))).is_ok());
         assert_eq!(ends, [false, true, false]);
     }
 
     #[test]
     fn a_read_may_be_ahead_but_neither_behind_nor_of_another_put() {
-        let mut key = Versions::default();
-        key.on_put(7, Wrote::Kv(5));
+        let mut key = KeyVersions::default();
+        key.on_put(7, PutResult::Kv(5));
         let reads = [4, 5, 6].map(|version| key.on_read(5, found(version, None)).is_ok());
         assert_eq!(reads, [false, false, true]);
     }

@@ -1,17 +1,17 @@
 //! Makes the calls of jobs on the connections to one cluster.
 
-use super::http2::Arrival;
-use super::jobs::{Answers, Call, Job, Outcome};
+use super::http2::CallEvent;
+use super::jobs::{AnswerChecker, Call, Job, Outcome};
 use super::keys::Keys;
 use super::ledger::Ledger;
 use super::link::Link;
-use super::messages::{self, Compare, Number, Step, Txn, Watch};
+use super::messages::{self, Compare, LeaseRequest, RequestOp, TxnRequest, WatchRequest};
+use super::quota_guard::QuotaGuard;
 use super::route::Route;
-use super::space::Space;
 use crate::failure::{Exit, Failure};
-use crate::load::worker::{DRAIN_TIME, TURN_NS_MAX, nanoseconds};
+use crate::load::worker::{DRAIN_TIMEOUT, TURN_NS_MAX, nanoseconds};
 use crate::plan::etcd::Etcd;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use margay_client::clock::now_ns;
 use rustix::event::{Timespec, poll};
 use std::collections::VecDeque;
@@ -23,30 +23,30 @@ const READ_BYTES: usize = 256 << 10;
 const LEASE_SECONDS: i64 = 60;
 
 /// The connections to one cluster.
-pub(super) struct Calls<'a> {
+pub(super) struct CallDriver<'a> {
     pub(super) options: &'a Etcd,
-    stop: &'a Stop,
+    stop: &'a StopFlag,
     links: Vec<Link>,
     /// A link for each operation that may begin.
     free: VecDeque<usize>,
     keys: Keys,
-    space: &'a mut Space,
-    answers: Answers<'a>,
+    space: &'a mut QuotaGuard,
+    answers: AnswerChecker<'a>,
     buffer: Vec<u8>,
     /// When the last outcome came, or nothing was under way.
-    heard_ns: u64,
+    last_progress_ns: u64,
 }
 
-impl<'a> Calls<'a> {
+impl<'a> CallDriver<'a> {
     pub(super) fn connect(
         options: &'a Etcd,
         route: &Route,
         ledger: &'a mut Ledger,
-        space: &'a mut Space,
-        stop: &'a Stop,
+        space: &'a mut QuotaGuard,
+        stop: &'a StopFlag,
     ) -> Result<Self, Failure> {
         let count = usize::from(options.connections);
-        let links = (0..count).map(|it| Link::connect(route, it)?.unblocked());
+        let links = (0..count).map(|it| Link::connect(route, it)?.into_nonblocking());
         space.on_status(None, 0);
         Ok(Self {
             space,
@@ -58,28 +58,28 @@ impl<'a> Calls<'a> {
                 .take(count * usize::from(options.in_flight))
                 .collect(),
             keys: Keys::new(options),
-            answers: Answers {
+            answers: AnswerChecker {
                 ledger,
                 watchers: Vec::new(),
                 outcomes: Vec::new(),
-                following: Vec::new(),
-                wrong: None,
+                follow_ups: Vec::new(),
+                violation: None,
                 ended: None,
             },
             buffer: vec![0; READ_BYTES],
-            heard_ns: now_ns(),
+            last_progress_ns: now_ns(),
         })
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         !self.free.is_empty()
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.under_way() == 0
+        self.in_flight_count() == 0
     }
 
-    fn under_way(&self) -> usize {
+    fn in_flight_count(&self) -> usize {
         self.links.len() * usize::from(self.options.in_flight) - self.free.len()
     }
 
@@ -91,7 +91,7 @@ impl<'a> Calls<'a> {
                 .map_err(|it| it.with("endpoint", self.links[0].address()))?;
         }
         if self.is_idle() {
-            self.heard_ns = now_ns();
+            self.last_progress_ns = now_ns();
         }
         if let Some(link) = self.free.pop_front() {
             self.send(link, job, began_ns);
@@ -125,17 +125,17 @@ impl<'a> Calls<'a> {
             ),
             Job::Txn(key) => {
                 let (get, known) = (keys.get(key), ledger.revision_of(key));
-                let txn = Txn {
+                let txn = TxnRequest {
                     compare: Some(Compare {
                         target: messages::MOD_REVISION,
                         key: get.key.clone(),
                         mod_revision: Some(known),
                     }),
-                    success: Some(Step {
+                    success: Some(RequestOp {
                         range: None,
                         put: Some(keys.put(key, began_ns, 0)),
                     }),
-                    failure: Some(Step {
+                    failure: Some(RequestOp {
                         range: Some(get),
                         put: None,
                     }),
@@ -144,7 +144,7 @@ impl<'a> Calls<'a> {
             }
             Job::Grant(_) => {
                 let number = LEASE_SECONDS;
-                connection.call(messages::GRANT, &Number { number }, call(0), false);
+                connection.call(messages::GRANT, &LeaseRequest { number }, call(0), false);
             }
             Job::PutLeased(key, lease) => connection.call(
                 messages::PUT,
@@ -153,14 +153,14 @@ impl<'a> Calls<'a> {
                 false,
             ),
             Job::Renew(_, number) => {
-                connection.call(messages::RENEW, &Number { number }, call(0), false)
+                connection.call(messages::RENEW, &LeaseRequest { number }, call(0), false)
             }
             Job::Revoke(_, number) => {
-                connection.call(messages::REVOKE, &Number { number }, call(0), false)
+                connection.call(messages::REVOKE, &LeaseRequest { number }, call(0), false)
             }
             Job::Watch(_) => {
                 let create = Some(Keys::all());
-                connection.call(messages::WATCH, &Watch { create }, call(0), true);
+                connection.call(messages::WATCH, &WatchRequest { create }, call(0), true);
             }
         }
     }
@@ -177,7 +177,7 @@ impl<'a> Calls<'a> {
         }
         while self.answers.watchers.contains(&None) {
             self.turn(u64::MAX)?;
-            self.demand_life()?;
+            self.require_progress()?;
         }
         Ok(())
     }
@@ -186,7 +186,7 @@ impl<'a> Calls<'a> {
     pub(super) fn run_all(mut self, jobs: impl Iterator<Item = Job>) -> Result<(), Failure> {
         let mut jobs = jobs.peekable();
         while jobs.peek().is_some() || !self.is_idle() {
-            while let Some(job) = jobs.next_if(|_| self.has_room()) {
+            while let Some(job) = jobs.next_if(|_| self.has_capacity()) {
                 self.begin(job, now_ns())?;
             }
             for outcome in self.turn(u64::MAX)? {
@@ -202,12 +202,12 @@ impl<'a> Calls<'a> {
 
     /// Has nothing come of any operation for a long time?
     pub(super) fn is_silent(&self) -> bool {
-        now_ns().saturating_sub(self.heard_ns) > nanoseconds(DRAIN_TIME)
+        now_ns().saturating_sub(self.last_progress_ns) > nanoseconds(DRAIN_TIMEOUT)
     }
 
-    fn demand_life(&self) -> Result<(), Failure> {
+    fn require_progress(&self) -> Result<(), Failure> {
         match self.is_silent() {
-            true => Err(self.links[0].silence()),
+            true => Err(self.links[0].timeout_failure()),
             false => Ok(()),
         }
     }
@@ -215,22 +215,25 @@ impl<'a> Calls<'a> {
     /// Sends what waits, and takes what comes until this time at most.
     pub(super) fn turn(&mut self, until_ns: u64) -> Result<Vec<Outcome>, Failure> {
         self.stop.check()?;
-        if self.space.take_look(now_ns(), self.under_way() as u64) {
+        if self
+            .space
+            .try_begin_poll(now_ns(), self.in_flight_count() as u64)
+        {
             self.links[0]
                 .connection
                 .call(messages::STATUS, &(), None, false);
         }
         self.exchange(until_ns)?;
-        if let Some(wrong) = self.answers.wrong.take().filter(|_| self.options.check) {
+        if let Some(wrong) = self.answers.violation.take().filter(|_| self.options.check) {
             return Err(self.failed_check(wrong));
         }
         if let Some(reason) = self.answers.ended.take() {
             return Err(Failure::new(Exit::Refused, "a watcher has ended").with("reason", reason));
         }
         if !self.answers.outcomes.is_empty() {
-            self.heard_ns = now_ns();
+            self.last_progress_ns = now_ns();
         } else if !self.is_idle() {
-            self.demand_life()?;
+            self.require_progress()?;
         }
         Ok(std::mem::take(&mut self.answers.outcomes))
     }
@@ -244,7 +247,7 @@ impl<'a> Calls<'a> {
 
     fn exchange(&mut self, until_ns: u64) -> Result<(), Failure> {
         self.links.iter_mut().try_for_each(Link::flush)?;
-        let mut polled = Vec::from_iter(self.links.iter().map(Link::polled));
+        let mut polled = Vec::from_iter(self.links.iter().map(Link::poll_fd));
         let wait_ns = until_ns.saturating_sub(now_ns()).min(TURN_NS_MAX);
         // A signal ends the wait early, and nothing is ready then.
         let _ = poll(
@@ -261,23 +264,23 @@ impl<'a> Calls<'a> {
     }
 
     fn receive(&mut self, at: usize) -> Result<(), Failure> {
-        let deliver = |call, arrival: Arrival<'_>| match call {
+        let deliver = |call, event: CallEvent<'_>| match call {
             Some(call) => self
                 .free
-                .extend(self.answers.take(call, arrival).then_some(at)),
+                .extend(self.answers.take(call, event).then_some(at)),
             None => self
                 .space
-                .on_status(arrival.decoded().ok().as_ref(), now_ns()),
+                .on_status(event.decoded().ok().as_ref(), now_ns()),
         };
         self.links[at].receive(&mut self.buffer, deliver)?;
-        for call in std::mem::take(&mut self.answers.following) {
+        for call in std::mem::take(&mut self.answers.follow_ups) {
             self.send(at, call.job, call.began_ns);
         }
         Ok(())
     }
 }
 
-impl Drop for Calls<'_> {
+impl Drop for CallDriver<'_> {
     fn drop(&mut self) {
         let end_ns = now_ns() + SETTLE_NS;
         while self.options.remove_keys && !self.is_idle() && now_ns() < end_ns {

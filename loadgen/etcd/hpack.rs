@@ -67,7 +67,7 @@ fn put_number(flag: u8, number: usize, out: &mut Vec<u8>) {
 
 /// The values in words that a block spells out. In the block that ends a failed call, the message is among them, unless
 /// an earlier call had the same one.
-pub(super) fn words(mut block: &[u8]) -> Option<String> {
+pub(super) fn literal_values(mut block: &[u8]) -> Option<String> {
     let mut values = Vec::new();
     while let Some(first) = block.first() {
         let (index_bits, has_value) = match first.leading_zeros() {
@@ -111,25 +111,25 @@ fn take_text(bytes: &mut &[u8]) -> Option<String> {
     let len = take_number(bytes, 7)?;
     let text = bytes.split_off(..len)?;
     Some(if is_coded {
-        decoded(text)
+        decode_huffman(text)
     } else {
         String::from_utf8_lossy(text).into_owned()
     })
 }
 
 /// It ends at the padding, or at a rare character.
-fn decoded(bytes: &[u8]) -> String {
+fn decode_huffman(bytes: &[u8]) -> String {
     let mut bits = bytes
         .iter()
         .flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
     let character = || {
         // How far the bits so far are beyond the codes that are shorter.
-        let mut place = (0..4).try_fold(0, |place, _| Some(2 * place + bits.next()?))?;
+        let mut offset = (0..4).try_fold(0, |offset, _| Some(2 * offset + bits.next()?))?;
         for characters in CHARACTERS {
-            place = 2 * place + bits.next()?;
-            match characters.as_bytes().get(place) {
+            offset = 2 * offset + bits.next()?;
+            match characters.as_bytes().get(offset) {
                 Some(found) => return Some(char::from(*found)),
-                None => place -= characters.len(),
+                None => offset -= characters.len(),
             }
         }
         None
@@ -154,8 +154,8 @@ mod tests {
     #[test]
     fn a_coded_value_is_read_and_a_cut_one_is_not() {
         let block = b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";
-        assert_eq!(words(block).as_deref(), Some("www.example.com"));
-        assert!((0..block.len()).all(|len| words(&block[..len]).is_none()));
+        assert_eq!(literal_values(block).as_deref(), Some("www.example.com"));
+        assert!((0..block.len()).all(|len| literal_values(&block[..len]).is_none()));
     }
 
     #[test]
@@ -164,7 +164,7 @@ mod tests {
         encoder.write_request("/etcdserverpb.KV/Put", &mut first);
         encoder.write_request("/etcdserverpb.KV/Put", &mut later);
         assert_eq!(
-            words(&first).unwrap(),
+            literal_values(&first).unwrap(),
             "/etcdserverpb.KV/Put; etcd; trailers"
         );
         assert_eq!(later, [0x83, 0x86, 0xc1, 0xc0, 0xbf, 0xbe]);

@@ -34,14 +34,14 @@ type Head = (u8, u8, u32);
 
 /// What a call brings.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Arrival<'a> {
+pub(super) enum CallEvent<'a> {
     /// The answer of a call that has ended, or the next message of one that stays open.
     Message(&'a [u8]),
     /// The call has ended without an answer, perhaps for this reason.
     Failure(Option<String>),
 }
 
-impl Arrival<'_> {
+impl CallEvent<'_> {
     /// The answer, or why there is none.
     pub(super) fn decoded<Answer: prost::Message + Default>(self) -> Result<Answer, String> {
         match self {
@@ -70,7 +70,7 @@ pub(super) struct Connection<Tag> {
     taken_bytes: u32,
     /// The beginning of a frame.
     partial: Vec<u8>,
-    is_greeted: bool,
+    has_server_preface: bool,
     next_id: u32,
     streams: BTreeMap<u32, Stream<Tag>>,
     encoder: Encoder,
@@ -86,7 +86,7 @@ fn write_frame(out: &mut Vec<u8>, (kind, flags, id): Head, payload: &[u8]) {
 }
 
 /// Counts received bytes, and opens the window again in time.
-fn take_window(taken_bytes: &mut u32, bytes: u32, id: u32, out: &mut Vec<u8>) {
+fn consume_window(taken_bytes: &mut u32, bytes: u32, id: u32, out: &mut Vec<u8>) {
     *taken_bytes += bytes;
     if *taken_bytes > WINDOW_BYTES / 2 {
         write_frame(
@@ -121,7 +121,7 @@ impl<Tag: Copy> Connection<Tag> {
             window_bytes: FIRST_WINDOW_BYTES as usize,
             taken_bytes: 0,
             partial: Vec::new(),
-            is_greeted: false,
+            has_server_preface: false,
             next_id: 1,
             streams: BTreeMap::new(),
             encoder: Encoder::default(),
@@ -130,7 +130,7 @@ impl<Tag: Copy> Connection<Tag> {
     }
 
     /// All later calls show this token.
-    pub(super) fn show(&mut self, token: String) {
+    pub(super) fn set_token(&mut self, token: String) {
         self.encoder.token = Some(token);
     }
 
@@ -139,8 +139,8 @@ impl<Tag: Copy> Connection<Tag> {
     }
 
     /// Has the other side spoken HTTP/2 at all?
-    pub(super) const fn is_greeted(&self) -> bool {
-        self.is_greeted
+    pub(super) const fn has_server_preface(&self) -> bool {
+        self.has_server_preface
     }
 
     /// Begins a call with one request.
@@ -217,7 +217,7 @@ impl<Tag: Copy> Connection<Tag> {
     pub(super) fn receive(
         &mut self,
         bytes: &[u8],
-        mut deliver: impl FnMut(Tag, Arrival<'_>),
+        mut deliver: impl FnMut(Tag, CallEvent<'_>),
     ) -> Result<(), String> {
         let mut all = std::mem::take(&mut self.partial);
         all.extend(bytes);
@@ -226,18 +226,18 @@ impl<Tag: Copy> Connection<Tag> {
             rest.split_first_chunk::<HEAD_BYTES>()
         {
             let len = u32::from_be_bytes([0, a, b, c]);
-            if len as usize > FRAME_BYTES_MAX || (!self.is_greeted && kind != SETTINGS) {
+            if len as usize > FRAME_BYTES_MAX || (!self.has_server_preface && kind != SETTINGS) {
                 return Err("it does not speak gRPC".to_owned());
             }
             let Some((payload, behind)) = behind.split_at_checked(len as usize) else {
                 break;
             };
-            (rest, self.is_greeted) = (behind, true);
+            (rest, self.has_server_preface) = (behind, true);
             match u32::from_be_bytes(*id) {
-                0 => self.on_own_frame(kind, flags, payload)?,
+                0 => self.on_connection_frame(kind, flags, payload)?,
                 id => self.on_stream_frame((kind, flags, id), payload, &mut deliver),
             }
-            take_window(
+            consume_window(
                 &mut self.taken_bytes,
                 len * u32::from(kind == DATA),
                 0,
@@ -254,7 +254,7 @@ impl<Tag: Copy> Connection<Tag> {
         }
     }
 
-    fn on_own_frame(&mut self, kind: u8, flags: u8, payload: &[u8]) -> Result<(), String> {
+    fn on_connection_frame(&mut self, kind: u8, flags: u8, payload: &[u8]) -> Result<(), String> {
         match kind {
             SETTINGS if flags & ACK == 0 => write_frame(&mut self.out, (SETTINGS, ACK, 0), &[]),
             PING if flags & ACK == 0 => write_frame(&mut self.out, (PING, ACK, 0), payload),
@@ -264,8 +264,8 @@ impl<Tag: Copy> Connection<Tag> {
                     .map_or(0, |it| u32::from_be_bytes(*it)),
             ),
             GO_AWAY => {
-                let told = String::from_utf8_lossy(payload.get(8..).unwrap_or_default());
-                return Err(format!("it has ended the connection {told}")
+                let debug_text = String::from_utf8_lossy(payload.get(8..).unwrap_or_default());
+                return Err(format!("it has ended the connection {debug_text}")
                     .trim_end()
                     .to_owned());
             }
@@ -278,7 +278,7 @@ impl<Tag: Copy> Connection<Tag> {
         &mut self,
         (kind, flags, id): Head,
         mut payload: &[u8],
-        deliver: &mut impl FnMut(Tag, Arrival<'_>),
+        deliver: &mut impl FnMut(Tag, CallEvent<'_>),
     ) {
         let Some(stream) = self
             .streams
@@ -294,21 +294,21 @@ impl<Tag: Copy> Connection<Tag> {
         }
         if kind == DATA {
             stream.received.extend(payload);
-            take_window(&mut stream.taken_bytes, len, id, &mut self.out);
+            consume_window(&mut stream.taken_bytes, len, id, &mut self.out);
             while stream.stays_open
                 && let Some(message) = first_message(&stream.received)
             {
-                deliver(stream.tag, Arrival::Message(message));
+                deliver(stream.tag, CallEvent::Message(message));
                 stream.received.drain(..PREFIX_BYTES + message.len());
             }
         }
         if kind == RESET || flags & END_STREAM != 0 {
-            let arrival = match first_message(&stream.received) {
-                Some(message) => Arrival::Message(message),
-                None if kind == HEADERS => Arrival::Failure(hpack::words(payload)),
-                None => Arrival::Failure(Some("the call was cut off".to_owned())),
+            let event = match first_message(&stream.received) {
+                Some(message) => CallEvent::Message(message),
+                None if kind == HEADERS => CallEvent::Failure(hpack::literal_values(payload)),
+                None => CallEvent::Failure(Some("the call was cut off".to_owned())),
             };
-            deliver(stream.tag, arrival);
+            deliver(stream.tag, event);
             self.streams.remove(&id);
         }
     }
@@ -373,7 +373,7 @@ mod tests {
 
     #[test]
     fn another_protocol_is_named() {
-        let told = Connection::<()>::new().receive(b"HTTP/1.1 400 Bad Request", |(), _| {});
-        assert!(told.unwrap_err().contains("does not speak gRPC"));
+        let debug_text = Connection::<()>::new().receive(b"HTTP/1.1 400 Bad Request", |(), _| {});
+        assert!(debug_text.unwrap_err().contains("does not speak gRPC"));
     }
 }

@@ -1,9 +1,11 @@
 //! What calls are for, and what their answers mean.
 
-use super::http2::Arrival;
+use super::http2::CallEvent;
 use super::keys::origin;
-use super::ledger::{Judged, Ledger};
-use super::messages::{self, Done, Found, Lease, TxnDone, Watched};
+use super::ledger::{CheckResult, Ledger};
+use super::messages::{
+    self, LeaseResponse, PutResponse, RangeResponse, TxnResponse, WatchResponse,
+};
 use prost::Message;
 
 /// What a call is for. Most name a key by its number.
@@ -42,30 +44,32 @@ pub(super) enum Outcome {
 }
 
 /// Turns answers into outcomes, and into the next calls of their jobs.
-pub(super) struct Answers<'a> {
+pub(super) struct AnswerChecker<'a> {
     pub(super) ledger: &'a mut Ledger,
     /// The last revision of each watcher that is created.
     pub(super) watchers: Vec<Option<u64>>,
     pub(super) outcomes: Vec<Outcome>,
-    pub(super) following: Vec<Call>,
+    pub(super) follow_ups: Vec<Call>,
     /// The first answer that cannot be right.
-    pub(super) wrong: Option<String>,
+    pub(super) violation: Option<String>,
     /// Why a watcher has ended.
     pub(super) ended: Option<String>,
 }
 
-impl Answers<'_> {
+impl AnswerChecker<'_> {
     /// Returns whether the operation of this call is over.
-    pub(super) fn take(&mut self, call: Call, arrival: Arrival<'_>) -> bool {
-        let before = self.following.len();
-        let judged = match arrival {
-            Arrival::Message(bytes) => self.judge(call, bytes).map_err(|it| Some(it.to_string())),
-            Arrival::Failure(reason) => Err(reason),
+    pub(super) fn take(&mut self, call: Call, event: CallEvent<'_>) -> bool {
+        let before = self.follow_ups.len();
+        let verdict = match event {
+            CallEvent::Message(bytes) => self
+                .validate(call, bytes)
+                .map_err(|it| Some(it.to_string())),
+            CallEvent::Failure(reason) => Err(reason),
         };
-        let is_over = self.following.len() == before && !matches!(call.job, Job::Watch(_));
-        match judged {
-            Ok(judged) => {
-                self.wrong = self.wrong.take().or(judged.err());
+        let is_over = self.follow_ups.len() == before && !matches!(call.job, Job::Watch(_));
+        match verdict {
+            Ok(verdict) => {
+                self.violation = self.violation.take().or(verdict.err());
                 self.outcomes
                     .extend(is_over.then_some(Outcome::Done(call.began_ns)));
             }
@@ -87,20 +91,22 @@ impl Answers<'_> {
         is_over
     }
 
-    fn judge(&mut self, call: Call, bytes: &[u8]) -> Result<Judged, prost::DecodeError> {
+    fn validate(&mut self, call: Call, bytes: &[u8]) -> Result<CheckResult, prost::DecodeError> {
         let (ledger, (of_store, of_key)) = (&mut *self.ledger, call.floors);
-        let mut go_on = |job| self.following.push(Call { job, ..call });
+        let mut follow_up = |job| self.follow_ups.push(Call { job, ..call });
         let revision = |header: Option<messages::Header>| header.map_or(0, |it| it.revision);
         Ok(match call.job {
             Job::Put(key) => ledger.on_write(
                 (key, call.began_ns),
                 of_store,
-                revision(Done::decode(bytes)?.header),
+                revision(PutResponse::decode(bytes)?.header),
             ),
-            Job::Get(key) => ledger.on_read(key, of_key, Found::decode(bytes)?.kvs.first()),
-            Job::ReadBack(key) => ledger.on_read_back(key, Found::decode(bytes)?.kvs.first()),
-            Job::Txn(key) => match TxnDone::decode(bytes)? {
-                TxnDone {
+            Job::Get(key) => ledger.on_read(key, of_key, RangeResponse::decode(bytes)?.kvs.first()),
+            Job::ReadBack(key) => {
+                ledger.on_read_back(key, RangeResponse::decode(bytes)?.kvs.first())
+            }
+            Job::Txn(key) => match TxnResponse::decode(bytes)? {
+                TxnResponse {
                     succeeded: true,
                     header,
                     ..
@@ -109,41 +115,41 @@ impl Answers<'_> {
                     written.and(ledger.on_replaced(of_key))
                 }
                 // The comparison has failed, so the key must be newer.
-                TxnDone { step, .. } => ledger.on_read(
+                TxnResponse { step, .. } => ledger.on_read(
                     key,
                     of_key + 1,
                     step.and_then(|it| it.range?.kvs.pop()).as_ref(),
                 ),
             },
             Job::Grant(key) => {
-                go_on(Job::PutLeased(key, Lease::decode(bytes)?.id));
+                follow_up(Job::PutLeased(key, LeaseResponse::decode(bytes)?.id));
                 Ok(())
             }
             Job::PutLeased(key, lease) => {
-                let revision = revision(Done::decode(bytes)?.header);
-                go_on(Job::Renew(key, lease));
+                let revision = revision(PutResponse::decode(bytes)?.header);
+                follow_up(Job::Renew(key, lease));
                 ledger.on_write((key, call.began_ns), of_store, revision)
             }
             Job::Renew(key, lease) => {
-                let is_alive = Lease::decode(bytes)?.ttl > 0;
-                go_on(Job::Revoke(key, lease));
+                let is_alive = LeaseResponse::decode(bytes)?.ttl > 0;
+                follow_up(Job::Revoke(key, lease));
                 is_alive
                     .then_some(())
                     .ok_or_else(|| format!("lease {lease} has ended early"))
             }
             Job::Revoke(..) => Ok(()),
-            Job::Watch(watcher) => self.on_watched(watcher, &Watched::decode(bytes)?),
+            Job::Watch(watcher) => self.on_watch_response(watcher, &WatchResponse::decode(bytes)?),
         })
     }
 
-    fn on_watched(&mut self, watcher: u16, watched: &Watched) -> Judged {
+    fn on_watch_response(&mut self, watcher: u16, watched: &WatchResponse) -> CheckResult {
         if watched.canceled {
             self.ended = Some("it was cancelled".to_owned());
         }
-        let (last, mut judged) = (self.watchers[usize::from(watcher)].get_or_insert(0), Ok(()));
+        let (last, mut verdict) = (self.watchers[usize::from(watcher)].get_or_insert(0), Ok(()));
         for pair in watched.events.iter().flat_map(|it| &it.kv) {
             if std::mem::replace(last, pair.mod_revision) >= pair.mod_revision {
-                judged = Err(format!(
+                verdict = Err(format!(
                     "a watcher got revision {} twice, or out of order",
                     pair.mod_revision
                 ));
@@ -151,6 +157,6 @@ impl Answers<'_> {
             self.outcomes
                 .extend(origin(&pair.value).map(|(_, began_ns)| Outcome::Seen(began_ns)));
         }
-        judged
+        verdict
     }
 }

@@ -4,9 +4,9 @@
 //!   value   number of its key u32 | start of its put u64 | filler
 //! ```
 
-use super::messages::{Put, Range};
+use super::messages::{PutRequest, RangeRequest};
 use crate::plan::etcd::{Etcd, VALUE_BYTES_MIN};
-use crate::plan::keys::Names;
+use crate::plan::keys::KeyNames;
 use crate::plan::workload::mix;
 
 const PREFIX: &str = "loadgen/";
@@ -29,7 +29,7 @@ const NAMESPACES: u64 = 50;
 #[derive(Debug)]
 pub(super) struct Keys {
     /// `None` for the keys of Kubernetes.
-    names: Option<Names>,
+    names: Option<KeyNames>,
     /// Random, so that no disk or network compresses it.
     filler: Vec<u8>,
 }
@@ -42,7 +42,7 @@ impl Keys {
             options.size as usize
         };
         Self {
-            names: (!options.kubernetes).then(|| Names::new(options.key_size)),
+            names: (!options.kubernetes).then(|| KeyNames::new(options.key_size)),
             filler: (0..)
                 .flat_map(|it| mix(it).to_le_bytes())
                 .take(bytes)
@@ -70,26 +70,26 @@ impl Keys {
         (kinds.map(|(key, bytes)| key.len() + bytes).sum::<usize>() / KINDS.len()) as u64
     }
 
-    pub(super) fn get(&mut self, key: u32) -> Range {
-        Range {
+    pub(super) fn get(&mut self, key: u32) -> RangeRequest {
+        RangeRequest {
             key: self.of(key).0,
             range_end: Vec::new(),
         }
     }
 
-    pub(super) fn put(&mut self, key: u32, began_ns: u64, lease: i64) -> Put {
+    pub(super) fn put(&mut self, key: u32, began_ns: u64, lease: i64) -> PutRequest {
         let (name, bytes) = self.of(key);
         let filler = &self.filler[VALUE_BYTES_MIN as usize..bytes];
         let value = [&key.to_le_bytes()[..], &began_ns.to_le_bytes(), filler].concat();
-        Put {
+        PutRequest {
             key: name,
             value,
             lease,
         }
     }
 
-    pub(super) fn all() -> Range {
-        Range {
+    pub(super) fn all() -> RangeRequest {
+        RangeRequest {
             key: PREFIX.into(),
             range_end: PREFIX_END.into(),
         }

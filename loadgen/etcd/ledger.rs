@@ -7,12 +7,12 @@
 //! * At the end, each key has its last write. A key with a lease is gone.
 
 use super::keys::origin;
-use super::messages::Pair;
+use super::messages::KeyValue;
 use crate::plan::etcd::{Etcd, Op};
 use std::collections::BTreeMap;
 
 /// Says what is wrong with an answer.
-pub(super) type Judged = Result<(), String>;
+pub(super) type CheckResult = Result<(), String>;
 
 /// The newest version of a key that is known.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,8 +43,8 @@ pub(super) struct Ledger {
     keys: Vec<Version>,
     are_leased: bool,
     newest: u64,
-    made: Revisions,
-    replaced: Revisions,
+    written_revisions: Revisions,
+    replaced_revisions: Revisions,
     checked_count: u64,
 }
 
@@ -58,8 +58,8 @@ impl Ledger {
             keys: vec![Version::default(); key_count as usize],
             are_leased,
             newest: 0,
-            made: Revisions::default(),
-            replaced: Revisions::default(),
+            written_revisions: Revisions::default(),
+            replaced_revisions: Revisions::default(),
             checked_count: 0,
         }
     }
@@ -77,7 +77,7 @@ impl Ledger {
         self.checked_count
     }
 
-    pub(super) fn written(&self) -> Vec<u32> {
+    pub(super) fn written_keys(&self) -> Vec<u32> {
         let all = (0..).zip(&self.keys);
         all.filter(|(_, it)| it.revision > 0)
             .map(|(key, _)| key)
@@ -98,7 +98,7 @@ impl Ledger {
         (key, began_ns): (u32, u64),
         floor: u64,
         revision: u64,
-    ) -> Judged {
+    ) -> CheckResult {
         self.learn(key, revision, began_ns);
         self.newest = self.newest.max(revision);
         if revision <= floor {
@@ -106,7 +106,7 @@ impl Ledger {
                 "a write got revision {revision}, after {floor} was acknowledged"
             ));
         }
-        self.made
+        self.written_revisions
             .insert(revision)
             .then_some(())
             .ok_or_else(|| format!("two writes got revision {revision}"))
@@ -117,15 +117,15 @@ impl Ledger {
     }
 
     /// A transaction has replaced the version of this revision.
-    pub(super) fn on_replaced(&mut self, revision: u64) -> Judged {
-        self.replaced
+    pub(super) fn on_replaced(&mut self, revision: u64) -> CheckResult {
+        self.replaced_revisions
             .insert(revision)
             .then_some(())
             .ok_or_else(|| format!("two transactions replaced revision {revision}"))
     }
 
     /// A read is answered. It was sent when the key was known to have the revision `floor`.
-    pub(super) fn on_read(&mut self, key: u32, floor: u64, pair: Option<&Pair>) -> Judged {
+    pub(super) fn on_read(&mut self, key: u32, floor: u64, pair: Option<&KeyValue>) -> CheckResult {
         let found = pair.and_then(|it| Some((it.mod_revision, origin(&it.value)?)));
         let Some((revision, (_, began_ns))) = found.filter(|(_, (own, _))| *own == key) else {
             return Err(format!("key {key} is missing, or has the value of another"));
@@ -137,7 +137,7 @@ impl Ledger {
     }
 
     /// A key is read when nothing is under way any more.
-    pub(super) fn on_read_back(&mut self, key: u32, pair: Option<&Pair>) -> Judged {
+    pub(super) fn on_read_back(&mut self, key: u32, pair: Option<&KeyValue>) -> CheckResult {
         let known = self.keys[key as usize];
         let found = pair.map(|it| (it.mod_revision, origin(&it.value)));
         let expected = (!self.are_leased).then_some((known.revision, Some((key, known.began_ns))));
@@ -158,8 +158,8 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    fn pair(key: u32, began_ns: u64, mod_revision: u64) -> Pair {
-        Pair {
+    fn pair(key: u32, began_ns: u64, mod_revision: u64) -> KeyValue {
+        KeyValue {
             mod_revision,
             value: [&key.to_le_bytes()[..], &began_ns.to_le_bytes()].concat(),
         }

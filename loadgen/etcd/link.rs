@@ -1,11 +1,11 @@
 //! One connection to etcd's API: a socket, perhaps TLS, and gRPC on top.
 
-use super::http2::{Arrival, Connection};
+use super::http2::{CallEvent, Connection};
 use super::jobs::Call;
-use super::messages::{self, Login, Token};
+use super::messages::{self, AuthRequest, AuthResponse};
 use super::route::Route;
 use crate::failure::{Exit, Failure};
-use crate::load::worker::DRAIN_TIME;
+use crate::load::worker::DRAIN_TIMEOUT;
 use prost::Message;
 use rustix::event::{PollFd, PollFlags};
 use rustls::ClientConnection;
@@ -14,7 +14,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-const CONNECT_TIME: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Many times the metrics of etcd.
 const METRICS_BYTES_MAX: u64 = 16 << 20;
@@ -31,10 +31,11 @@ impl Link {
     /// The connection with this number. As etcd's clients do, it goes on without a token where the users are off.
     pub(super) fn connect(route: &Route, number: usize) -> Result<Self, Failure> {
         let address = &route.addresses[number % route.addresses.len()];
-        let mut link = Self::open(route, address, "h2").map_err(|it| unreached(address, it))?;
+        let mut link =
+            Self::open(route, address, "h2").map_err(|it| endpoint_failure(address, it))?;
         if let Some((name, password)) = route.user.clone() {
-            match link.ask(messages::LOGIN, &Login { name, password })? {
-                Ok(Token { token }) => link.connection.show(token),
+            match link.call_blocking(messages::LOGIN, &AuthRequest { name, password })? {
+                Ok(AuthResponse { token }) => link.connection.set_token(token),
                 Err(reason) if reason.contains("authentication is not enabled") => {}
                 Err(reason) => return Err(link.failure(format!("the login failed: {reason}"))),
             }
@@ -63,8 +64,8 @@ impl Link {
     fn open(route: &Route, address: &str, protocol: &str) -> io::Result<Self> {
         let mut socket = Err(ErrorKind::AddrNotAvailable.into());
         for resolved in address.to_socket_addrs()? {
-            socket =
-                socket.or_else(|_: io::Error| TcpStream::connect_timeout(&resolved, CONNECT_TIME));
+            socket = socket
+                .or_else(|_: io::Error| TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT));
         }
         let mut link = Self {
             address: address.to_owned(),
@@ -73,7 +74,7 @@ impl Link {
             connection: Connection::new(),
         };
         link.socket.set_nodelay(true)?;
-        link.socket.set_read_timeout(Some(DRAIN_TIME))?;
+        link.socket.set_read_timeout(Some(DRAIN_TIMEOUT))?;
         if let Some(config) = route.tls.clone() {
             let host = address
                 .rsplit_once(':')
@@ -93,8 +94,9 @@ impl Link {
         Ok(link)
     }
 
-    /// Makes one call and waits for it, before [`Self::unblocked`]. The inner error is the refusal of the server.
-    pub(super) fn ask<Answer: Message + Default>(
+    /// Makes one call and waits for it, before [`Self::into_nonblocking`]. The inner error is the refusal of the
+    /// server.
+    pub(super) fn call_blocking<Answer: Message + Default>(
         &mut self,
         path: &'static str,
         request: &impl Message,
@@ -104,7 +106,7 @@ impl Link {
             self.flush()?;
             let mut answer = None;
             if !self.receive(&mut [0; 1_024], |_, it| answer = Some(it.decoded()))? {
-                return Err(self.silence());
+                return Err(self.timeout_failure());
             }
             if let Some(answer) = answer {
                 return Ok(answer);
@@ -113,14 +115,14 @@ impl Link {
     }
 
     /// From now on, nothing waits for the socket.
-    pub(super) fn unblocked(self) -> Result<Self, Failure> {
+    pub(super) fn into_nonblocking(self) -> Result<Self, Failure> {
         self.socket
             .set_nonblocking(true)
             .map_err(|it| self.failure(it))?;
         Ok(self)
     }
 
-    pub(super) fn polled(&self) -> PollFd<'_> {
+    pub(super) fn poll_fd(&self) -> PollFd<'_> {
         let mut wanted = PollFlags::IN;
         wanted.set(PollFlags::OUT, self.has_unsent());
         PollFd::new(&self.socket, wanted)
@@ -151,7 +153,7 @@ impl Link {
     pub(super) fn receive(
         &mut self,
         buffer: &mut [u8],
-        deliver: impl FnMut(Option<Call>, Arrival<'_>),
+        deliver: impl FnMut(Option<Call>, CallEvent<'_>),
     ) -> Result<bool, Failure> {
         let taken = match self.socket.read(buffer) {
             Ok(0) => Err("it has closed the connection".to_owned()),
@@ -165,7 +167,7 @@ impl Link {
     fn take(
         &mut self,
         mut bytes: &[u8],
-        mut deliver: impl FnMut(Option<Call>, Arrival<'_>),
+        mut deliver: impl FnMut(Option<Call>, CallEvent<'_>),
     ) -> Result<(), String> {
         let Some(tls) = &mut self.tls else {
             return self.connection.receive(bytes, deliver);
@@ -186,16 +188,16 @@ impl Link {
         &self.address
     }
 
-    pub(super) fn silence(&self) -> Failure {
-        unreached(
+    pub(super) fn timeout_failure(&self) -> Failure {
+        endpoint_failure(
             &self.address,
-            format!("no answer for {} s", DRAIN_TIME.as_secs()),
+            format!("no answer for {} s", DRAIN_TIMEOUT.as_secs()),
         )
     }
 
     fn failure(&self, reason: impl Display) -> Failure {
-        let failure = unreached(&self.address, reason);
-        match (self.connection.is_greeted(), &self.tls) {
+        let failure = endpoint_failure(&self.address, reason);
+        match (self.connection.has_server_preface(), &self.tls) {
             (true, _) => failure,
             (false, None) => failure.remedy("if it wants TLS, give --tls-ca"),
             (false, Some(_)) => failure.remedy("give a --tls-cert and --tls-key that it trusts"),
@@ -203,7 +205,7 @@ impl Link {
     }
 }
 
-fn unreached(address: &str, reason: impl Display) -> Failure {
+fn endpoint_failure(address: &str, reason: impl Display) -> Failure {
     Failure::new(Exit::NotReached, "cannot use an endpoint")
         .with("endpoint", address)
         .with("reason", reason)

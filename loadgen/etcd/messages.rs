@@ -23,7 +23,7 @@ pub(super) struct Header {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Pair {
+pub(super) struct KeyValue {
     #[prost(uint64, tag = "3")]
     pub(super) mod_revision: u64,
     #[prost(bytes = "vec", tag = "5")]
@@ -31,7 +31,7 @@ pub(super) struct Pair {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Put {
+pub(super) struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -41,7 +41,7 @@ pub(super) struct Put {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Login {
+pub(super) struct AuthRequest {
     #[prost(string, tag = "1")]
     pub(super) name: String,
     #[prost(string, tag = "2")]
@@ -49,21 +49,21 @@ pub(super) struct Login {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Token {
+pub(super) struct AuthResponse {
     #[prost(string, tag = "2")]
     pub(super) token: String,
 }
 
 /// The answer of a put or a revocation.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Done {
+pub(super) struct PutResponse {
     #[prost(message, optional, tag = "1")]
     pub(super) header: Option<Header>,
 }
 
 /// Also the keys of a watcher, and those to delete.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Range {
+pub(super) struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -71,9 +71,9 @@ pub(super) struct Range {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Found {
+pub(super) struct RangeResponse {
     #[prost(message, repeated, tag = "2")]
-    pub(super) kvs: Vec<Pair>,
+    pub(super) kvs: Vec<KeyValue>,
 }
 
 /// Its result is "equal".
@@ -88,48 +88,48 @@ pub(super) struct Compare {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Step {
+pub(super) struct RequestOp {
     #[prost(message, optional, tag = "1")]
-    pub(super) range: Option<Range>,
+    pub(super) range: Option<RangeRequest>,
     #[prost(message, optional, tag = "2")]
-    pub(super) put: Option<Put>,
+    pub(super) put: Option<PutRequest>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Txn {
+pub(super) struct TxnRequest {
     #[prost(message, optional, tag = "1")]
     pub(super) compare: Option<Compare>,
     #[prost(message, optional, tag = "2")]
-    pub(super) success: Option<Step>,
+    pub(super) success: Option<RequestOp>,
     #[prost(message, optional, tag = "3")]
-    pub(super) failure: Option<Step>,
+    pub(super) failure: Option<RequestOp>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct StepDone {
+pub(super) struct ResponseOp {
     #[prost(message, optional, tag = "1")]
-    pub(super) range: Option<Found>,
+    pub(super) range: Option<RangeResponse>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct TxnDone {
+pub(super) struct TxnResponse {
     #[prost(message, optional, tag = "1")]
     pub(super) header: Option<Header>,
     #[prost(bool, tag = "2")]
     pub(super) succeeded: bool,
     #[prost(message, optional, tag = "3")]
-    pub(super) step: Option<StepDone>,
+    pub(super) step: Option<ResponseOp>,
 }
 
 /// The seconds of a grant, or the id of a lease.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Number {
+pub(super) struct LeaseRequest {
     #[prost(int64, tag = "1")]
     pub(super) number: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Lease {
+pub(super) struct LeaseResponse {
     #[prost(int64, tag = "2")]
     pub(super) id: i64,
     #[prost(int64, tag = "3")]
@@ -137,19 +137,19 @@ pub(super) struct Lease {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Watch {
+pub(super) struct WatchRequest {
     #[prost(message, optional, tag = "1")]
-    pub(super) create: Option<Range>,
+    pub(super) create: Option<RangeRequest>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Event {
     #[prost(message, optional, tag = "2")]
-    pub(super) kv: Option<Pair>,
+    pub(super) kv: Option<KeyValue>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Watched {
+pub(super) struct WatchResponse {
     #[prost(bool, tag = "3")]
     pub(super) created: bool,
     #[prost(bool, tag = "4")]
@@ -159,13 +159,13 @@ pub(super) struct Watched {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Deleted {
+pub(super) struct DeleteResponse {
     #[prost(uint64, tag = "2")]
     pub(super) deleted: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Status {
+pub(super) struct StatusResponse {
     #[prost(string, tag = "2")]
     pub(super) version: String,
     #[prost(uint64, tag = "3")]

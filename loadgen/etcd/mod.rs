@@ -18,8 +18,8 @@ mod keys;
 mod ledger;
 mod link;
 mod messages;
+mod quota_guard;
 mod route;
-mod space;
 
 mod report;
 mod round;
@@ -29,47 +29,51 @@ use crate::console::Console;
 use crate::failure::Failure;
 use crate::options::{Compare, EtcdRun, Output};
 use crate::plan::etcd::Etcd;
-use crate::reports::directory::{Directory, wall_time};
+use crate::reports::directory::{ReportDirectory, wall_time};
 use crate::reports::report_text::brief;
-use crate::reports::saved::Saved;
-use crate::reports::verdict::demand_valid;
-use crate::run::show;
-use crate::stop::Stop;
+use crate::reports::saved_run::SavedRun;
+use crate::reports::verdict::require_valid;
+use crate::run::print_report;
+use crate::stop::StopFlag;
 use crate::studies::compare::Comparison;
-use crate::studies::pair::{SIDES, turns};
+use crate::studies::pair::{SIDES, side_order};
 use crate::studies::sweep;
 use route::Route;
 use side::Side;
 
 pub(crate) fn execute(verb: &EtcdRun) -> Result<(), Failure> {
-    let (options, console, stop) = (&verb.load, Console::new(verb.output), Stop::on_signals()?);
+    let (options, console, stop) = (
+        &verb.load,
+        Console::new(verb.output),
+        StopFlag::on_signals()?,
+    );
     let mut sides = Vec::new();
     for (endpoints, files) in options.clusters() {
         let route = Route::new(endpoints, files, options.user.clone())?;
-        sides.push(Side::reach(route, options, console, &stop)?);
+        sides.push(Side::connect(route, options, console, &stop)?);
     }
     let path = verb.out.as_deref();
     let ended = if verb.sweep {
-        sweep(verb, &mut sides[0], &Directory::for_several(path)?)
+        sweep(verb, &mut sides[0], &ReportDirectory::for_several(path)?)
     } else {
         let out = match options.is_one_run() || (path.is_none() && verb.output == Output::Json) {
-            true => Directory::of(path, verb.output)?,
-            false => Some(Directory::for_several(path)?),
+            true => ReportDirectory::of(path, verb.output)?,
+            false => Some(ReportDirectory::for_several(path)?),
         };
-        let ended = take_turns(options, &mut sides, out.as_ref(), console);
+        let ended = run_rounds(options, &mut sides, out.as_ref(), console);
         conclude(verb, &sides, out.as_ref(), ended)
     };
     sides
         .iter()
-        .map(|it| it.leave(options))
+        .map(|it| it.clean_up(options))
         .fold(ended, Failure::first_of)
 }
 
-fn sweep(verb: &EtcdRun, side: &mut Side<'_>, out: &Directory) -> Result<(), Failure> {
+fn sweep(verb: &EtcdRun, side: &mut Side<'_>, out: &ReportDirectory) -> Result<(), Failure> {
     let mut options = verb.load.clone();
-    options.patience.get_or_insert(verb.steps.patience());
+    options.patience.get_or_insert(verb.steps.queue_timeout());
     side.fill(&options)?;
-    sweep::conduct(
+    sweep::run_steps(
         &verb.steps,
         options.rate,
         out,
@@ -82,10 +86,10 @@ fn sweep(verb: &EtcdRun, side: &mut Side<'_>, out: &Directory) -> Result<(), Fai
     side.check(&options)
 }
 
-fn take_turns(
+fn run_rounds(
     options: &Etcd,
     sides: &mut [Side<'_>],
-    out: Option<&Directory>,
+    out: Option<&ReportDirectory>,
     console: Console,
 ) -> Result<(), Failure> {
     sides.iter_mut().try_for_each(|it| it.fill(options))?;
@@ -95,17 +99,17 @@ fn take_turns(
     }
     let (started_us, count) = (wall_time().as_micros(), sides.len());
     for round in 1..=options.rounds() {
-        for at in turns(round).into_iter().filter(|at| *at < count) {
+        for at in side_order(round).into_iter().filter(|at| *at < count) {
             // The cluster of `--against` is the base.
             let folder = if count > 1 { SIDES[1 - at] } else { "" };
             let path = out.map(|it| it.path().join(folder).join(format!("{round:03}")));
-            let directory = path.map(Directory::at).transpose()?;
+            let directory = path.map(ReportDirectory::at).transpose()?;
             let report = sides[at].measure(
                 options,
                 directory.as_ref(),
                 Some(format!("{started_us}-{round}")),
             )?;
-            console.stage(&format!(
+            console.print_stage(&format!(
                 "round {round:<2} {:<21} {}",
                 sides[at].name(),
                 brief(&report)
@@ -119,7 +123,7 @@ fn take_turns(
 fn conclude(
     verb: &EtcdRun,
     sides: &[Side<'_>],
-    out: Option<&Directory>,
+    out: Option<&ReportDirectory>,
     ended: Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (console, comparison) = (Console::new(verb.output), comparison(sides));
@@ -128,29 +132,31 @@ fn conclude(
         return ended;
     };
     if verb.load.is_one_run() {
-        show(console, first);
+        print_report(console, first);
     } else if let Some(comparison) = &comparison {
-        console.stage(&format!("\n{}", comparison.table()));
+        console.print_stage(&format!("\n{}", comparison.table()));
     } else {
         let verdicts = reports.clone().flat_map(|it| &it.verdict);
-        verdicts.for_each(|it| console.stage(&format!("verdict  {}", it.text)));
+        verdicts.for_each(|it| console.print_stage(&format!("verdict  {}", it.text)));
     }
     if let Some(out) = out {
-        console.stage(&format!("report   {}/", out.path().display()));
+        console.print_stage(&format!("report   {}/", out.path().display()));
     }
     if verb.output == Output::Json {
         let incomplete = ended.as_ref().err().map(Failure::title);
         let json = report::json(&verb.load, sides, comparison.as_ref(), incomplete);
-        console.result(&format!("{json:#}"))?;
+        console.print_result(&format!("{json:#}"))?;
     }
-    ended.and(reports.try_for_each(demand_valid))
+    ended.and(reports.try_for_each(require_valid))
 }
 
 /// `None` unless two sides have finished two rounds.
 fn comparison(sides: &[Side<'_>]) -> Option<Comparison> {
     let rounds = sides.get(1)?.reports.iter().zip(&sides[0].reports);
-    let whole = rounds.filter(|(a, b)| a.incomplete.is_none() && b.incomplete.is_none());
-    let (base, new): (Vec<_>, Vec<_>) = whole.map(|(a, b)| (Saved::of(a), Saved::of(b))).unzip();
+    let complete = rounds.filter(|(a, b)| a.incomplete.is_none() && b.incomplete.is_none());
+    let (base, new): (Vec<_>, Vec<_>) = complete
+        .map(|(a, b)| (SavedRun::of(a), SavedRun::of(b)))
+        .unzip();
     let options = Compare::of(SIDES.map(Into::into), Output::Table);
     (base.len() > 1).then(|| Comparison::new(&base, &new, &options).ok())?
 }

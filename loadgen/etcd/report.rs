@@ -1,12 +1,12 @@
 //! The object of `loadgen etcd -o json`: a digest of the reports of all rounds. Keys are added, but never renamed.
 
 use super::side::Side;
-use crate::load::results::command;
+use crate::load::results::command_line;
 use crate::plan::condition::{Figure, Metric};
 use crate::plan::etcd::Etcd;
 use crate::plan::rate::Rate;
 use crate::reports::report::Report;
-use crate::reports::saved::Saved;
+use crate::reports::saved_run::SavedRun;
 use crate::studies::compare::Comparison;
 use serde_json::{Value, json};
 
@@ -18,16 +18,16 @@ pub(super) fn json(
 ) -> Value {
     let side = |it: &Side<'_>| {
         let rounds = Vec::from_iter(it.reports.iter().map(round));
-        present(json!({"endpoints": it.endpoints(), "rounds": rounds, "checked": it.checked}))
+        without_nulls(json!({"endpoints": it.endpoints(), "rounds": rounds, "checked": it.checked}))
     };
     let ratio = |metric: Metric| {
         // With watchers, their events are what is measured.
         let of = |it: &Report| {
-            Saved::of(it).figure(Figure::Of(metric), it.operations.read.map(|_| "read"))
+            SavedRun::of(it).figure(Figure::Of(metric), it.operations.read.map(|_| "read"))
         };
         let pairs = sides[0].reports.iter().zip(&sides.get(1)?.reports);
         let [min, median, max] =
-            spread(pairs.filter_map(|(own, other)| Some(of(own)? / of(other)?)))?;
+            min_median_max(pairs.filter_map(|(own, other)| Some(of(own)? / of(other)?)))?;
         Some(json!({"metric": metric.name(), "median": median, "min": min, "max": max}))
     };
     let ratios = [Metric::Done, Metric::P50, Metric::P99]
@@ -36,7 +36,7 @@ pub(super) fn json(
     json!({
         "op": options.op,
         "rate_per_s": options.rate.map(Rate::per_s),
-        "command": command(),
+        "command": command_line(),
         "sides": Vec::from_iter(sides.iter().map(side)),
         "ratios": Vec::from_iter(ratios),
         "comparison": comparison,
@@ -47,7 +47,7 @@ pub(super) fn json(
 fn round(report: &Report) -> Value {
     let mut kinds = report.operations.kinds();
     let (operations, events) = (kinds.next(), kinds.next());
-    present(json!({
+    without_nulls(json!({
         "operations": operations,
         "events": events,
         "client_busy": report.client_busy,
@@ -58,7 +58,7 @@ fn round(report: &Report) -> Value {
 }
 
 /// Leaves out the keys without a value.
-fn present(mut object: Value) -> Value {
+fn without_nulls(mut object: Value) -> Value {
     if let Some(keys) = object.as_object_mut() {
         keys.retain(|_, it| !it.is_null());
     }
@@ -66,7 +66,7 @@ fn present(mut object: Value) -> Value {
 }
 
 /// The least, the median and the greatest.
-fn spread(values: impl Iterator<Item = f64>) -> Option<[f64; 3]> {
+fn min_median_max(values: impl Iterator<Item = f64>) -> Option<[f64; 3]> {
     let mut values: Vec<f64> = values.filter(|it| it.is_finite()).collect();
     values.sort_by(f64::total_cmp);
     let (least, last) = (*values.first()?, values.len() - 1);
@@ -84,10 +84,13 @@ mod tests {
     #[test]
     fn a_median_leaves_out_what_was_not_measured() {
         assert_eq!(
-            spread([9.0, f64::NAN, 1.0, 2.0].into_iter()),
+            min_median_max([9.0, f64::NAN, 1.0, 2.0].into_iter()),
             Some([1.0, 2.0, 9.0])
         );
-        assert_eq!(spread([4.0, 2.0].into_iter()), Some([2.0, 3.0, 4.0]));
-        assert_eq!(spread([f64::INFINITY].into_iter()), None);
+        assert_eq!(
+            min_median_max([4.0, 2.0].into_iter()),
+            Some([2.0, 3.0, 4.0])
+        );
+        assert_eq!(min_median_max([f64::INFINITY].into_iter()), None);
     }
 }

@@ -1,17 +1,17 @@
 //! One measurement of one cluster: a warm-up, the measured time, and the wait for the last answers.
 
-use super::calls::Calls;
+use super::calls::CallDriver;
 use super::jobs::{Job, Outcome};
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::latency::histogram::Recorder;
-use crate::load::accounts::Errors;
-use crate::load::measure::{Effort, Measured};
+use crate::load::client_states::Errors;
+use crate::load::measure::{Measurement, ThreadTimes};
 use crate::load::pacer::{Pacer, QueueFull};
-use crate::load::results::{Load, Reading};
+use crate::load::results::{LoadResult, UsageSample};
 use crate::load::worker::{TIMER_SLACK_NS, nanoseconds, stall_ns};
 use crate::plan::etcd::Op;
-use crate::plan::keys::Drawer;
+use crate::plan::keys::KeySampler;
 use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Kind, Workload};
 use crate::reports::report_text::progress;
@@ -26,9 +26,9 @@ const EVENTS: Kind = Kind::Read;
 const CLIENT: usize = 0;
 
 pub(super) struct Round<'a> {
-    calls: Calls<'a>,
+    calls: CallDriver<'a>,
     console: Console,
-    drawer: Drawer,
+    sampler: KeySampler,
     /// It draws only one kind.
     workload: Workload,
     kind: Kind,
@@ -48,10 +48,10 @@ pub(super) struct Round<'a> {
 }
 
 /// What a round has measured, its first failed call, and why it ended early.
-pub(super) type Ended = (Load, Option<String>, Result<(), Failure>);
+pub(super) type RoundResult = (LoadResult, Option<String>, Result<(), Failure>);
 
 impl<'a> Round<'a> {
-    pub(super) fn begin(mut calls: Calls<'a>, console: Console) -> Result<Self, Failure> {
+    pub(super) fn begin(mut calls: CallDriver<'a>, console: Console) -> Result<Self, Failure> {
         calls.watch()?;
         // If this fails, sends leave up to 50 microseconds later.
         let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
@@ -62,15 +62,15 @@ impl<'a> Round<'a> {
         let end_ns = start_ns + nanoseconds(options.duration);
         let pacer = options.rate.map(|rate| {
             let schedule = Schedule::new(rate, options.arrival(), time_ns, time_ns);
-            let patience_ns = options.patience.map_or(u64::MAX, nanoseconds);
-            let mut pacer = Pacer::new(schedule, 1).give_up_after(patience_ns);
+            let timeout_ns = options.patience.map_or(u64::MAX, nanoseconds);
+            let mut pacer = Pacer::new(schedule, 1).give_up_after(timeout_ns);
             pacer.measure(start_ns, end_ns);
             pacer
         });
         Ok(Self {
             calls,
             console,
-            drawer: Drawer::new(options.skew, options.keys, time_ns),
+            sampler: KeySampler::new(options.skew, options.keys, time_ns),
             kind: workload.draw(),
             workload,
             pacer,
@@ -87,19 +87,19 @@ impl<'a> Round<'a> {
     }
 
     /// Fails if the warm-up does.
-    pub(super) fn measure(mut self) -> Result<Ended, Failure> {
+    pub(super) fn measure(mut self) -> Result<RoundResult, Failure> {
         self.run_until(self.start_ns)?;
-        let (before, effort) = (Reading::of_host(), Effort::now());
+        let (before, times) = (UsageSample::of_host(), ThreadTimes::now());
         let ended = self.run_until(self.end_ns);
         let elapsed_s = self.recorder.elapsed_s(self.time_ns);
-        let (after, [busy, waiting]) = (Reading::of_host(), effort.shares_of(elapsed_s));
+        let (after, [busy, waiting]) = (UsageSample::of_host(), times.shares_of(elapsed_s));
         self.recorder.close();
         let ended = ended.and_then(|()| self.await_answers());
         self.pacer.iter_mut().for_each(Pacer::give_up);
         self.count_unsent();
         self.recorder.finish(self.time_ns);
         self.console.end_progress();
-        let measured = Measured {
+        let measured = Measurement {
             errors: match self.kind {
                 Kind::Write => Errors {
                     writes: self.failed_count,
@@ -119,7 +119,7 @@ impl<'a> Round<'a> {
             stalled_s: self.stalled_ns as f64 / 1e9,
         };
         Ok((
-            Load::between(&before, &after, measured),
+            LoadResult::between(&before, &after, measured),
             self.failure,
             ended,
         ))
@@ -165,8 +165,8 @@ impl<'a> Round<'a> {
             Op::Lease => Job::Grant,
         };
         let Some(pacer) = &mut self.pacer else {
-            while self.calls.has_room() && self.time_ns < self.end_ns {
-                self.calls.begin(job(self.drawer.draw()), self.time_ns)?;
+            while self.calls.has_capacity() && self.time_ns < self.end_ns {
+                self.calls.begin(job(self.sampler.draw()), self.time_ns)?;
             }
             return Ok(());
         };
@@ -174,18 +174,18 @@ impl<'a> Round<'a> {
             .on_time(self.time_ns, &mut self.workload)
             .map_err(QueueFull::failure)?;
         loop {
-            if self.calls.has_room() {
-                pacer.on_room(CLIENT, self.time_ns);
+            if self.calls.has_capacity() {
+                pacer.on_client_ready(CLIENT, self.time_ns);
             }
             let Some((intent, _)) = pacer.next() else {
                 break;
             };
             self.calls
-                .begin(job(self.drawer.draw()), intent.intended_ns)?;
+                .begin(job(self.sampler.draw()), intent.intended_ns)?;
             pacer.on_issued();
         }
         // Taken before the write, which on a shared core may run the server first.
-        pacer.on_left(now_ns());
+        pacer.on_flushed(now_ns());
         self.count_unsent();
         Ok(())
     }
@@ -194,7 +194,7 @@ impl<'a> Round<'a> {
         while let Some(intent) = self.pacer.as_mut().and_then(Pacer::take_given_up) {
             if intent.intended_ns >= self.start_ns {
                 self.recorder
-                    .record_undone(intent.kind, self.time_ns - intent.intended_ns);
+                    .record_unanswered(intent.kind, self.time_ns - intent.intended_ns);
             }
         }
     }
@@ -225,7 +225,7 @@ impl<'a> Round<'a> {
             self.recorder
                 .record(kind, self.time_ns.saturating_sub(began_ns));
         } else if self.time_ns >= self.start_ns {
-            self.recorder.count_earlier(kind);
+            self.recorder.count_warmup_answer(kind);
         }
     }
 }

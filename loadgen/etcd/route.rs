@@ -4,7 +4,7 @@
 
 use crate::failure::Failure;
 use crate::plan::etcd::{Endpoint, TlsFiles};
-use crate::tls::unfit;
+use crate::tls::tls_failure;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
@@ -27,9 +27,11 @@ impl Route {
     ) -> Result<Self, Failure> {
         let any = |has_tls| endpoints.iter().any(|it| it.has_tls == Some(has_tls));
         let tls = match (any(true), any(false), files) {
-            (true, true, _) => return Err(unfit("one cluster has both http:// and https://")),
+            (true, true, _) => {
+                return Err(tls_failure("one cluster has both http:// and https://"));
+            }
             (true, false, None) => {
-                return Err(unfit(
+                return Err(tls_failure(
                     "https:// needs --tls-ca, the authority of the servers",
                 ));
             }
@@ -52,14 +54,14 @@ fn config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(unfit)?.with_root_certificates(roots);
+    let builder = builder.map_err(tls_failure)?.with_root_certificates(roots);
     match &files.own {
         Some((certificate, path)) => {
             let key = PrivateKeyDer::from_pem_file(path)
-                .map_err(|it| unfit(it).with("key", path.display()))?;
+                .map_err(|it| tls_failure(it).with("key", path.display()))?;
             builder
                 .with_client_auth_cert(certificates(certificate)?, key)
-                .map_err(unfit)
+                .map_err(tls_failure)
         }
         None => Ok(builder.with_no_client_auth()),
     }
@@ -73,5 +75,5 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
                 .then_some(all)
                 .ok_or(pem::Error::NoItemsFound)
         })
-        .map_err(|it| unfit(it).with("certificates", path.display()))
+        .map_err(|it| tls_failure(it).with("certificates", path.display()))
 }

@@ -1,30 +1,30 @@
 //! One cluster behind etcd's API, from the filling of its keys to their removal.
 
-use super::calls::Calls;
+use super::calls::CallDriver;
 use super::jobs::Job;
 use super::keys::Keys;
 use super::ledger::Ledger;
 use super::link::Link;
-use super::messages::{self, Deleted, Status};
+use super::messages::{self, DeleteResponse, StatusResponse};
+use super::quota_guard::QuotaGuard;
 use super::round::Round;
 use super::route::Route;
-use super::space::Space;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::plan::etcd::{Etcd, Op};
 use crate::plan::rate::Rate;
-use crate::reports::directory::Directory;
-use crate::reports::report::{ETCD, Margay, Report, Shape, Topology};
+use crate::reports::directory::ReportDirectory;
+use crate::reports::report::{ETCD, Report, ServerVersion, Topology, WorkloadShape};
 use crate::reports::report_text::{count, rounded};
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 
 pub(super) struct Side<'a> {
     route: Route,
     console: Console,
-    stop: &'a Stop,
+    stop: &'a StopFlag,
     version: String,
     ledger: Ledger,
-    space: Space,
+    space: QuotaGuard,
     pub(super) reports: Vec<Report>,
     /// The answers that `--check` has judged, once it has passed.
     pub(super) checked: Option<u64>,
@@ -32,33 +32,33 @@ pub(super) struct Side<'a> {
 
 impl<'a> Side<'a> {
     /// Asks the store how much room it has. Writes nothing.
-    pub(super) fn reach(
+    pub(super) fn connect(
         route: Route,
         options: &Etcd,
         console: Console,
-        stop: &'a Stop,
+        stop: &'a StopFlag,
     ) -> Result<Self, Failure> {
-        let mut status: Status = Link::connect(&route, 0)?
-            .ask(messages::STATUS, &())?
+        let mut status: StatusResponse = Link::connect(&route, 0)?
+            .call_blocking(messages::STATUS, &())?
             .unwrap_or_else(|reason| {
-                console.stage(&format!(
+                console.print_stage(&format!(
                     "note     its size is unknown, so only this load is counted: {reason}"
                 ));
-                Status::default()
+                StatusResponse::default()
             });
         // Before 3.6, etcd has its quota only among its metrics.
         if status.quota_bytes == 0 {
-            let told = Link::metric(&route, "etcd_server_quota_backend_bytes");
-            status.quota_bytes = told.map_or(0, rounded);
+            let reported = Link::metric(&route, "etcd_server_quota_backend_bytes");
+            status.quota_bytes = reported.map_or(0, rounded);
         }
-        let space = Space::new(&status, options.quota, Keys::new(options).mean_bytes());
-        console.stage(&format!(
+        let space = QuotaGuard::new(&status, options.quota, Keys::new(options).mean_bytes());
+        console.print_stage(&format!(
             "store    {} uses {}",
             route.addresses[0],
             space.text()
         ));
         if status.quota_bytes == 0 && options.quota.is_none() {
-            console.stage(
+            console.print_stage(
                 "note     it does not tell its quota: give --quota if it is not etcd's default",
             );
         }
@@ -87,7 +87,7 @@ impl<'a> Side<'a> {
         if options.op == Op::Lease {
             return Ok(());
         }
-        self.console.stage(&format!(
+        self.console.print_stage(&format!(
             "fill     {} keys at {}",
             options.keys,
             self.name()
@@ -100,16 +100,16 @@ impl<'a> Side<'a> {
     pub(super) fn measure(
         &mut self,
         options: &Etcd,
-        out: Option<&Directory>,
+        out: Option<&ReportDirectory>,
         round: Option<String>,
     ) -> Result<Report, Failure> {
         let console = self.console;
         let (load, failure, ended) = Round::begin(self.calls(options)?, console)?.measure()?;
         if let Some(failure) = &failure {
-            console.stage(&format!("failure  the first at {}: {failure}", self.name()));
+            console.print_stage(&format!("failure  the first at {}: {failure}", self.name()));
         }
         let mut report = Report {
-            margay: Margay {
+            margay: ServerVersion {
                 version: self.version.clone(),
                 commit: None,
             },
@@ -121,7 +121,7 @@ impl<'a> Side<'a> {
             server: Some(self.endpoints().join(",")),
             round,
             failure,
-            ..load.report(shape(options))
+            ..load.report(workload_shape(options))
         };
         let ended = load.conclude(&mut report, ended, out);
         self.reports.push(report.clone());
@@ -131,11 +131,11 @@ impl<'a> Side<'a> {
     /// Reads all keys back, if the load is checked.
     pub(super) fn check(&mut self, options: &Etcd) -> Result<(), Failure> {
         if options.check {
-            let written = self.ledger.written();
+            let written = self.ledger.written_keys();
             self.calls(options)?
                 .run_all(written.into_iter().map(Job::ReadBack))?;
             let answers = count(*self.checked.insert(self.ledger.checked_count()));
-            self.console.stage(&format!(
+            self.console.print_stage(&format!(
                 "checked  {answers} answers of {}, and each key at the end",
                 self.name()
             ));
@@ -144,29 +144,30 @@ impl<'a> Side<'a> {
     }
 
     /// Removes the keys, or says that they stay. A compaction would take the history of the store's own users, too.
-    pub(super) fn leave(&self, options: &Etcd) -> Result<(), Failure> {
+    pub(super) fn clean_up(&self, options: &Etcd) -> Result<(), Failure> {
         let name = self.name();
         if !options.remove_keys {
-            self.console.stage(&format!(
+            self.console.print_stage(&format!(
                 "keys     stay below loadgen/ at {name}; --remove-keys deletes them"
             ));
             return Ok(());
         }
-        let answer = Link::connect(&self.route, 0)?.ask(messages::DELETE, &Keys::all())?;
-        let Deleted { deleted } = answer.map_err(|reason| {
+        let answer =
+            Link::connect(&self.route, 0)?.call_blocking(messages::DELETE, &Keys::all())?;
+        let DeleteResponse { deleted } = answer.map_err(|reason| {
             Failure::new(Exit::Refused, "cannot remove the keys")
                 .with("endpoint", name)
                 .with("reason", reason)
         })?;
-        self.console.stage(&format!(
+        self.console.print_stage(&format!(
             "removed  {} keys at {name}; its next compaction frees their space",
             count(deleted)
         ));
         Ok(())
     }
 
-    fn calls<'b>(&'b mut self, options: &'b Etcd) -> Result<Calls<'b>, Failure> {
-        Calls::connect(
+    fn calls<'b>(&'b mut self, options: &'b Etcd) -> Result<CallDriver<'b>, Failure> {
+        CallDriver::connect(
             options,
             &self.route,
             &mut self.ledger,
@@ -176,8 +177,8 @@ impl<'a> Side<'a> {
     }
 }
 
-fn shape(options: &Etcd) -> Shape {
-    Shape {
+fn workload_shape(options: &Etcd) -> WorkloadShape {
+    WorkloadShape {
         op: Some(options.op),
         watchers: Some(options.watchers()).filter(|it| *it > 0),
         kubernetes: Some(options.kubernetes),
@@ -197,6 +198,6 @@ fn shape(options: &Etcd) -> Shape {
         keys: Some(options.keys),
         key_bytes: (!options.kubernetes).then_some(options.key_size),
         skew: Some(options.skew.to_string()),
-        ..Shape::default()
+        ..WorkloadShape::default()
     }
 }

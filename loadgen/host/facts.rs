@@ -53,7 +53,7 @@ impl Host {
             kernel: uname.release().to_string_lossy().into_owned(),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             cpu: value(&cpuinfo, "model name").unwrap_or_else(|| "unknown".to_owned()),
-            disk: directory.map(Disk::below),
+            disk: directory.map(Disk::containing),
             is_virtual: value(&cpuinfo, "flags")
                 .is_some_and(|flags| flags.split(' ').any(|flag| flag == "hypervisor")),
         }
@@ -61,7 +61,7 @@ impl Host {
 }
 
 impl Disk {
-    fn below(directory: &Path) -> Self {
+    fn containing(directory: &Path) -> Self {
         let path = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let mount = mount_of(&mounts, &path);

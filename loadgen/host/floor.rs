@@ -55,7 +55,7 @@ pub(crate) struct WriteRow {
 
 /// The results that a run shows in one line.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct FloorLine {
+pub(crate) struct FloorSummary {
     pub(crate) sync_write_us_p50: f64,
     pub(crate) sync_write_us_p99: f64,
     pub(crate) round_trip_us_p50: f64,
@@ -72,7 +72,7 @@ struct FloorReport {
     round_trip_us_p99: f64,
 }
 
-impl FloorLine {
+impl FloorSummary {
     /// About how long a replicated write takes: a round trip to the leader, one to a follower, and one
     /// durable write. The leader's own write takes place at the same time as the follower's.
     pub(crate) fn replicated_write_us(self) -> f64 {
@@ -81,11 +81,11 @@ impl FloorLine {
 }
 
 /// Measures the line of a run.
-pub(crate) fn measure_line(directory: &Path) -> Result<FloorLine, Failure> {
-    let file = Probe::new(directory)?;
+pub(crate) fn measure_summary(directory: &Path) -> Result<FloorSummary, Failure> {
+    let file = ProbeFile::new(directory)?;
     let row = file.measure(WRITE_SIZES[0], 1, SHORT_TIME)?;
     let trips = round_trips(SHORT_TIME)?;
-    Ok(FloorLine {
+    Ok(FloorSummary {
         sync_write_us_p50: row.us_p50,
         sync_write_us_p99: row.us_p99,
         round_trip_us_p50: quantile_us(&trips, 0.5),
@@ -96,7 +96,7 @@ pub(crate) fn measure_line(directory: &Path) -> Result<FloorLine, Failure> {
 pub(crate) fn execute(options: &options::Floor) -> Result<(), Failure> {
     let directory = options.data.clone().unwrap_or_else(std::env::temp_dir);
     let console = Console::new(options.output);
-    let file = Probe::new(&directory)?;
+    let file = ProbeFile::new(&directory)?;
     let mut sync_writes = Vec::new();
     for size_bytes in WRITE_SIZES {
         for queue_depth in QUEUE_DEPTHS {
@@ -116,7 +116,7 @@ pub(crate) fn execute(options: &options::Floor) -> Result<(), Failure> {
         round_trip_us_p50: quantile_us(&trips, 0.5),
         round_trip_us_p99: quantile_us(&trips, 0.99),
     };
-    console.result(&match console.output() {
+    console.print_result(&match console.output() {
         Output::Table => text(&report),
         Output::Json => serde_json::to_string(&report).expect("reports have keys of text"),
     })
@@ -162,13 +162,13 @@ fn text(report: &FloorReport) -> String {
 }
 
 /// A file on the disk to measure. Every block was written once.
-struct Probe {
+struct ProbeFile {
     file: File,
     is_direct: bool,
     _path: TempPath,
 }
 
-impl Probe {
+impl ProbeFile {
     fn new(directory: &Path) -> Result<Self, Failure> {
         let make = |is_direct: bool| -> io::Result<Self> {
             let path = tempfile::NamedTempFile::with_prefix_in("margay-floor-", directory)?
@@ -176,7 +176,7 @@ impl Probe {
             let mut flags = OFlags::WRONLY | OFlags::CLOEXEC;
             flags.set(OFlags::DIRECT, is_direct);
             let file = File::from(rustix::fs::open(&*path, flags, Mode::empty())?);
-            file.write_all_at(Aligned::new(FILE_BYTES).bytes(), 0)?;
+            file.write_all_at(AlignedBuffer::new(FILE_BYTES).bytes(), 0)?;
             file.sync_all()?;
             Ok(Self {
                 file,
@@ -201,7 +201,7 @@ impl Probe {
         assert_eq!(FILE_BYTES % size_bytes, 0, "writes fit into the file");
         let next_offset = AtomicUsize::new(0);
         let write = || -> io::Result<Histogram<u64>> {
-            let (mut memory, mut own) = (Aligned::new(size_bytes), histogram());
+            let (mut memory, mut own) = (AlignedBuffer::new(size_bytes), histogram());
             while own.is_empty() || now_ns() < until_ns {
                 let offset = next_offset.fetch_add(size_bytes, Ordering::Relaxed) % FILE_BYTES;
                 let sent_ns = now_ns();
@@ -231,13 +231,13 @@ impl Probe {
 }
 
 /// Memory that is aligned for direct I/O.
-struct Aligned {
+struct AlignedBuffer {
     memory: Vec<u8>,
     start: usize,
     length: usize,
 }
 
-impl Aligned {
+impl AlignedBuffer {
     fn new(length: usize) -> Self {
         let memory = vec![0x5a; length + ALIGNMENT];
         let start = memory.as_ptr().align_offset(ALIGNMENT);
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn memory_for_direct_writes_is_aligned() {
-        let mut memory = Aligned::new(16 << 10);
+        let mut memory = AlignedBuffer::new(16 << 10);
         assert_eq!(memory.bytes().as_ptr().align_offset(ALIGNMENT), 0);
         assert_eq!(memory.bytes().len(), 16 << 10);
     }
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_replicated_write_is_a_write_and_two_round_trips() {
-        let line = FloorLine {
+        let line = FloorSummary {
             sync_write_us_p50: 400.0,
             sync_write_us_p99: 900.0,
             round_trip_us_p50: 20.0,

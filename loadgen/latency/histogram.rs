@@ -21,18 +21,18 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// The results of one second of the run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Second {
+pub(crate) struct SecondSummary {
     /// The number of the second, from 1.
     pub(crate) second: u64,
     /// How many operations were answered per second.
     pub(crate) per_s: f64,
     /// The longest latencies; `None` if nothing was answered.
-    pub(crate) longest: Option<Longest>,
+    pub(crate) longest: Option<TailLatency>,
 }
 
 /// The longest latencies of one second.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Longest {
+pub(crate) struct TailLatency {
     /// The 99th percentile, in microseconds.
     pub(crate) p99_us: f64,
     /// The maximum, in microseconds.
@@ -47,7 +47,7 @@ pub(crate) struct Latencies {
     /// How many answers came in the measured time, also to operations of the warm-up.
     pub(crate) in_time_count: u64,
     /// How many operations were never answered, or never sent.
-    pub(crate) undone_count: u64,
+    pub(crate) unanswered_count: u64,
     pub(crate) min_us: f64,
     pub(crate) p50_us: f64,
     pub(crate) p90_us: f64,
@@ -59,14 +59,14 @@ pub(crate) struct Latencies {
 
 /// The records of one kind of operation: the current second and the total.
 #[derive(Debug)]
-struct Recorded {
+struct KindRecorder {
     second: Histogram<u64>,
-    whole: Histogram<u64>,
+    total: Histogram<u64>,
     log: IntervalLog,
     /// How many operations were answered.
     done_count: u64,
     /// How many of them were due before the measured time. They count for rates, but have no latency here.
-    earlier_count: u64,
+    warmup_count: u64,
     /// How many of them were answered before the measured time ended; `None` while it lasts.
     in_time_count: Option<u64>,
     /// How many operations were answered before the current second.
@@ -78,11 +78,11 @@ struct Recorded {
 /// The latencies of all operations of the measured time.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    writes: Recorded,
-    reads: Recorded,
+    writes: KindRecorder,
+    reads: KindRecorder,
     started_ns: u64,
     second_ends_ns: u64,
-    seconds: Vec<Second>,
+    seconds: Vec<SecondSummary>,
 }
 
 /// An empty histogram for latencies in nanoseconds.
@@ -90,14 +90,14 @@ pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_NS_MAX, DIGITS).expect("the bounds are legal")
 }
 
-impl Recorded {
+impl KindRecorder {
     fn new() -> Self {
         Self {
             second: histogram(),
-            whole: histogram(),
+            total: histogram(),
             log: IntervalLog::default(),
             done_count: 0,
-            earlier_count: 0,
+            warmup_count: 0,
             in_time_count: None,
             done_before: 0,
             done_counts: Vec::new(),
@@ -122,7 +122,7 @@ impl Recorded {
         self.done_counts.push(self.done());
         self.done_before = self.done_count;
         self.log.add(&self.second, offset_ns, length_ns);
-        self.whole
+        self.total
             .add(&self.second)
             .expect("both have the same bounds");
         self.second.reset();
@@ -133,8 +133,8 @@ impl Recorder {
     /// Starts to measure at `started_ns`.
     pub(crate) fn new(started_ns: u64) -> Self {
         Self {
-            writes: Recorded::new(),
-            reads: Recorded::new(),
+            writes: KindRecorder::new(),
+            reads: KindRecorder::new(),
             started_ns,
             second_ends_ns: started_ns + SECOND_NS,
             seconds: Vec::new(),
@@ -159,8 +159,8 @@ impl Recorder {
         for kind in [Kind::Write, Kind::Read] {
             let counts = [self, other].map(|part| part.recorded(kind).in_time_count);
             both.recorded_mut(kind).in_time_count = counts.into_iter().sum();
-            let earlier = [self, other].map(|part| part.recorded(kind).earlier_count);
-            both.recorded_mut(kind).earlier_count = earlier.into_iter().sum();
+            let earlier = [self, other].map(|part| part.recorded(kind).warmup_count);
+            both.recorded_mut(kind).warmup_count = earlier.into_iter().sum();
         }
         both
     }
@@ -173,14 +173,14 @@ impl Recorder {
     }
 
     /// Counts the answer to an operation of the warm-up. A cluster that is behind does nothing else for a while.
-    pub(crate) const fn count_earlier(&mut self, kind: Kind) {
+    pub(crate) const fn count_warmup_answer(&mut self, kind: Kind) {
         let recorded = self.recorded_mut(kind);
         recorded.done_count += 1;
-        recorded.earlier_count += 1;
+        recorded.warmup_count += 1;
     }
 
     /// Records an operation that was given up, with the time that it had waited.
-    pub(crate) fn record_undone(&mut self, kind: Kind, age_ns: u64) {
+    pub(crate) fn record_unanswered(&mut self, kind: Kind, age_ns: u64) {
         let recorded = self.recorded_mut(kind);
         recorded.second.saturating_record(age_ns.max(1));
     }
@@ -191,7 +191,7 @@ impl Recorder {
         self.reads.in_time_count = Some(self.reads.done_count);
     }
 
-    const fn recorded_mut(&mut self, kind: Kind) -> &mut Recorded {
+    const fn recorded_mut(&mut self, kind: Kind) -> &mut KindRecorder {
         match kind {
             Kind::Write => &mut self.writes,
             Kind::Read => &mut self.reads,
@@ -200,7 +200,7 @@ impl Recorder {
 
     /// Ends the seconds that are over, and returns the last one that ended. If one turn took several seconds, its
     /// operations count for the last of them, and the others show none.
-    pub(crate) fn on_time(&mut self, now_ns: u64) -> Option<Second> {
+    pub(crate) fn on_time(&mut self, now_ns: u64) -> Option<SecondSummary> {
         let known = self.seconds.len();
         while now_ns >= self.second_ends_ns {
             self.end_second(SECOND_NS);
@@ -234,11 +234,11 @@ impl Recorder {
     }
 
     /// The tail of the current second. Operations that were given up do not make one: without answers, it is a gap.
-    fn longest(&self) -> Option<Longest> {
+    fn longest(&self) -> Option<TailLatency> {
         let mut both = self.writes.second.clone();
         both.add(&self.reads.second)
             .expect("both have the same bounds");
-        (self.done() > 0 && !both.is_empty()).then(|| Longest {
+        (self.done() > 0 && !both.is_empty()).then(|| TailLatency {
             p99_us: quantile_us(&both, 0.99),
             max_us: both.max() as f64 / 1e3,
         })
@@ -251,7 +251,7 @@ impl Recorder {
     }
 
     fn end_second(&mut self, length_ns: u64) {
-        self.seconds.push(Second {
+        self.seconds.push(SecondSummary {
             second: self.seconds.len() as u64 + 1,
             per_s: self.done() as f64 * SECOND_NS as f64 / length_ns as f64,
             longest: self.longest(),
@@ -265,11 +265,11 @@ impl Recorder {
     }
 
     /// The results of each second, in order.
-    pub(crate) fn seconds(&self) -> &[Second] {
+    pub(crate) fn seconds(&self) -> &[SecondSummary] {
         &self.seconds
     }
 
-    fn recorded(&self, kind: Kind) -> &Recorded {
+    fn recorded(&self, kind: Kind) -> &KindRecorder {
         match kind {
             Kind::Write => &self.writes,
             Kind::Read => &self.reads,
@@ -284,10 +284,10 @@ impl Recorder {
     /// The latencies of one kind of operation, after the end of the run.
     pub(crate) fn latencies(&self, kind: Kind) -> Latencies {
         let recorded = self.recorded(kind);
-        let whole = &recorded.whole;
-        let count = recorded.done_count - recorded.earlier_count;
+        let total = &recorded.total;
+        let count = recorded.done_count - recorded.warmup_count;
         let in_time_count = recorded.in_time_count.unwrap_or(recorded.done_count);
-        if whole.is_empty() {
+        if total.is_empty() {
             return Latencies {
                 in_time_count,
                 ..Latencies::default()
@@ -296,14 +296,14 @@ impl Recorder {
         Latencies {
             count,
             in_time_count,
-            undone_count: whole.len() - count,
-            min_us: whole.min() as f64 / 1e3,
-            p50_us: quantile_us(whole, 0.5),
-            p90_us: quantile_us(whole, 0.9),
-            p99_us: quantile_us(whole, 0.99),
-            p999_us: quantile_us(whole, 0.999),
-            p9999_us: quantile_us(whole, 0.9999),
-            max_us: whole.max() as f64 / 1e3,
+            unanswered_count: total.len() - count,
+            min_us: total.min() as f64 / 1e3,
+            p50_us: quantile_us(total, 0.5),
+            p90_us: quantile_us(total, 0.9),
+            p99_us: quantile_us(total, 0.99),
+            p999_us: quantile_us(total, 0.999),
+            p9999_us: quantile_us(total, 0.9999),
+            max_us: total.max() as f64 / 1e3,
         }
     }
 }
@@ -366,11 +366,11 @@ mod tests {
         recorder.close();
         recorder.record(Kind::Write, 2_000_000);
         for _ in 0..9 {
-            recorder.record_undone(Kind::Write, 4 * SECOND_NS);
+            recorder.record_unanswered(Kind::Write, 4 * SECOND_NS);
         }
         recorder.finish(START_NS + 3 * SECOND_NS);
         let writes = recorder.latencies(Kind::Write);
-        let counts = (writes.count, writes.in_time_count, writes.undone_count);
+        let counts = (writes.count, writes.in_time_count, writes.unanswered_count);
         assert_eq!(counts, (91, 90, 9));
         assert!(
             writes.p99_us > 3.9e6 && writes.p50_us < 1_100.0,
@@ -423,7 +423,7 @@ mod tests {
             for recorder in [part, &mut one] {
                 recorder.on_time(now_ns);
                 recorder.record(kind, step * 1_000);
-                recorder.record_undone(kind, step * 3_000);
+                recorder.record_unanswered(kind, step * 3_000);
             }
             if step == 99 {
                 [&mut short, &mut long, &mut one]
@@ -444,10 +444,10 @@ mod tests {
     #[test]
     fn a_backlog_of_the_warm_up_counts_for_the_rate_alone() {
         let mut recorder = Recorder::new(0);
-        (0..700).for_each(|_| recorder.count_earlier(Kind::Write));
+        (0..700).for_each(|_| recorder.count_warmup_answer(Kind::Write));
         recorder.on_time(SECOND_NS);
         recorder.close();
-        recorder.count_earlier(Kind::Write);
+        recorder.count_warmup_answer(Kind::Write);
         recorder.finish(SECOND_NS + 1);
         let both = recorder.merged(&recorder);
         let latencies = both.latencies(Kind::Write);
@@ -458,7 +458,7 @@ mod tests {
     #[test]
     fn an_outage_to_the_end_is_a_gap_and_then_its_longest_wait() {
         let mut recorder = Recorder::new(0);
-        recorder.record_undone(Kind::Write, SECOND_NS / 5);
+        recorder.record_unanswered(Kind::Write, SECOND_NS / 5);
         recorder.on_time(2 * SECOND_NS);
         recorder.record(Kind::Write, 2 * SECOND_NS);
         recorder.finish(2 * SECOND_NS + 1);

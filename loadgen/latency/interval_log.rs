@@ -79,7 +79,7 @@ impl IntervalLog {
 }
 
 /// Adds all intervals of a written log to a histogram.
-pub(crate) fn read_into(log: &[u8], whole: &mut Histogram<u64>) -> io::Result<()> {
+pub(crate) fn read_into(log: &[u8], total: &mut Histogram<u64>) -> io::Result<()> {
     for entry in IntervalLogIterator::new(log) {
         let entry = entry.map_err(|_| io::Error::other("it is not a log of HdrHistogram"))?;
         if let LogEntry::Interval(interval) = entry {
@@ -89,7 +89,7 @@ pub(crate) fn read_into(log: &[u8], whole: &mut Histogram<u64>) -> io::Result<()
             let counts: Histogram<u64> = Deserializer::new()
                 .deserialize(&mut bytes.as_slice())
                 .map_err(io::Error::other)?;
-            whole.add(counts).map_err(io::Error::other)?;
+            total.add(counts).map_err(io::Error::other)?;
         }
     }
     Ok(())
@@ -144,10 +144,10 @@ mod tests {
         let wanted = (0..).zip(written);
         let wanted = wanted.map(|(second, counts)| (SECOND * second, SECOND, counts));
         assert_eq!(read, wanted.collect::<Vec<_>>());
-        let mut whole = histogram();
-        read_into(&bytes, &mut whole).expect("it is well formed");
-        assert_eq!(whole.len(), 1_003);
-        assert!(read_into(b"something else\n", &mut whole).is_err());
+        let mut total = histogram();
+        read_into(&bytes, &mut total).expect("it is well formed");
+        assert_eq!(total.len(), 1_003);
+        assert!(read_into(b"something else\n", &mut total).is_err());
     }
 
     #[test]

@@ -18,11 +18,11 @@ use hdrhistogram::Histogram;
 const LATE_NS: u64 = 1_000_000;
 
 /// Highest valid lateness, as a share of the latency. Both are 99th percentiles.
-pub(crate) const PART_MAX: f64 = 0.1;
+pub(crate) const LATENESS_SHARE_MAX: f64 = 0.1;
 
 /// Highest valid share of sends that never left. With more, the 99th percentile would only describe the sends that
 /// did.
-const UNSENT_PART_MAX: f64 = 0.01;
+const UNSENT_SHARE_MAX: f64 = 0.01;
 
 /// The lateness of all sends in the measured time.
 #[derive(Debug)]
@@ -75,21 +75,21 @@ impl Lateness {
     }
 
     /// Records a send that left.
-    pub(crate) fn on_left(&mut self, departure: Departure, left_ns: u64) {
+    pub(crate) fn on_sent(&mut self, departure: Departure, sent_ns: u64) {
         let Departure {
             intended_ns,
             ready_ns,
         } = departure;
         assert!(
-            intended_ns <= ready_ns && ready_ns <= left_ns,
-            "a send is due, ready and gone in this order: {intended_ns}, {ready_ns}, {left_ns}"
+            intended_ns <= ready_ns && ready_ns <= sent_ns,
+            "a send is due, ready and gone in this order: {intended_ns}, {ready_ns}, {sent_ns}"
         );
         if intended_ns < self.from_ns {
             return;
         }
         self.histogram
-            .saturating_record((left_ns - ready_ns).max(1));
-        self.late_count += u64::from(left_ns - intended_ns > LATE_NS);
+            .saturating_record((sent_ns - ready_ns).max(1));
+        self.late_count += u64::from(sent_ns - intended_ns > LATE_NS);
         self.waited_count += u64::from(ready_ns > intended_ns);
     }
 
@@ -126,13 +126,13 @@ impl Punctuality {
     /// operation. False if there are none.
     pub(crate) fn is_valid_for(&self, latencies_us_p99: impl IntoIterator<Item = f64>) -> bool {
         let least = latencies_us_p99.into_iter().min_by(f64::total_cmp);
-        least.is_some_and(|latency| self.late_us_p99 <= latency * PART_MAX)
+        least.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_SHARE_MAX)
     }
 
     /// Whether almost all due sends have left, given how many operations were answered.
     pub(crate) fn is_complete_for(&self, answered_count: u64) -> bool {
         let due_count = (self.unsent_count + answered_count) as f64;
-        self.unsent_count as f64 <= due_count * UNSENT_PART_MAX
+        self.unsent_count as f64 <= due_count * UNSENT_SHARE_MAX
     }
 }
 
@@ -151,8 +151,8 @@ mod tests {
     fn waiting_for_room_is_late_but_not_the_generators_lateness() {
         let mut lateness = Lateness::new();
         lateness.measure_from(0);
-        lateness.on_left(departure(0, 0), 20_000);
-        lateness.on_left(departure(1_000, 5_000_000), 5_020_000);
+        lateness.on_sent(departure(0, 0), 20_000);
+        lateness.on_sent(departure(1_000, 5_000_000), 5_020_000);
         let punctuality = lateness.punctuality();
         assert_eq!((punctuality.late_count, punctuality.waited_count), (1, 1));
         let late_us = punctuality.late_us_p99;
@@ -162,10 +162,10 @@ mod tests {
     #[test]
     fn sends_of_the_warm_up_are_not_counted() {
         let mut lateness = Lateness::new();
-        lateness.on_left(departure(5, 5), 9_000_000);
+        lateness.on_sent(departure(5, 5), 9_000_000);
         lateness.measure_from(1_000);
-        lateness.on_left(departure(999, 999), 9_000_000);
-        lateness.on_left(departure(1_000, 1_000), 2_000);
+        lateness.on_sent(departure(999, 999), 9_000_000);
+        lateness.on_sent(departure(1_000, 1_000), 2_000);
         let punctuality = lateness.punctuality();
         assert_eq!(punctuality.late_count, 0);
         assert!(punctuality.late_us_p99 < 1.1, "{punctuality:?}");

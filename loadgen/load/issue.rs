@@ -6,7 +6,7 @@
 //!                                   departure time is known
 //! ```
 
-use crate::checks::repeat_link::Repeated;
+use crate::checks::repeat_link::RepeatResult;
 use crate::failure::Failure;
 use crate::load::pacer::{Pacer, QueueFull};
 use crate::load::worker::Worker;
@@ -38,20 +38,20 @@ impl Worker<'_> {
             self.pacer = Some(pacer);
             return paced.map_err(QueueFull::failure);
         }
-        let mut free = std::mem::take(&mut self.accounts.free);
+        let mut free = std::mem::take(&mut self.states.free);
         if self.is_issuing {
             for client in &free {
                 self.refill_client(*client, now_ns);
             }
         }
         free.clear();
-        self.accounts.free = free;
+        self.states.free = free;
         Ok(())
     }
 
     fn refill_client(&mut self, client: usize, now_ns: u64) {
-        while self.has_room(client) {
-            let kind = self.accounts.workload.draw();
+        while self.has_capacity(client) {
+            let kind = self.states.workload.draw();
             // The next answer to this client puts it into the list of free clients again.
             if !self.issue(client, kind, now_ns) {
                 return;
@@ -60,21 +60,21 @@ impl Worker<'_> {
     }
 
     fn pace(&mut self, pacer: &mut Pacer, now_ns: u64) -> Result<(), QueueFull> {
-        for client in self.accounts.free.drain(..) {
-            pacer.on_room(client, now_ns);
+        for client in self.states.free.drain(..) {
+            pacer.on_client_ready(client, now_ns);
         }
-        pacer.on_time(now_ns, &mut self.accounts.workload)?;
-        self.accounts.count_unsent(pacer, now_ns);
+        pacer.on_time(now_ns, &mut self.states.workload)?;
+        self.states.count_unsent(pacer, now_ns);
         while let Some((intent, client)) = pacer.next() {
             // The next answer to this client tells the pacer that it has room.
-            if !self.has_room(client) || !self.issue(client, intent.kind, intent.intended_ns) {
+            if !self.has_capacity(client) || !self.issue(client, intent.kind, intent.intended_ns) {
                 continue;
             }
             pacer.on_issued();
-            if self.has_room(client) {
-                pacer.stays_in_turn(client);
+            if self.has_capacity(client) {
+                pacer.requeue_client(client);
             }
-            if pacer.leaving_count() == SENDS_PER_FLUSH {
+            if pacer.unflushed_count() == SENDS_PER_FLUSH {
                 self.flush(pacer);
             }
         }
@@ -83,45 +83,45 @@ impl Worker<'_> {
     }
 
     fn flush(&mut self, pacer: &mut Pacer) {
-        if pacer.leaving_count() > 0 {
+        if pacer.unflushed_count() > 0 {
             self.driver.flush();
-            pacer.on_left(self.driver.now_ns());
+            pacer.on_flushed(self.driver.now_ns());
         }
     }
 
-    fn has_room(&self, client: usize) -> bool {
+    fn has_capacity(&self, client: usize) -> bool {
         let in_flight = usize::from(self.options.in_flight);
-        self.accounts.clients[client].outstanding() < in_flight
+        self.states.clients[client].outstanding() < in_flight
     }
 
     /// Issues one operation. Its latency counts from `from_ns`. Returns whether the client accepted it.
     fn issue(&mut self, client: usize, kind: Kind, from_ns: u64) -> bool {
-        match self.accounts.keys.as_ref().map_or(kind, |it| it.kind(kind)) {
+        match self.states.keys.as_ref().map_or(kind, |it| it.kind(kind)) {
             Kind::Write => self.write(client, from_ns),
             Kind::Read => self.read(client, from_ns),
         }
     }
 
     fn write(&mut self, client: usize, from_ns: u64) -> bool {
-        let account = &mut self.accounts.clients[client];
-        let to = (&mut self.driver.protocol, account.key);
-        let issued = match (&mut self.accounts.queues, &mut self.accounts.keys) {
+        let state = &mut self.states.clients[client];
+        let to = (&mut self.driver.protocol, state.key);
+        let issued = match (&mut self.states.queues, &mut self.states.keys) {
             (Some(queues), _) => Some(queues.issue(client, to)),
             (_, Some(keys)) => Some(keys.put(client, to).is_some()),
             (None, None) => None,
         };
         if let Some(is_issued) = issued {
             if is_issued {
-                account.on_write_issued(from_ns);
+                state.on_write_issued(from_ns);
             }
             return is_issued;
         }
-        let sequence = account.next_sequence();
-        let workload = &self.accounts.workload;
+        let sequence = state.next_sequence();
+        let workload = &self.states.workload;
         let submitted = self
             .driver
             .protocol
-            .submit(account.key, APPEND, u64::MAX, |out| {
+            .submit(state.key, APPEND, u64::MAX, |out| {
                 workload.write_payload(client, sequence.number(), out);
             });
         let Ok(number) = submitted else {
@@ -131,7 +131,7 @@ impl Worker<'_> {
             number, sequence,
             "the numbers of a session are dense, and every one is issued here"
         );
-        self.accounts.clients[client].on_write_issued(from_ns);
+        self.states.clients[client].on_write_issued(from_ns);
         self.issued_count += 1;
         if self.issued_count % REPEAT_EVERY == REPEAT_AT {
             self.repeat(client, sequence);
@@ -140,25 +140,25 @@ impl Worker<'_> {
     }
 
     fn read(&mut self, client: usize, from_ns: u64) -> bool {
-        let account = &self.accounts.clients[client];
-        if account.session.is_none() {
+        let state = &self.states.clients[client];
+        if state.session.is_none() {
             return false;
         }
         // A leader is asked for the tally of the session. Other members are asked for the total of the group, outside
         // the session.
         let is_of_session = self.options.readers() == Readers::Leader;
         let question = Question {
-            session: is_of_session.then_some(account.key),
-            group: account.group,
+            session: is_of_session.then_some(state.key),
+            group: state.group,
             operation: if is_of_session { MINE } else { TOTAL },
             level: self.options.level().query_level(),
             deadline_ns: u64::MAX,
         };
-        if let Some(keys) = &mut self.accounts.keys {
+        if let Some(keys) = &mut self.states.keys {
             let Some(read) = keys.read(client, (&mut self.driver.protocol, question)) else {
                 return false;
             };
-            self.accounts.on_key_asked(client, read, from_ns);
+            self.states.on_key_read_issued(client, read, from_ns);
             return true;
         }
         let query = self
@@ -168,27 +168,27 @@ impl Worker<'_> {
                 true => Mine {}.encode(out),
                 false => Total {}.encode(out),
             });
-        self.accounts.on_read_issued(client, query, from_ns);
+        self.states.on_read_issued(client, query, from_ns);
         true
     }
 
     /// Sends a command that was just issued a second time, on another connection.
     fn repeat(&mut self, client: usize, sequence: SequenceNumber) {
-        let account = &self.accounts.clients[client];
-        let (Some(repeater), Some(session)) = (&mut self.repeater, account.session) else {
+        let state = &self.states.clients[client];
+        let (Some(repeater), Some(session)) = (&mut self.repeater, state.session) else {
             return;
         };
-        let acknowledged_below = SequenceNumber::new(account.completed() + 1);
+        let acknowledged_below = SequenceNumber::new(state.completed() + 1);
         let header = CommandHeader::new(session, sequence, acknowledged_below, APPEND);
         let mut payload = header.bytes().to_vec();
-        let workload = &self.accounts.workload;
+        let workload = &self.states.workload;
         workload.write_payload(client, sequence.number(), &mut payload);
-        let place = account.place(sequence, Index::ZERO);
-        self.accounts.check.expect_repeat(place);
+        let position = state.position(sequence, Index::ZERO);
+        self.states.check.expect_repeat(position);
         if let Some(map) = self.driver.protocol.map() {
             repeater.on_map(map);
         }
-        repeater.repeat(place, payload);
+        repeater.repeat(position, payload);
     }
 
     /// Compares the outputs of repeats that were answered.
@@ -198,8 +198,10 @@ impl Worker<'_> {
         };
         while let Some(repeated) = repeater.next() {
             match repeated {
-                Repeated::Output(place, output) => self.accounts.check.on_repeat(place, &output),
-                Repeated::GivenUp(place) => self.accounts.check.forget_repeat(place),
+                RepeatResult::Output(position, output) => {
+                    self.states.check.on_repeat(position, &output)
+                }
+                RepeatResult::GivenUp(position) => self.states.check.forget_repeat(position),
             }
         }
     }

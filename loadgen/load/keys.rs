@@ -7,10 +7,10 @@
 //!   fill: put each key ──> count: read each, in a checked kv ──> load ──> verify: read each, if checked
 //! ```
 
-use crate::checks::versions::{Found, Versions, Wrote};
+use crate::checks::versions::{KeyVersions, PutResult, ReadResult};
 use crate::load::queues::submit;
 use crate::options::Run;
-use crate::plan::keys::{Drawer, Names};
+use crate::plan::keys::{KeyNames, KeySampler};
 use crate::plan::workload::{Kind, Workload, mix};
 use margay_client::protocol::Question;
 use margay_client::{Outcome, Protocol, QueryKey, SessionKey};
@@ -34,35 +34,35 @@ pub(crate) enum Phase {
 
 /// A read that is under way.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct KeyRead {
     key: u32,
     least_version: u64,
 }
 
 /// A rule that was broken, and the key.
-pub(crate) type KeyBreach = (&'static str, String);
+pub(crate) type KeyViolation = (&'static str, String);
 
 /// The keys of one group: `count` of the thread's, from `first` on.
 #[derive(Debug)]
-struct Share {
+struct GroupKeys {
     first: u32,
     count: u32,
     /// Those that the phase has taken.
     taken: u32,
-    drawer: Drawer,
+    sampler: KeySampler,
 }
 
 /// The keys of one thread.
 #[derive(Debug)]
-pub(crate) struct Keys {
+pub(crate) struct KeyLoad {
     phase: Phase,
     is_kv: bool,
     /// The number of this thread, and of all.
     threads: (u32, u32),
-    names: Names,
+    names: KeyNames,
     values: Workload,
-    versions: Vec<Versions>,
-    shares: Vec<Share>,
+    versions: Vec<KeyVersions>,
+    shares: Vec<GroupKeys>,
     /// For each client, its share and the stamps of its puts in their order.
     clients: Vec<(usize, VecDeque<u64>)>,
     put_count: u32,
@@ -71,23 +71,23 @@ pub(crate) struct Keys {
     scratch: Vec<u8>,
 }
 
-impl Keys {
+impl KeyLoad {
     /// `groups` has the group of each client.
     pub(crate) fn new(options: &Run, thread: u16, groups: &[GroupId], seed: u64) -> Self {
         let (target, threads) = (&options.target, (thread.into(), options.threads.into()));
         let distinct = Vec::from_iter(BTreeSet::from_iter(groups));
         let part =
-            |whole: u32, (at, parts): (u32, u32)| whole / parts + u32::from(at < whole % parts);
+            |total: u32, (at, parts): (u32, u32)| total / parts + u32::from(at < total % parts);
         let (own, mut first) = (part(target.keys(), threads), 0);
         let parts = u32::try_from(distinct.len()).expect("groups are few");
         let share = |at| {
             let count = part(own, (at, parts));
             first += count;
-            Share {
+            GroupKeys {
                 first: first - count,
                 count,
                 taken: 0,
-                drawer: Drawer::new(target.skew(), count, mix(seed ^ u64::from(at))),
+                sampler: KeySampler::new(target.skew(), count, mix(seed ^ u64::from(at))),
             }
         };
         let client = |group| (distinct.partition_point(|it| *it < group), VecDeque::new());
@@ -95,9 +95,9 @@ impl Keys {
             phase: Phase::Fill,
             is_kv: target.is_kv(),
             threads,
-            names: Names::new(target.key_bytes()),
+            names: KeyNames::new(target.key_bytes()),
             values: Workload::new(options.size, 0.0, seed),
-            versions: vec![Versions::default(); own as usize],
+            versions: vec![KeyVersions::default(); own as usize],
             shares: (0..parts).map(share).collect(),
             clients: groups.iter().map(client).collect(),
             put_count: 0,
@@ -127,7 +127,7 @@ impl Keys {
     fn next_key(&mut self, client: usize) -> Option<u32> {
         let share = &mut self.shares[self.clients[client].0];
         match self.phase == Phase::Load {
-            true => Some(share.first + share.drawer.draw()),
+            true => Some(share.first + share.sampler.draw()),
             false => (share.taken < share.count).then_some(share.first + share.taken),
         }
     }
@@ -161,13 +161,13 @@ impl Keys {
         &mut self,
         client: usize,
         (protocol, mut question): (&mut Protocol, Question),
-    ) -> Option<(QueryKey, Asked)> {
+    ) -> Option<(QueryKey, KeyRead)> {
         let number = self.next_key(client)?;
         if self.phase != Phase::Load {
             question.level = QueryLevel::Linearizable;
         }
         let is_linearizable = question.level >= QueryLevel::BoundedLinearizable;
-        let asked = Asked {
+        let read = KeyRead {
             key: number,
             least_version: self.versions[number as usize].newest() * u64::from(is_linearizable),
         };
@@ -182,7 +182,7 @@ impl Keys {
             protocol.ask(question, |out| map::Get { key }.encode(out))
         };
         self.on_issued(client);
-        Some((query, asked))
+        Some((query, read))
     }
 
     /// Takes in the outcome of the oldest put of a client. Returns whether it has succeeded.
@@ -190,38 +190,42 @@ impl Keys {
         &mut self,
         client: usize,
         outcome: Outcome<'_>,
-    ) -> Result<bool, KeyBreach> {
+    ) -> Result<bool, KeyViolation> {
         let stamp = self.clients[client].1.pop_front();
         let stamp = stamp.expect("a command completes after it was issued");
-        let wrote = match outcome {
+        let put_result = match outcome {
             Outcome::Done(output) if self.is_kv => {
                 decode::<Result<kv::Committed, kv::Refused>>(output)
-                    .map(|it| it.ok().map(|it| Wrote::Kv(it.revision)))
+                    .map(|it| it.ok().map(|it| PutResult::Kv(it.revision)))
             }
             Outcome::Done(output) => decode::<Result<map::Written, map::Full>>(output)
-                .map(|it| it.ok().map(|it| Wrote::Map(it.version, it.replaced))),
+                .map(|it| it.ok().map(|it| PutResult::Map(it.version, it.replaced))),
             Outcome::Refused(_) | Outcome::NoOutput(_) | Outcome::Unknown => Ok(None),
         };
-        if let Ok(Some(wrote)) = wrote {
-            self.versions[key_of(stamp) as usize].on_put(stamp, wrote);
+        if let Ok(Some(put_result)) = put_result {
+            self.versions[key_of(stamp) as usize].on_put(stamp, put_result);
         }
-        self.count(key_of(stamp), wrote.map(|it| it.is_some()))
+        self.count(key_of(stamp), put_result.map(|it| it.is_some()))
     }
 
     /// Takes in the outcome of a read. Returns whether it has succeeded.
     pub(crate) fn on_read(
         &mut self,
-        asked: Asked,
+        read: KeyRead,
         outcome: Outcome<'_>,
-    ) -> Result<bool, KeyBreach> {
+    ) -> Result<bool, KeyViolation> {
         let checked = match outcome {
-            Outcome::Done(output) => self.check_read(asked, output).map(|()| true),
+            Outcome::Done(output) => self.check_read(read, output).map(|()| true),
             Outcome::Refused(_) | Outcome::NoOutput(_) | Outcome::Unknown => Ok(false),
         };
-        self.count(asked.key, checked)
+        self.count(read.key, checked)
     }
 
-    fn count(&mut self, key: u32, result: Result<bool, &'static str>) -> Result<bool, KeyBreach> {
+    fn count(
+        &mut self,
+        key: u32,
+        result: Result<bool, &'static str>,
+    ) -> Result<bool, KeyViolation> {
         match result {
             Ok(true) => self.counts.0 += 1,
             Ok(false) | Err(_) => self.counts.1 += 1,
@@ -232,7 +236,7 @@ impl Keys {
         })
     }
 
-    fn check_read(&mut self, asked: Asked, output: &[u8]) -> Result<(), &'static str> {
+    fn check_read(&mut self, read: KeyRead, output: &[u8]) -> Result<(), &'static str> {
         let (version, puts, value) = if self.is_kv {
             let page = decode::<Result<kv::Page<'_>, kv::Refused>>(output)?;
             let pair = page.map_err(|_| BAD_OUTPUT)?.pairs.first().copied();
@@ -242,16 +246,16 @@ impl Keys {
         }
         .unwrap_or_default();
         let stamp = value.first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
-        let versions = &mut self.versions[asked.key as usize];
+        let versions = &mut self.versions[read.key as usize];
         // At a weak level, a replica may still have what an earlier run has left.
         if version >= versions.newest() {
             self.scratch.clear();
             self.values.write_payload(0, stamp, &mut self.scratch);
-            if key_of(stamp) != asked.key || value != self.scratch {
+            if key_of(stamp) != read.key || value != self.scratch {
                 return Err("a key has a value that was never put there");
             }
         }
-        let found = Found {
+        let found = ReadResult {
             version,
             stamp,
             puts,
@@ -261,7 +265,7 @@ impl Keys {
             Phase::Count => versions.on_begin(found),
             Phase::Fill | Phase::Load => {}
         }
-        versions.on_read(asked.least_version, found)
+        versions.on_read(read.least_version, found)
     }
 }
 

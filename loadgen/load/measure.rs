@@ -14,15 +14,15 @@
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
 use crate::latency::lateness::Lateness;
-use crate::load::accounts::Errors;
+use crate::load::client_states::Errors;
 use crate::load::pacer::Pacer;
-use crate::load::worker::{DRAIN_TIME, Worker, nanoseconds};
+use crate::load::worker::{DRAIN_TIMEOUT, Worker, nanoseconds};
 use crate::servers::usage;
 use std::time::Duration;
 
 /// The results of the measured time, of one thread or of several.
 #[derive(Debug)]
-pub(crate) struct Measured {
+pub(crate) struct Measurement {
     pub(crate) recorder: Recorder,
     /// The length of the measured time in seconds, without the tail.
     pub(crate) elapsed_s: f64,
@@ -39,7 +39,7 @@ pub(crate) struct Measured {
     pub(crate) stalled_s: f64,
 }
 
-impl Measured {
+impl Measurement {
     /// Adds the results of another thread.
     pub(crate) fn merged(self, other: Self) -> Self {
         Self {
@@ -64,17 +64,17 @@ impl Measured {
 impl Worker<'_> {
     /// Records the measured time, and then waits until its operations are answered. If it ends early or answers are
     /// missing, the reason comes with the results.
-    pub(crate) fn measure(&mut self, start_ns: u64) -> (Measured, Result<(), Failure>) {
+    pub(crate) fn measure(&mut self, start_ns: u64) -> (Measurement, Result<(), Failure>) {
         let until_ns = start_ns + nanoseconds(self.options.duration);
-        self.accounts.recorder = Some(Recorder::new(start_ns));
+        self.states.recorder = Some(Recorder::new(start_ns));
         let refused_before = self.driver.protocol.refused_count();
-        let effort = Effort::now();
+        let times_before = ThreadTimes::now();
         let ended = self.run_until(until_ns);
         let stalled_s = Duration::from_nanos(self.stalled_ns).as_secs_f64();
         let end_ns = self.driver.now_ns();
         let elapsed_s = Duration::from_nanos(end_ns.saturating_sub(start_ns)).as_secs_f64();
-        let [busy, waiting] = effort.shares_of(elapsed_s);
-        if let Some(recorder) = &mut self.accounts.recorder {
+        let [busy, waiting] = times_before.shares_of(elapsed_s);
+        if let Some(recorder) = &mut self.states.recorder {
             recorder.close();
         }
         self.is_issuing = false;
@@ -82,16 +82,16 @@ impl Worker<'_> {
         let now_ns = self.driver.now_ns();
         if let Some(pacer) = &mut self.pacer {
             pacer.give_up();
-            self.accounts.count_unsent(pacer, now_ns);
+            self.states.count_unsent(pacer, now_ns);
         }
-        self.accounts.give_up(now_ns);
-        let recorder = self.accounts.recorder.take();
+        self.states.give_up(now_ns);
+        let recorder = self.states.recorder.take();
         let mut recorder = recorder.expect("it was put there above");
         recorder.finish(now_ns);
-        let measured = Measured {
+        let measured = Measurement {
             recorder,
             elapsed_s,
-            errors: self.accounts.errors,
+            errors: self.states.errors,
             lateness: self.pacer.take().map(|pacer| pacer.lateness),
             refused_count: self.driver.protocol.refused_count() - refused_before,
             busy,
@@ -114,8 +114,8 @@ impl Worker<'_> {
                 let (queued, outstanding) = worker.unanswered();
                 queued + outstanding < left
             };
-            if !self.turn_until(DRAIN_TIME, is_less)? {
-                return Err(self.silence(queued, outstanding));
+            if !self.turn_until(DRAIN_TIMEOUT, is_less)? {
+                return Err(self.unanswered_failure(queued, outstanding));
             }
         }
     }
@@ -123,24 +123,24 @@ impl Worker<'_> {
     /// How many sends are due but still wait, and how many operations are under way.
     fn unanswered(&self) -> (usize, usize) {
         let queued = self.pacer.as_ref().map_or(0, Pacer::waiting_count);
-        (queued, self.accounts.outstanding())
+        (queued, self.states.outstanding())
     }
 
-    fn silence(&self, queued: usize, outstanding: usize) -> Failure {
+    fn unanswered_failure(&self, queued: usize, outstanding: usize) -> Failure {
         let title = "the run is invalid: some operations were not answered";
         Failure::new(Exit::NotReached, title)
             .with("sent", outstanding)
             .with("not sent", queued)
-            .with("no answer for", format!("{} s", DRAIN_TIME.as_secs()))
+            .with("no answer for", format!("{} s", DRAIN_TIMEOUT.as_secs()))
             .with("reason", self.last_failure())
             .remedy("margay health   shows what is wrong with the cluster")
     }
 }
 
 /// How long this thread has run, and how long it has waited for a core.
-pub(crate) struct Effort([Option<Duration>; 2]);
+pub(crate) struct ThreadTimes([Option<Duration>; 2]);
 
-impl Effort {
+impl ThreadTimes {
     pub(crate) fn now() -> Self {
         Self([
             usage::cpu_time(THIS_THREAD),
@@ -148,10 +148,11 @@ impl Effort {
         ])
     }
 
-    /// Both as shares of the seconds since then, in the form of [`Measured`].
+    /// Both as shares of the seconds since then, in the form of [`Measurement`].
     pub(crate) fn shares_of(&self, elapsed_s: f64) -> [Vec<f64>; 2] {
         let now = Self::now();
-        let times = [0, 1].map(|at| used(now.0[at], self.0[at]).filter(|_| elapsed_s > 0.0));
+        let times =
+            [0, 1].map(|at| time_between(now.0[at], self.0[at]).filter(|_| elapsed_s > 0.0));
         times.map(|time| Vec::from_iter(time.map(|it| it.as_secs_f64() / elapsed_s)))
     }
 }
@@ -160,6 +161,6 @@ impl Effort {
 const THIS_THREAD: &str = "thread-self";
 
 /// The time between two readings, if both exist.
-pub(crate) fn used(after: Option<Duration>, before: Option<Duration>) -> Option<Duration> {
+pub(crate) fn time_between(after: Option<Duration>, before: Option<Duration>) -> Option<Duration> {
     Some(after?.saturating_sub(before?))
 }

@@ -12,9 +12,8 @@
 //!          results           what was used meanwhile, and the report of both
 //! ```
 
-pub(crate) mod accounts;
-pub(crate) mod crew;
-pub(crate) mod gate;
+pub(crate) mod client_states;
+pub(crate) mod coordinator;
 pub(crate) mod issue;
 pub(crate) mod keys;
 pub(crate) mod measure;
@@ -22,4 +21,5 @@ pub(crate) mod pacer;
 pub(crate) mod passes;
 pub(crate) mod queues;
 pub(crate) mod results;
+pub(crate) mod run_barrier;
 pub(crate) mod worker;

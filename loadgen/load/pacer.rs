@@ -35,16 +35,16 @@ pub(crate) struct QueueFull;
 
 /// A send that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Intent {
+pub(crate) struct ScheduledSend {
     pub(crate) intended_ns: u64,
     pub(crate) kind: Kind,
 }
 
 /// The clients that have room, in turn. Each is listed once.
 #[derive(Debug)]
-struct Room {
-    turn: VecDeque<usize>,
-    is_in_turn: Vec<bool>,
+struct ReadyClients {
+    queue: VecDeque<usize>,
+    is_queued: Vec<bool>,
 }
 
 /// The state between the schedule and the sockets.
@@ -54,19 +54,19 @@ pub(crate) struct Pacer {
     /// Sends that are scheduled for this time or later are not sent.
     end_ns: u64,
     /// A send that waits for room longer than this is not sent.
-    patience_ns: u64,
-    queue: VecDeque<Intent>,
-    room: Room,
+    timeout_ns: u64,
+    queue: VecDeque<ScheduledSend>,
+    ready: ReadyClients,
     /// Whether sends are due while no client has room.
     is_waiting: bool,
     /// When a client had room again after the last such wait.
-    room_since_ns: u64,
+    ready_since_ns: u64,
     /// The last turn in which no send waited at first. What was due before it was late through the generator's fault.
     woke_ns: u64,
     /// Sends that waited too long, since this list was last taken.
-    given_up: Vec<Intent>,
+    given_up: Vec<ScheduledSend>,
     /// Sends that were issued but not flushed yet.
-    leaving: Vec<Departure>,
+    unflushed: Vec<Departure>,
     pub(crate) lateness: Lateness,
 }
 
@@ -79,17 +79,17 @@ impl QueueFull {
     }
 }
 
-impl Room {
+impl ReadyClients {
     fn add(&mut self, client: usize) {
-        if !self.is_in_turn[client] {
-            self.is_in_turn[client] = true;
-            self.turn.push_back(client);
+        if !self.is_queued[client] {
+            self.is_queued[client] = true;
+            self.queue.push_back(client);
         }
     }
 
     fn take(&mut self) -> Option<usize> {
-        let client = self.turn.pop_front()?;
-        self.is_in_turn[client] = false;
+        let client = self.queue.pop_front()?;
+        self.is_queued[client] = false;
         Some(client)
     }
 }
@@ -100,24 +100,24 @@ impl Pacer {
         Self {
             schedule,
             end_ns: u64::MAX,
-            patience_ns: u64::MAX,
+            timeout_ns: u64::MAX,
             queue: VecDeque::new(),
-            room: Room {
-                turn: VecDeque::with_capacity(clients),
-                is_in_turn: vec![false; clients],
+            ready: ReadyClients {
+                queue: VecDeque::with_capacity(clients),
+                is_queued: vec![false; clients],
             },
             is_waiting: false,
-            room_since_ns: 0,
+            ready_since_ns: 0,
             woke_ns: 0,
             given_up: Vec::new(),
-            leaving: Vec::new(),
+            unflushed: Vec::new(),
             lateness: Lateness::new(),
         }
     }
 
     /// Gives up sends that wait for room longer than this.
-    pub(crate) const fn give_up_after(mut self, patience_ns: u64) -> Self {
-        self.patience_ns = patience_ns;
+    pub(crate) const fn give_up_after(mut self, timeout_ns: u64) -> Self {
+        self.timeout_ns = timeout_ns;
         self
     }
 
@@ -128,11 +128,11 @@ impl Pacer {
     }
 
     /// Notes that a client may have room.
-    pub(crate) fn on_room(&mut self, client: usize, now_ns: u64) {
-        self.room.add(client);
+    pub(crate) fn on_client_ready(&mut self, client: usize, now_ns: u64) {
+        self.ready.add(client);
         if self.is_waiting {
             self.is_waiting = false;
-            self.room_since_ns = now_ns;
+            self.ready_since_ns = now_ns;
         }
     }
 
@@ -146,19 +146,19 @@ impl Pacer {
             self.woke_ns = now_ns;
         }
         let is_over =
-            self.patience_ns == u64::MAX && now_ns.saturating_sub(self.end_ns) > OVERTIME_NS;
-        let is_given_up = |intent: &mut Intent| {
-            is_over || now_ns.saturating_sub(intent.intended_ns) > self.patience_ns
+            self.timeout_ns == u64::MAX && now_ns.saturating_sub(self.end_ns) > OVERTIME_NS;
+        let is_given_up = |send: &mut ScheduledSend| {
+            is_over || now_ns.saturating_sub(send.intended_ns) > self.timeout_ns
         };
-        while let Some(intent) = self.queue.pop_front_if(is_given_up) {
-            self.lateness.on_given_up(intent.intended_ns);
-            self.given_up.push(intent);
+        while let Some(send) = self.queue.pop_front_if(is_given_up) {
+            self.lateness.on_given_up(send.intended_ns);
+            self.given_up.push(send);
         }
         while self.schedule.next_ns() <= now_ns && self.schedule.next_ns() < self.end_ns {
             if self.queue.len() == QUEUE_MAX {
                 return Err(QueueFull);
             }
-            self.queue.push_back(Intent {
+            self.queue.push_back(ScheduledSend {
                 intended_ns: self.schedule.take(),
                 kind: workload.draw(),
             });
@@ -168,40 +168,40 @@ impl Pacer {
 
     /// The next send, and the client whose turn it is. `None` if no send is due or no client has room. If the client
     /// accepts the send, the caller must call [`Self::on_issued`]. If not, the client loses its turn for now.
-    pub(crate) fn next(&mut self) -> Option<(Intent, usize)> {
-        let intent = *self.queue.front()?;
-        let client = self.room.take();
+    pub(crate) fn next(&mut self) -> Option<(ScheduledSend, usize)> {
+        let send = *self.queue.front()?;
+        let client = self.ready.take();
         self.is_waiting = client.is_none();
-        Some((intent, client?))
+        Some((send, client?))
     }
 
     /// Notes that the first send in the queue was issued.
     pub(crate) fn on_issued(&mut self) {
-        let intent = self.queue.pop_front();
-        let intended_ns = intent.expect("what is issued was due").intended_ns;
+        let send = self.queue.pop_front();
+        let intended_ns = send.expect("what is issued was due").intended_ns;
         // After a stall, more is due than the windows take. Had the generator run, room would have come that much
         // earlier.
         let overslept_ns = self.woke_ns.saturating_sub(intended_ns);
-        self.leaving.push(Departure {
+        self.unflushed.push(Departure {
             intended_ns,
-            ready_ns: intended_ns.max(self.room_since_ns.saturating_sub(overslept_ns)),
+            ready_ns: intended_ns.max(self.ready_since_ns.saturating_sub(overslept_ns)),
         });
     }
 
     /// Keeps a client in the turn, because it has room for more.
-    pub(crate) fn stays_in_turn(&mut self, client: usize) {
-        self.room.add(client);
+    pub(crate) fn requeue_client(&mut self, client: usize) {
+        self.ready.add(client);
     }
 
     /// How many sends were issued but not flushed yet.
-    pub(crate) const fn leaving_count(&self) -> usize {
-        self.leaving.len()
+    pub(crate) const fn unflushed_count(&self) -> usize {
+        self.unflushed.len()
     }
 
     /// Notes that all issued sends were passed to the kernel.
-    pub(crate) fn on_left(&mut self, left_ns: u64) {
-        for departure in self.leaving.drain(..) {
-            self.lateness.on_left(departure, left_ns);
+    pub(crate) fn on_flushed(&mut self, sent_ns: u64) {
+        for departure in self.unflushed.drain(..) {
+            self.lateness.on_sent(departure, sent_ns);
         }
     }
 
@@ -216,15 +216,15 @@ impl Pacer {
     }
 
     /// Takes a send that was given up, if there is one that the caller has not counted yet.
-    pub(crate) fn take_given_up(&mut self) -> Option<Intent> {
+    pub(crate) fn take_given_up(&mut self) -> Option<ScheduledSend> {
         self.given_up.pop()
     }
 
     /// Gives up all waiting sends, at the end of the run.
     pub(crate) fn give_up(&mut self) {
-        while let Some(intent) = self.queue.pop_front() {
-            self.lateness.on_given_up(intent.intended_ns);
-            self.given_up.push(intent);
+        while let Some(send) = self.queue.pop_front() {
+            self.lateness.on_given_up(send.intended_ns);
+            self.given_up.push(send);
         }
         self.end_ns = 0;
     }

@@ -18,7 +18,7 @@ impl World {
         let mut pacer = Pacer::new(schedule, clients);
         pacer.lateness.measure_from(0);
         for client in 0..clients {
-            pacer.on_room(client, 0);
+            pacer.on_client_ready(client, 0);
         }
         Self {
             pacer,
@@ -36,17 +36,17 @@ impl World {
             self.pacer.on_issued();
             self.free[client] -= 1;
             if self.free[client] > 0 {
-                self.pacer.stays_in_turn(client);
+                self.pacer.requeue_client(client);
             }
             issued.push((client, intent.intended_ns / MS));
         }
-        self.pacer.on_left(left_ns);
+        self.pacer.on_flushed(left_ns);
         issued
     }
 
     fn answer(&mut self, client: usize, now_ns: u64) {
         self.free[client] += 1;
-        self.pacer.on_room(client, now_ns);
+        self.pacer.on_client_ready(client, now_ns);
     }
 }
 
@@ -140,7 +140,7 @@ fn a_client_that_turns_out_to_have_no_room_leaves_the_send_to_the_next_one() {
     let (second, taken) = world.pacer.next().expect("it is still due");
     assert_eq!((first, refused, taken), (second, 0, 1));
     assert_eq!(world.pacer.next(), None, "nobody else has room");
-    world.pacer.on_room(0, MS);
+    world.pacer.on_client_ready(0, MS);
     assert_eq!(world.pacer.next(), Some((first, 0)));
 }
 

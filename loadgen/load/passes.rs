@@ -1,8 +1,8 @@
 //! Goes over all keys of a thread once, outside the measured time: to fill them, and to read them back.
 
 use crate::failure::{Exit, Failure};
-use crate::load::keys::{Keys, Phase};
-use crate::load::worker::{DRAIN_TIME, Worker};
+use crate::load::keys::{KeyLoad, Phase};
+use crate::load::worker::{DRAIN_TIMEOUT, Worker};
 
 impl Worker<'_> {
     /// Gives each key a value, so that the load finds a state of its full size.
@@ -22,22 +22,22 @@ impl Worker<'_> {
     }
 
     fn pass(&mut self, phase: Phase) -> Result<(), Failure> {
-        let Some(keys) = &mut self.accounts.keys else {
+        let Some(keys) = &mut self.states.keys else {
             return Ok(());
         };
         keys.begin(phase);
-        let counts = |worker: &Self| worker.accounts.keys.as_ref().map_or((0, 0), Keys::counts);
+        let counts = |worker: &Self| worker.states.keys.as_ref().map_or((0, 0), KeyLoad::counts);
         let what = if phase == Phase::Fill {
             "fill"
         } else {
             "read back"
         };
-        self.accounts.free = (0..self.accounts.clients.len()).collect();
+        self.states.free = (0..self.states.clients.len()).collect();
         self.is_issuing = true;
         self.issue_due(self.driver.now_ns())?;
-        while self.accounts.outstanding() > 0 {
+        while self.states.outstanding() > 0 {
             let before = counts(self);
-            if !self.turn_until(DRAIN_TIME, |worker| counts(worker) != before)? {
+            if !self.turn_until(DRAIN_TIMEOUT, |worker| counts(worker) != before)? {
                 let failure = Failure::new(Exit::NotReached, format!("cannot {what} the keys"));
                 return Err(failure.with("reason", self.last_failure()));
             }
@@ -50,7 +50,7 @@ impl Worker<'_> {
             }
         }
         self.is_issuing = false;
-        self.accounts
+        self.states
             .keys
             .iter_mut()
             .for_each(|keys| keys.begin(Phase::Load));

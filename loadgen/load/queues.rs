@@ -4,7 +4,7 @@
 //! room acknowledges what was taken; or else it takes, if enough items are outstanding; or else it pushes. A take asks
 //! only for items whose push is answered, so one that gets nothing shows a loss.
 
-use crate::checks::items::{Breach, Items};
+use crate::checks::items::{ItemTracker, Violation};
 use crate::options::Run;
 use crate::plan::workload::Workload;
 use margay_client::{Outcome, Protocol, SessionKey};
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Longer than any fault.
 const LEASE: Duration = Duration::from_secs(24 * 3_600);
 
-const BAD_OUTPUT: Breach = Breach::new("an output is not valid", None);
+const BAD_OUTPUT: Violation = Violation::new("an output is not valid", None);
 
 /// A command that is under way.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(crate) enum Phase {
 
 #[derive(Debug, Default)]
 struct Queue {
-    items: Items,
+    items: ItemTracker,
     /// Items whose push is answered, and for which no take has asked.
     ready_count: u32,
     /// The numbers and receipts of takes that nobody has begun to acknowledge.
@@ -50,7 +50,7 @@ struct Queue {
 
 /// The queues of one thread.
 #[derive(Debug)]
-pub(crate) struct Queues {
+pub(crate) struct QueueLoad {
     pub(crate) phase: Phase,
     name: String,
     batch: u32,
@@ -63,7 +63,7 @@ pub(crate) struct Queues {
     scratch: Vec<u8>,
 }
 
-impl Queues {
+impl QueueLoad {
     /// `groups` has the group of each client.
     pub(crate) fn new(options: &Run, groups: &[GroupId], seed: u64) -> Self {
         let queues: BTreeMap<_, _> = groups.iter().map(|it| (*it, Queue::default())).collect();
@@ -135,7 +135,7 @@ impl Queues {
         &mut self,
         client: usize,
         outcome: Outcome<'_>,
-    ) -> Result<bool, Breach> {
+    ) -> Result<bool, Violation> {
         let (group, steps) = &mut self.clients[client];
         let step = steps.pop_front();
         let step = step.expect("a command completes after it was issued");
@@ -161,7 +161,7 @@ impl Queue {
         step: &Step,
         output: &[u8],
         payloads: (&Workload, &mut Vec<u8>),
-    ) -> Result<bool, Breach> {
+    ) -> Result<bool, Violation> {
         match step {
             Step::Push(numbers) => {
                 let is_done = decode::<Result<u64, Refused>>(output)?.is_ok();
@@ -192,9 +192,9 @@ impl Queue {
         asked_count: u32,
         taken: &Taken,
         (workload, expected): (&Workload, &mut Vec<u8>),
-    ) -> Result<(), Breach> {
+    ) -> Result<(), Violation> {
         if taken.items.is_empty() {
-            return Err(Breach::new("a take got nothing: items were lost", None));
+            return Err(Violation::new("a take got nothing: items were lost", None));
         }
         // An output has room for only so many.
         let count = u32::try_from(taken.items.len()).map_err(|_| BAD_OUTPUT)?;
@@ -205,7 +205,7 @@ impl Queue {
             expected.clear();
             workload.write_payload(0, number, expected);
             if item.bytes != *expected {
-                result = Err(Breach::new("an item was changed", Some(number)));
+                result = Err(Violation::new("an item was changed", Some(number)));
             }
             result = result.and(self.items.on_taken(number));
             receipts.push((number, receipt));
@@ -223,6 +223,6 @@ pub(super) fn submit<M: Machine, C: Command<M>>(
     submitted.ok().map(drop)
 }
 
-fn decode<'a, T: Decode<'a>>(output: &'a [u8]) -> Result<T, Breach> {
+fn decode<'a, T: Decode<'a>>(output: &'a [u8]) -> Result<T, Violation> {
     T::decode(output).map_err(|_| BAD_OUTPUT)
 }

@@ -2,17 +2,19 @@
 
 use crate::failure::Failure;
 use crate::host::facts::Host;
-use crate::load::measure::{Measured, used};
+use crate::load::measure::{Measurement, time_between};
 use crate::options::Run;
 use crate::plan::workload::Kind;
-use crate::reports::directory::{Directory, wall_time};
-use crate::reports::report::{Generator, Operation, Operations, Report, SCHEMA, Shape};
+use crate::reports::directory::{ReportDirectory, wall_time};
+use crate::reports::report::{
+    GeneratorReport, Operation, Operations, Report, SCHEMA, WorkloadShape,
+};
 use crate::reports::verdict;
 use crate::servers::build;
 use crate::servers::cluster::Cluster;
-use crate::servers::faults::Inflicted;
+use crate::servers::faults::InjectedFault;
 use crate::servers::processes::Processes;
-use crate::servers::usage::{self, Cores};
+use crate::servers::usage::{self, CoreTimes};
 use margay_types::NodeId;
 use margay_wire::admin::CommandTimes;
 use std::collections::BTreeMap;
@@ -20,8 +22,8 @@ use std::time::Duration;
 
 /// The results of the measured time.
 #[derive(Debug)]
-pub(crate) struct Load {
-    measured: Measured,
+pub(crate) struct LoadResult {
+    measured: Measurement,
     /// When it started, since the epoch.
     started: Duration,
     server_cpu: Option<Duration>,
@@ -31,23 +33,27 @@ pub(crate) struct Load {
     server_written_bytes: Option<u64>,
     /// The shares of this machine's time that were busy, and stolen.
     cores: Option<(f64, f64)>,
-    pub(crate) faults: Vec<Inflicted>,
+    pub(crate) faults: Vec<InjectedFault>,
     /// Of all nodes that told them at both ends of the measured time.
     pub(crate) times: CommandTimes,
 }
 
 /// What was used up to one moment.
-pub(crate) struct Reading {
+pub(crate) struct UsageSample {
     wall_time: Duration,
     server_cpu: Option<Duration>,
     client_cpu: Option<Duration>,
     written_bytes: Option<u64>,
-    cores: Option<Cores>,
+    cores: Option<CoreTimes>,
     times: BTreeMap<NodeId, CommandTimes>,
 }
 
-impl Load {
-    pub(crate) fn between(before: &Reading, after: &Reading, measured: Measured) -> Self {
+impl LoadResult {
+    pub(crate) fn between(
+        before: &UsageSample,
+        after: &UsageSample,
+        measured: Measurement,
+    ) -> Self {
         let written = after.written_bytes.zip(before.written_bytes);
         let cores = after.cores.zip(before.cores);
         let times = after
@@ -59,8 +65,8 @@ impl Load {
             faults: Vec::new(),
             measured,
             started: before.wall_time,
-            server_cpu: used(after.server_cpu, before.server_cpu),
-            client_cpu: used(after.client_cpu, before.client_cpu),
+            server_cpu: time_between(after.server_cpu, before.server_cpu),
+            client_cpu: time_between(after.client_cpu, before.client_cpu),
             server_resident_bytes_max: None,
             server_written_bytes: written.map(|(after, before)| after.saturating_sub(before)),
             cores: cores.and_then(|(after, before)| after.shares_since(before)),
@@ -68,7 +74,7 @@ impl Load {
     }
 
     /// A report that knows nothing of the cluster yet.
-    pub(crate) fn report(&self, workload: Shape) -> Report {
+    pub(crate) fn report(&self, workload: WorkloadShape) -> Report {
         let measured = &self.measured;
         let operation = |kind, errors| {
             Operation::new(
@@ -99,7 +105,7 @@ impl Load {
             server_rss_bytes_max: self.server_resident_bytes_max,
             log_bytes_per_operation: self.server_written_bytes.and_then(|it| each(it as f64)),
             generator: measured.lateness.as_ref().map(|it| {
-                Generator::new(
+                GeneratorReport::new(
                     it.punctuality(),
                     (measured.refused_count, busy),
                     &operations,
@@ -112,7 +118,7 @@ impl Load {
             host_stolen: self.cores.map(|(_, stolen)| stolen),
             faults: self.faults.clone(),
             unoptimised: build::unoptimised(""),
-            command: command(),
+            command: command_line(),
             per_second: Vec::from_iter(measured.recorder.seconds().iter().map(|it| (*it).into())),
             ..Report::default()
         }
@@ -123,17 +129,17 @@ impl Load {
         &self,
         report: &mut Report,
         ended: Result<(), Failure>,
-        out: Option<&Directory>,
+        out: Option<&ReportDirectory>,
     ) -> Result<(), Failure> {
         report.incomplete = ended.as_ref().err().map(|it| it.title().to_owned());
-        report.verdict = Some(verdict::of(report, &verdict::demand_valid(report)));
+        report.verdict = Some(verdict::of(report, &verdict::require_valid(report)));
         ended.and(out.map_or(Ok(()), |it| {
-            it.keep(report, &self.measured.recorder, self.started)
+            it.save(report, &self.measured.recorder, self.started)
         }))
     }
 }
 
-impl Reading {
+impl UsageSample {
     /// Without any nodes.
     pub(crate) fn of_host() -> Self {
         Self {
@@ -141,7 +147,7 @@ impl Reading {
             server_cpu: None,
             client_cpu: usage::cpu_time("self"),
             written_bytes: None,
-            cores: Cores::now(),
+            cores: CoreTimes::now(),
             times: BTreeMap::new(),
         }
     }
@@ -163,11 +169,11 @@ impl Reading {
 }
 
 /// The words of the command line. Results are passed on, so they have no password.
-pub(crate) fn command() -> Vec<String> {
-    masked(std::env::args_os().map(|it| it.to_string_lossy().into_owned()))
+pub(crate) fn command_line() -> Vec<String> {
+    mask_password(std::env::args_os().map(|it| it.to_string_lossy().into_owned()))
 }
 
-fn masked(words: impl Iterator<Item = String>) -> Vec<String> {
+fn mask_password(words: impl Iterator<Item = String>) -> Vec<String> {
     let mut shown: Vec<String> = Vec::new();
     for word in words {
         let is_user = word.starts_with("--user=") || shown.last().is_some_and(|it| it == "--user");
@@ -189,7 +195,7 @@ mod tests {
             .split(' ')
             .map(str::to_owned);
         assert_eq!(
-            masked(words).join(" "),
+            mask_password(words).join(" "),
             "--user a:*** h:1 --user=a:*** --user a"
         );
     }

@@ -11,15 +11,15 @@
 //! (see `pacer`) and measures from the scheduled time. It waits for the answer to every send of the measured time,
 //! because the last latencies count like all others.
 
-use crate::checks::check::Check;
+use crate::checks::check::Checker;
 use crate::checks::repeat::{Members, Repeater};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
-use crate::load::accounts::{Account, Accounts};
-use crate::load::gate::Gate;
-use crate::load::keys::Keys;
+use crate::load::client_states::{ClientState, ClientStates};
+use crate::load::keys::KeyLoad;
 use crate::load::pacer::Pacer;
-use crate::load::queues::{Phase, Queues};
+use crate::load::queues::{Phase, QueueLoad};
+use crate::load::run_barrier::RunBarrier;
 use crate::options::Run;
 use crate::plan::reads::Readers;
 use crate::plan::schedule::Schedule;
@@ -46,16 +46,16 @@ pub(crate) const TURN_NS_MAX: u64 = 100_000_000;
 const STALL_NS_MIN: u64 = 2 * TURN_NS_MAX;
 
 /// The pause between two checks for the results of repeats.
-const REPEATS_LOOK_NS: u64 = 1_000_000;
+const REPEATS_POLL_NS: u64 = 1_000_000;
 
 /// The pause between two checks whether the other threads are ready.
-const GATE_LOOK_NS: u64 = 1_000_000;
+const BARRIER_POLL_NS: u64 = 1_000_000;
 
 /// How long the phases around the load may take: opening, draining, the last repeats, and closing.
-const OPEN_TIME: Duration = Duration::from_secs(30);
-pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(20);
-const REPEATS_TIME: Duration = Duration::from_secs(5);
-const CLOSE_TIME: Duration = Duration::from_secs(5);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+const REPEATS_TIMEOUT: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How late the kernel may wake a thread that waits for a time. The kernel's default is 50 microseconds.
 pub(crate) const TIMER_SLACK_NS: u64 = 1;
@@ -65,11 +65,11 @@ pub(crate) const TIMER_SLACK_NS: u64 = 1;
 pub(crate) struct Worker<'a> {
     pub(crate) options: &'a Run,
     pub(crate) console: Console,
-    gate: &'a Gate,
+    barrier: &'a RunBarrier,
     thread: u16,
     seed: u64,
     pub(crate) driver: Driver,
-    pub(crate) accounts: Accounts,
+    pub(crate) states: ClientStates,
     pub(crate) repeater: Option<Repeater>,
     /// The schedule of an open loop. Set when the warm-up starts.
     pub(crate) pacer: Option<Pacer>,
@@ -96,19 +96,19 @@ pub(crate) struct Assignment {
 
 /// The results of all commands of the run, including the warm-up.
 #[derive(Debug)]
-pub(crate) struct Tallied {
+pub(crate) struct RunTally {
     /// How many commands were applied, by group.
     pub(crate) counted: BTreeMap<GroupId, u64>,
     /// The highest index that was seen, by group.
     pub(crate) seen: BTreeMap<GroupId, Index>,
-    pub(crate) check: Check,
+    pub(crate) check: Checker,
     /// How many items were acknowledged; `None` without queues.
     pub(crate) items: Option<u64>,
     /// The newest map that a client has seen.
     pub(crate) map: Option<Map>,
 }
 
-impl Tallied {
+impl RunTally {
     /// Adds the results of another thread.
     pub(crate) fn merged(mut self, other: Self) -> Self {
         for (group, count) in other.counted {
@@ -134,10 +134,10 @@ impl<'a> Worker<'a> {
     pub(crate) fn open(
         assignment: &'a Assignment,
         console: Console,
-        gate: &'a Gate,
+        barrier: &'a RunBarrier,
     ) -> Result<Self, Failure> {
         let options = &assignment.options;
-        let (client, seed) = drawn()?;
+        let (client, seed) = random_id_and_seed()?;
         let settings = Options {
             session_timeout_ms: SESSION_TIMEOUT_MS,
             connections_per_shard: options.connections(),
@@ -152,21 +152,21 @@ impl<'a> Worker<'a> {
         let clients = assignment
             .groups
             .iter()
-            .map(|group| Account::new(protocol.open_session(*group), *group, in_flight));
+            .map(|group| ClientState::new(protocol.open_session(*group), *group, in_flight));
         let clients = clients.collect();
         let driver = Driver::new(protocol)
             .map_err(|error| Failure::of_io("wait for connections by epoll", &error))?;
         let workload = Workload::new(options.size, options.reads, seed);
         let groups: Vec<GroupId> = assignment.members.keys().copied().collect();
-        let check = Check::new(&groups, options.outstanding());
+        let check = Checker::new(&groups, options.outstanding());
         let mut worker = Self {
             options,
             console,
-            gate,
+            barrier,
             thread: assignment.thread,
             seed,
             driver,
-            accounts: Accounts::new(clients, workload, check),
+            states: ClientStates::new(clients, workload, check),
             repeater: repeater(assignment)?,
             pacer: None,
             issued_count: 0,
@@ -177,14 +177,14 @@ impl<'a> Worker<'a> {
         if options.readers() != Readers::Leader {
             let level = options.level().query_level();
             let is_linearizable = level >= QueryLevel::BoundedLinearizable;
-            worker.accounts.read_totals(is_linearizable);
+            worker.states.read_totals(is_linearizable);
         }
         if options.target.is_queue() {
-            worker.accounts.queues = Some(Queues::new(options, &assignment.groups, seed));
+            worker.states.queues = Some(QueueLoad::new(options, &assignment.groups, seed));
         }
         if options.target.has_keys() {
-            let keys = Keys::new(options, assignment.thread, &assignment.groups, seed);
-            worker.accounts.keys = Some(keys);
+            let keys = KeyLoad::new(options, assignment.thread, &assignment.groups, seed);
+            worker.states.keys = Some(keys);
         }
         worker.await_sessions()?;
         worker.fill_keys()?;
@@ -192,11 +192,11 @@ impl<'a> Worker<'a> {
     }
 
     fn await_sessions(&mut self) -> Result<(), Failure> {
-        let wanted = self.accounts.clients.len();
-        if self.turn_until(OPEN_TIME, |worker| worker.accounts.open_count == wanted)? {
+        let wanted = self.states.clients.len();
+        if self.turn_until(OPEN_TIMEOUT, |worker| worker.states.open_count == wanted)? {
             return Ok(());
         }
-        let open = format!("{} of {wanted}", self.accounts.open_count);
+        let open = format!("{} of {wanted}", self.states.open_count);
         Err(Failure::new(Exit::NotReached, "sessions are not open")
             .with("open", open)
             .with("reason", self.last_failure()))
@@ -204,12 +204,12 @@ impl<'a> Worker<'a> {
 
     /// Waits for the other threads, and returns when the load began. Turns keep the sessions alive meanwhile.
     fn await_others(&mut self) -> Result<u64, Failure> {
-        self.gate.on_ready();
+        self.barrier.on_ready();
         loop {
-            if let Some(begin_ns) = self.gate.begin_ns() {
+            if let Some(begin_ns) = self.barrier.begin_ns() {
                 return self.run_until(begin_ns).map(|_| begin_ns);
             }
-            self.turn(self.driver.now_ns() + GATE_LOOK_NS)?;
+            self.turn(self.driver.now_ns() + BARRIER_POLL_NS)?;
         }
     }
 
@@ -218,8 +218,8 @@ impl<'a> Worker<'a> {
         let begin_ns = self.await_others()?;
         let start_ns = begin_ns + nanoseconds(self.options.warmup);
         self.is_issuing = true;
-        let clients = self.accounts.clients.len();
-        self.accounts.free = (0..clients).collect();
+        let clients = self.states.clients.len();
+        self.states.free = (0..clients).collect();
         let now_ns = self.driver.now_ns();
         if let Some(rate) = self.options.rate {
             // If this fails, sends leave up to 50 microseconds later, and the report shows it.
@@ -229,11 +229,11 @@ impl<'a> Worker<'a> {
             let gap_ns = 1_000_000_000 / rate.per_s() / u64::from(self.options.threads);
             let first_ns = begin_ns + gap_ns * u64::from(self.thread);
             let schedule = Schedule::new(rate, arrival, first_ns, mix(self.seed));
-            let patience_ns = self.options.patience.map_or(u64::MAX, nanoseconds);
-            let mut pacer = Pacer::new(schedule, clients).give_up_after(patience_ns);
+            let timeout_ns = self.options.patience.map_or(u64::MAX, nanoseconds);
+            let mut pacer = Pacer::new(schedule, clients).give_up_after(timeout_ns);
             pacer.measure(start_ns, start_ns + nanoseconds(self.options.duration));
             self.pacer = Some(pacer);
-            self.accounts.measured_from_ns = start_ns;
+            self.states.measured_from_ns = start_ns;
         }
         self.issue_due(now_ns)?;
         if now_ns < start_ns {
@@ -248,17 +248,17 @@ impl<'a> Worker<'a> {
     /// Acknowledges all items that are left, and deletes the queues.
     fn end_queues(&mut self) -> Result<(), Failure> {
         for phase in [Phase::Drain, Phase::Delete] {
-            let Some(queues) = &mut self.accounts.queues else {
+            let Some(queues) = &mut self.states.queues else {
                 return Ok(());
             };
             queues.phase = phase;
             loop {
-                self.accounts.free = (0..self.accounts.clients.len()).collect();
+                self.states.free = (0..self.states.clients.len()).collect();
                 // One round at a time, so that a cluster which stands still is noticed.
                 self.is_issuing = true;
                 self.issue_due(self.driver.now_ns())?;
                 self.is_issuing = false;
-                if self.accounts.outstanding() == 0 {
+                if self.states.outstanding() == 0 {
                     break;
                 }
                 self.await_answers()?;
@@ -268,13 +268,13 @@ impl<'a> Worker<'a> {
     }
 
     /// Closes all sessions. No operation is under way any more (see `measure`).
-    pub(crate) fn finish(mut self) -> Result<Tallied, Failure> {
+    pub(crate) fn finish(mut self) -> Result<RunTally, Failure> {
         self.end_queues()?;
         self.verify_keys()?;
         // A repeat without an answer proves nothing. The first outputs were checked in any case.
-        self.turn_until(REPEATS_TIME, |worker| worker.repeats_pending() == 0)?;
+        self.turn_until(REPEATS_TIMEOUT, |worker| worker.repeats_pending() == 0)?;
         let keys: Vec<_> = self
-            .accounts
+            .states
             .clients
             .iter()
             .map(|client| client.key)
@@ -283,16 +283,16 @@ impl<'a> Worker<'a> {
             self.driver.protocol.close_session(key);
         }
         // A session whose closing is not confirmed ends by its timeout.
-        self.turn_until(CLOSE_TIME, |worker| worker.accounts.open_count == 0)?;
-        Ok(Tallied {
-            counted: self.accounts.counted(),
-            seen: self.accounts.seen(),
+        self.turn_until(CLOSE_TIMEOUT, |worker| worker.states.open_count == 0)?;
+        Ok(RunTally {
+            counted: self.states.counted(),
+            seen: self.states.seen(),
             items: self
-                .accounts
+                .states
                 .queues
                 .as_ref()
-                .map(Queues::acknowledged_count),
-            check: self.accounts.check,
+                .map(QueueLoad::acknowledged_count),
+            check: self.states.check,
             map: self.driver.protocol.map().cloned(),
         })
     }
@@ -325,7 +325,7 @@ impl<'a> Worker<'a> {
             // The results of repeats come from another thread, and cause no event here.
             let wait_ns = match self.repeats_pending() {
                 0 => TURN_NS_MAX,
-                _ => REPEATS_LOOK_NS,
+                _ => REPEATS_POLL_NS,
             };
             let soon_ns = self.driver.now_ns() + wait_ns;
             if self.turn(until_ns.min(soon_ns))? >= until_ns {
@@ -344,21 +344,21 @@ impl<'a> Worker<'a> {
         self.stalled_ns += stall_ns(now_ns.saturating_sub(self.turned_ns));
         self.turned_ns = now_ns;
         while let Some(completion) = self.driver.protocol.next_completion() {
-            self.accounts.on_completion(completion, now_ns);
+            self.states.on_completion(completion, now_ns);
         }
         self.issue_due(now_ns)?;
         self.take_repeats();
         self.on_sessions();
         self.end_seconds(now_ns);
-        self.gate.check()?;
-        self.accounts.verdict(self.options.is_checked())?;
+        self.barrier.check()?;
+        self.states.verdict(self.options.is_checked())?;
         Ok(now_ns)
     }
 
     fn end_seconds(&mut self, now_ns: u64) {
-        let recorder = self.accounts.recorder.as_mut();
+        let recorder = self.states.recorder.as_mut();
         if let Some(second) = recorder.and_then(|recorder| recorder.on_time(now_ns)) {
-            let errors = self.accounts.errors.count();
+            let errors = self.states.errors.count();
             let line = report_text::progress(second, errors);
             match (self.thread, self.options.threads) {
                 (_, 1) => self.console.progress(&line),
@@ -372,17 +372,17 @@ impl<'a> Worker<'a> {
 
     /// Tells the repeater about new sessions, and opens new sessions for those that were lost.
     fn on_sessions(&mut self) {
-        while let Some(client) = self.accounts.opened.pop() {
-            let key = self.accounts.clients[client].key;
+        while let Some(client) = self.states.opened.pop() {
+            let key = self.states.clients[client].key;
             let attach = self.driver.protocol.attach_elsewhere(key);
             if let (Some(repeater), Some(attach)) = (&self.repeater, attach) {
                 repeater.on_session(attach);
             }
         }
-        while let Some(client) = self.accounts.lost.pop() {
-            let group = self.accounts.clients[client].group;
+        while let Some(client) = self.states.lost.pop() {
+            let group = self.states.clients[client].group;
             let key = self.driver.protocol.open_session(group);
-            self.accounts.reopen(client, key);
+            self.states.reopen(client, key);
         }
     }
 
@@ -390,7 +390,7 @@ impl<'a> Worker<'a> {
     pub(crate) fn last_failure(&self) -> String {
         let protocol = &self.driver.protocol;
         let failure = protocol.last_failure();
-        let clients = self.accounts.clients.iter();
+        let clients = self.states.clients.iter();
         let mut obstacles = clients.filter_map(|client| protocol.obstacle(client.key));
         let refusal = obstacles.find(|it| Some(it.as_str()) != failure);
         refusal.unwrap_or_else(|| failure.unwrap_or("no answer came").to_owned())
@@ -408,7 +408,7 @@ fn repeater(assignment: &Assignment) -> Result<Option<Repeater>, Failure> {
 }
 
 /// Draws a random client id, which no other client has, and a seed.
-fn drawn() -> Result<(ClientId, u64), Failure> {
+fn random_id_and_seed() -> Result<(ClientId, u64), Failure> {
     let mut bytes = [0; 24];
     getrandom(&mut bytes, GetRandomFlags::empty())
         .map_err(|error| Failure::of_io("draw random bytes", &error.into()))?;

@@ -7,7 +7,7 @@ use std::str::FromStr;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Condition {
     pub(crate) metric: Metric,
-    sign: Sign,
+    relation: Relation,
     /// In microseconds, if it is a latency.
     pub(crate) limit: f64,
     /// As the user wrote it.
@@ -15,7 +15,7 @@ pub(crate) struct Condition {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sign {
+enum Relation {
     Above,
     AtLeast,
     Below,
@@ -48,7 +48,7 @@ impl Condition {
     pub(crate) fn of_objective(text: &str) -> Result<Self, String> {
         let form = "write a percentile and a time, such as p99=2ms";
         let sides = text.split_once("<=").or(text.split_once('=')).ok_or(form)?;
-        let condition = Self::new(text, sides, Sign::Above)?;
+        let condition = Self::new(text, sides, Relation::Above)?;
         if condition.metric.is_latency() {
             Ok(condition)
         } else {
@@ -57,15 +57,15 @@ impl Condition {
     }
 
     pub(crate) fn is_true_of(&self, value: f64) -> bool {
-        match self.sign {
-            Sign::Above => value > self.limit,
-            Sign::AtLeast => value >= self.limit,
-            Sign::Below => value < self.limit,
-            Sign::AtMost => value <= self.limit,
+        match self.relation {
+            Relation::Above => value > self.limit,
+            Relation::AtLeast => value >= self.limit,
+            Relation::Below => value < self.limit,
+            Relation::AtMost => value <= self.limit,
         }
     }
 
-    fn new(text: &str, (metric, limit): (&str, &str), sign: Sign) -> Result<Self, String> {
+    fn new(text: &str, (metric, limit): (&str, &str), relation: Relation) -> Result<Self, String> {
         let metric: Metric = metric.trim().parse()?;
         let limit = if metric.is_latency() {
             time(limit.trim())?.as_nanos() as f64 / 1e3
@@ -79,7 +79,7 @@ impl Condition {
         };
         Ok(Self {
             metric,
-            sign,
+            relation,
             limit,
             text: text.to_owned(),
         })
@@ -90,18 +90,18 @@ impl FromStr for Condition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let signs = [
-            (">=", Sign::AtLeast),
-            ("<=", Sign::AtMost),
-            (">", Sign::Above),
-            ("<", Sign::Below),
+        let relations = [
+            (">=", Relation::AtLeast),
+            ("<=", Relation::AtMost),
+            (">", Relation::Above),
+            ("<", Relation::Below),
         ];
-        let found = signs
+        let found = relations
             .into_iter()
-            .find_map(|(written, sign)| Some((text.split_once(written)?, sign)));
-        let (sides, sign) =
+            .find_map(|(written, relation)| Some((text.split_once(written)?, relation)));
+        let (sides, relation) =
             found.ok_or("it has no > or <; write it in quotes, such as 'p99>5ms'")?;
-        Self::new(text, sides, sign)
+        Self::new(text, sides, relation)
     }
 }
 

@@ -204,7 +204,7 @@ impl Etcd {
     }
 
     /// Fails if options contradict each other.
-    pub(crate) fn contradiction(&self) -> Result<(), &'static str> {
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
         if self.duration.is_zero() {
             return Err("--duration must be longer than 0");
         }

@@ -11,7 +11,7 @@ pub(crate) struct Fault {
     /// Counts from the start of the measured time.
     pub(crate) at: Duration,
     pub(crate) name: &'static str,
-    pub(crate) harm: Harm,
+    pub(crate) kind: FaultKind,
     pub(crate) victim: Victim,
     /// How long the node is away; `None` for the rest of the measured time.
     pub(crate) length: Option<Duration>,
@@ -19,7 +19,7 @@ pub(crate) struct Fault {
 
 /// What happens to the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Harm {
+pub(crate) enum FaultKind {
     /// It ends, and its peers see their connections close.
     Kill,
     /// It stands still, and its peers notice only the silence.
@@ -35,11 +35,11 @@ pub(crate) enum Victim {
     Follower,
 }
 
-const ACTIONS: [(&str, Harm, Victim); 4] = [
-    ("kill-leader", Harm::Kill, Victim::Leader),
-    ("kill-follower", Harm::Kill, Victim::Follower),
-    ("pause-leader", Harm::Pause, Victim::Leader),
-    ("pause-follower", Harm::Pause, Victim::Follower),
+const ACTIONS: [(&str, FaultKind, Victim); 4] = [
+    ("kill-leader", FaultKind::Kill, Victim::Leader),
+    ("kill-follower", FaultKind::Kill, Victim::Follower),
+    ("pause-leader", FaultKind::Pause, Victim::Leader),
+    ("pause-follower", FaultKind::Pause, Victim::Follower),
 ];
 
 impl FromStr for Fault {
@@ -63,11 +63,11 @@ impl FromStr for Fault {
             }
         }
         let at = at.ok_or("it does not say when, as in 'at=5s kill-leader'")?;
-        let (name, harm, victim) = action.ok_or(format!("it needs one of {names}"))?;
+        let (name, kind, victim) = action.ok_or(format!("it needs one of {names}"))?;
         Ok(Self {
             at,
             name,
-            harm,
+            kind,
             victim,
             length,
         })
@@ -89,7 +89,10 @@ mod tests {
     #[test]
     fn the_words_of_a_fault_come_in_any_order() {
         let fault: Fault = "pause-follower for=1s  at=500ms".parse().unwrap();
-        assert_eq!((fault.harm, fault.victim), (Harm::Pause, Victim::Follower));
+        assert_eq!(
+            (fault.kind, fault.victim),
+            (FaultKind::Pause, Victim::Follower)
+        );
         assert_eq!(
             (fault.at.as_millis(), fault.length),
             (500, Some(Duration::from_secs(1)))

@@ -22,13 +22,13 @@ pub(crate) enum Skew {
 
 /// Draws the numbers below a count.
 #[derive(Debug)]
-pub(crate) struct Drawer {
+pub(crate) struct KeySampler {
     count: u32,
     zipf: Option<Zipf<f64>>,
     random: SmallRng,
 }
 
-impl Drawer {
+impl KeySampler {
     pub(crate) fn new(skew: Skew, count: u32, seed: u64) -> Self {
         let zipf = match skew {
             Skew::Uniform => None,
@@ -53,9 +53,9 @@ impl Drawer {
 
 /// Writes keys of one size.
 #[derive(Debug)]
-pub(crate) struct Names(Vec<u8>);
+pub(crate) struct KeyNames(Vec<u8>);
 
-impl Names {
+impl KeyNames {
     pub(crate) fn new(key_bytes: u32) -> Self {
         Self(
             PREFIX
@@ -70,8 +70,8 @@ impl Names {
     /// Keys with neighbouring numbers lie far apart, so neither the order of filling nor the hot keys favour a tree.
     pub(crate) fn of(&mut self, number: u32) -> &[u8] {
         let scrambled = number.wrapping_mul(0x9e37_79b1);
-        for (place, digit) in self.0.iter_mut().rev().take(DIGITS).enumerate() {
-            *digit = b"0123456789abcdef"[(scrambled >> (4 * place) & 15) as usize];
+        for (position, digit) in self.0.iter_mut().rev().take(DIGITS).enumerate() {
+            *digit = b"0123456789abcdef"[(scrambled >> (4 * position) & 15) as usize];
         }
         &self.0
     }
@@ -106,20 +106,21 @@ mod tests {
 
     #[test]
     fn keys_have_their_size_and_differ_only_at_their_end() {
-        let mut names = Names::new(40);
+        let mut names = KeyNames::new(40);
         let keys = BTreeSet::from_iter((0..10_000).map(|it| names.of(it).to_vec()));
         assert_eq!(keys.len(), 10_000);
         assert!(
             keys.iter()
                 .all(|it| it.len() == 40 && it.starts_with(PREFIX))
         );
-        assert_eq!(Names::new(8).of(1), b"9e3779b1");
+        assert_eq!(KeyNames::new(8).of(1), b"9e3779b1");
     }
 
     #[test]
     fn each_key_is_drawn_as_often_as_its_skew_says() {
         for (skew, expected) in [("uniform", [1, 1, 1, 1]), ("zipf:1", [12, 6, 4, 3])] {
-            let (mut drawer, mut counts) = (Drawer::new(skew.parse().unwrap(), 4, 7), [0_u32; 4]);
+            let (mut drawer, mut counts) =
+                (KeySampler::new(skew.parse().unwrap(), 4, 7), [0_u32; 4]);
             for _ in 0..10_000 * expected.iter().sum::<u32>() {
                 counts[drawer.draw() as usize] += 1;
             }

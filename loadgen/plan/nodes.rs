@@ -31,7 +31,7 @@ impl Nodes {
     }
 
     /// The options for the server.
-    pub(crate) fn words(&self) -> Vec<String> {
+    pub(crate) fn arguments(&self) -> Vec<String> {
         let profile = self.profile.iter().map(|it| format!("--profile={it}"));
         let set = self
             .set

@@ -15,13 +15,13 @@ const SECOND_NS: u64 = 1_000_000_000;
 pub(crate) struct Schedule {
     rate: Rate,
     start_ns: u64,
-    spread: Spread,
+    state: ArrivalState,
     next_ns: u64,
 }
 
 /// The state from which the next time is computed.
 #[derive(Debug)]
-enum Spread {
+enum ArrivalState {
     /// How many sends were scheduled so far.
     Constant { count: u64 },
     /// The time since the start, with its fraction of a nanosecond.
@@ -31,9 +31,9 @@ enum Spread {
 impl Schedule {
     /// A schedule whose first send is due at `start_ns`.
     pub(crate) fn new(rate: Rate, arrival: Arrival, start_ns: u64, seed: u64) -> Self {
-        let spread = match arrival {
-            Arrival::Constant => Spread::Constant { count: 0 },
-            Arrival::Poisson => Spread::Poisson {
+        let state = match arrival {
+            Arrival::Constant => ArrivalState::Constant { count: 0 },
+            Arrival::Poisson => ArrivalState::Poisson {
                 random: Random::new(seed),
                 offset_ns: 0.0,
             },
@@ -41,7 +41,7 @@ impl Schedule {
         Self {
             rate,
             start_ns,
-            spread,
+            state,
             next_ns: start_ns,
         }
     }
@@ -55,16 +55,16 @@ impl Schedule {
     pub(crate) fn take(&mut self) -> u64 {
         let taken_ns = self.next_ns;
         let per_s = self.rate.per_s();
-        let offset_ns = match &mut self.spread {
-            Spread::Constant { count } => {
+        let offset_ns = match &mut self.state {
+            ArrivalState::Constant { count } => {
                 *count += 1;
                 // Whole seconds are computed separately. Otherwise the product would overflow in a long run.
                 let (seconds, rest) = (*count / per_s, *count % per_s);
                 seconds * SECOND_NS + rest * SECOND_NS / per_s
             }
-            Spread::Poisson { random, offset_ns } => {
-                *offset_ns += distance(random) * SECOND_NS as f64 / per_s as f64;
-                whole(*offset_ns)
+            ArrivalState::Poisson { random, offset_ns } => {
+                *offset_ns += draw_interval(random) * SECOND_NS as f64 / per_s as f64;
+                truncate_ns(*offset_ns)
             }
         };
         self.next_ns = self.start_ns + offset_ns;
@@ -78,20 +78,20 @@ impl Schedule {
 }
 
 /// Draws an interval from the exponential distribution, by inversion. Its mean is 1.
-fn distance(random: &mut Random) -> f64 {
+fn draw_interval(random: &mut Random) -> f64 {
     // A double holds 53 bits. The half step avoids the logarithm of 0.
     let part = ((random.next_number() >> 11) as f64 + 0.5) / (1_u64 << 53) as f64;
     -part.ln()
 }
 
-fn whole(offset_ns: f64) -> u64 {
+fn truncate_ns(offset_ns: f64) -> u64 {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "sums of positive distances, and the fraction is kept beside"
     )]
-    let whole = offset_ns as u64;
-    whole
+    let truncated = offset_ns as u64;
+    truncated
 }
 
 #[cfg(test)]

@@ -23,12 +23,12 @@ pub(crate) struct Steps {
 
 impl Steps {
     /// A sweep overloads on purpose. Without a patience, the queue of such a step would overflow and end it.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn queue_timeout(&self) -> Duration {
         let slo_us = self.slo.iter().map(|it| it.limit).fold(0.0, f64::max);
         Duration::from_secs_f64(1.0 + slo_us / 1e6)
     }
 
-    pub(crate) fn can_begin_at(&self, rate: Option<Rate>) -> Result<(), &'static str> {
+    pub(crate) fn check_first_rate(&self, rate: Option<Rate>) -> Result<(), &'static str> {
         match rate.is_some_and(|it| it.per_s() > self.to.per_s()) {
             true => Err("--to must not be less than --rate, the first rate of the sweep"),
             false => Ok(()),

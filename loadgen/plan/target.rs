@@ -131,7 +131,7 @@ impl Target {
     }
 
     /// Fails if the keys cannot be divided among so many groups and clients.
-    pub(crate) fn can_divide(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
+    pub(crate) fn check_divisible(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
         if self.is_kv() && groups > 1 {
             return Err("--machine kv has one group: leave --groups out");
         }
@@ -142,7 +142,7 @@ impl Target {
     }
 
     /// Fails if the machine cannot take commands or items of this size, or this share of reads.
-    pub(crate) fn contradiction(&self, size: u32, reads: f64) -> Result<(), &'static str> {
+    pub(crate) fn validate(&self, size: u32, reads: f64) -> Result<(), &'static str> {
         if !self.has_keys() && (self.keys.or(self.key_size).is_some() || self.skew.is_some()) {
             return Err("--keys, --key-size and --skew need --machine map or kv");
         }

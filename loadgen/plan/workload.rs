@@ -14,7 +14,7 @@ use margay_resources::bench::SEQUENCE_BYTES;
 const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
 
 /// How many places the pool has. A power of two.
-const PLACES: u64 = 1 << 16;
+const POOL_OFFSETS: u64 = 1 << 16;
 
 /// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Workload {
         let filler_bytes = size
             .checked_sub(SEQUENCE_BYTES)
             .expect("the options leave room for the sequence number");
-        let pool_bytes = usize::try_from(PLACES).expect("the pool is small") + filler_bytes;
+        let pool_bytes = usize::try_from(POOL_OFFSETS).expect("the pool is small") + filler_bytes;
         let pool = (0..pool_bytes.div_ceil(8) as u64)
             .flat_map(|number| mix(seed ^ mix(number)).to_le_bytes())
             .collect();
@@ -69,10 +69,10 @@ impl Workload {
 
     /// Appends the payload of a client's command.
     pub(crate) fn write_payload(&self, client: usize, sequence: u64, out: &mut Vec<u8>) {
-        let place = mix(((client as u64) << 40) ^ sequence) & (PLACES - 1);
-        let place = usize::try_from(place).expect("the pool is small");
+        let offset = mix(((client as u64) << 40) ^ sequence) & (POOL_OFFSETS - 1);
+        let offset = usize::try_from(offset).expect("the pool is small");
         out.extend_from_slice(&sequence.to_le_bytes());
-        out.extend_from_slice(&self.pool[place..place + self.filler_bytes]);
+        out.extend_from_slice(&self.pool[offset..offset + self.filler_bytes]);
     }
 }
 

@@ -17,9 +17,9 @@ const OUT_DEFAULT: &str = "loadgen-out";
 
 /// A directory that exists.
 #[derive(Debug)]
-pub(crate) struct Directory(PathBuf);
+pub(crate) struct ReportDirectory(PathBuf);
 
-impl Directory {
+impl ReportDirectory {
     /// Makes the directory for the report. This is done before the run, so that no time is spent on a result that
     /// cannot be saved. Removes an older report, which could be mistaken for the result of a failed run.
     pub(crate) fn of(out: Option<&Path>, output: Output) -> Result<Option<Self>, Failure> {
@@ -33,7 +33,7 @@ impl Directory {
         };
         if directory.join("run.json").exists() {
             let path = directory.display();
-            Console::new(output).stage(&format!("note    the report in {path}/ is replaced"));
+            Console::new(output).print_stage(&format!("note    the report in {path}/ is replaced"));
         }
         let directory = Self::at(directory)?;
         for name in ["run.json", "write.hlog", "read.hlog"] {
@@ -90,7 +90,7 @@ impl Directory {
     }
 
     /// Writes the report and the logs of a run. `started` is the start of the measured time, since the epoch.
-    pub(crate) fn keep(
+    pub(crate) fn save(
         &self,
         report: &Report,
         recorder: &Recorder,
@@ -185,7 +185,7 @@ mod tests {
         let parent = tempfile::tempdir().expect("a directory can be made");
         let names = ["now", "now-2", "now-3"].map(|name| parent.path().join(name));
         for name in names {
-            let directory = Directory::new_in(parent.path(), "now").expect("it can be made");
+            let directory = ReportDirectory::new_in(parent.path(), "now").expect("it can be made");
             assert_eq!(directory.path(), name);
         }
     }
@@ -194,11 +194,11 @@ mod tests {
     #[test]
     fn an_older_log_does_not_stay_beside_a_new_report() {
         let parent = tempfile::tempdir().expect("a directory can be made");
-        let directory = Directory(parent.path().to_owned());
+        let directory = ReportDirectory(parent.path().to_owned());
         let read = parent.path().join("read.hlog");
         fs::write(&read, "old").expect("it can be written");
         let report = crate::reports::report::tests::report();
-        let kept = directory.keep(&report, &Recorder::new(0), Duration::ZERO);
+        let kept = directory.save(&report, &Recorder::new(0), Duration::ZERO);
         assert_eq!(kept, Ok(()));
         assert!(!read.exists() && parent.path().join("write.hlog").exists());
     }
@@ -210,7 +210,7 @@ mod tests {
         for path in [&report, &other] {
             fs::write(path, "old").expect("it can be written");
         }
-        Directory::of(Some(parent.path()), Output::Table).expect("it is there");
+        ReportDirectory::of(Some(parent.path()), Output::Table).expect("it is there");
         assert!(!report.exists() && other.exists());
     }
 

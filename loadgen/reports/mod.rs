@@ -3,6 +3,6 @@
 pub(crate) mod directory;
 pub(crate) mod report;
 pub(crate) mod report_text;
-pub(crate) mod saved;
+pub(crate) mod saved_run;
 pub(crate) mod verdict;
 pub(crate) mod write_time;

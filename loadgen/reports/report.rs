@@ -2,12 +2,12 @@
 //! added, but never renamed or removed. A key without a value is absent.
 
 use crate::host::facts::Host;
-use crate::latency::histogram::{Latencies, Second};
+use crate::latency::histogram::{Latencies, SecondSummary};
 use crate::latency::lateness::Punctuality;
 use crate::plan::condition::Metric;
 use crate::plan::etcd::Op;
 use crate::reports::write_time::WriteTime;
-use crate::servers::faults::Inflicted;
+use crate::servers::faults::InjectedFault;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ const STALL_SHARE_MIN: f64 = 0.25;
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     pub(crate) schema: u32,
-    pub(crate) margay: Margay,
+    pub(crate) margay: ServerVersion,
     pub(crate) host: Host,
     pub(crate) cluster: Topology,
-    pub(crate) workload: Shape,
+    pub(crate) workload: WorkloadShape,
     pub(crate) operations: Operations,
     /// The reason why the run ended early or could not be checked; absent if it is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,10 +60,10 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) driver: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) check: Option<Checked>,
+    pub(crate) check: Option<CheckReport>,
     /// How well the generator kept its schedule; absent in a closed loop.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) generator: Option<Generator>,
+    pub(crate) generator: Option<GeneratorReport>,
     pub(crate) per_second: Vec<PerSecond>,
     /// The share of a core that each thread of the generator used.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -78,7 +78,7 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_stolen: Option<f64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) faults: Vec<Inflicted>,
+    pub(crate) faults: Vec<InjectedFault>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verdict: Option<Verdict>,
     /// Names the round of `--pair`. Only the two runs of one round have the same name.
@@ -119,7 +119,7 @@ pub(crate) struct Verdict {
 
 /// The version of the server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Margay {
+pub(crate) struct ServerVersion {
     pub(crate) version: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) commit: Option<String>,
@@ -141,7 +141,7 @@ pub(crate) struct Topology {
 
 /// The load that the user asked for.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Shape {
+pub(crate) struct WorkloadShape {
     pub(crate) clients: u32,
     pub(crate) in_flight: u16,
     pub(crate) size_bytes: u32,
@@ -230,7 +230,7 @@ pub(crate) struct FloorUs {
 
 /// The results of the check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Checked {
+pub(crate) struct CheckReport {
     /// How many commands were checked, including the warm-up.
     pub(crate) commands: u64,
     /// How many items they pushed into queues. Each was acknowledged exactly once.
@@ -252,7 +252,7 @@ pub(crate) struct Checked {
 
 /// How well the generator kept its schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Generator {
+pub(crate) struct GeneratorReport {
     /// The lateness that the generator itself caused after a client had room: the 99th percentile, in microseconds.
     pub(crate) late_us_p99: f64,
     /// The greatest such lateness. That much of the highest latencies may be the generator's.
@@ -281,7 +281,7 @@ pub(crate) struct PerSecond {
     pub(crate) max_us: Option<f64>,
 }
 
-impl Margay {
+impl ServerVersion {
     /// Splits a text such as `0.1.0 (4be1c02)` into version and commit.
     pub(crate) fn parse(text: &str) -> Self {
         let (version, behind) = text.split_once(' ').unwrap_or((text, ""));
@@ -296,12 +296,12 @@ impl Margay {
 impl Operation {
     /// The results of one kind of operation over this many seconds.
     pub(crate) fn new(latencies: Latencies, errors: u64, elapsed_s: f64) -> Self {
-        let is_empty = latencies.count + latencies.undone_count == 0;
+        let is_empty = latencies.count + latencies.unanswered_count == 0;
         let per_s = latencies.in_time_count as f64 / elapsed_s;
         Self {
             count: latencies.count,
             errors,
-            unanswered: latencies.undone_count,
+            unanswered: latencies.unanswered_count,
             per_s: if per_s.is_finite() { per_s } else { 0.0 },
             latency_us: (!is_empty).then_some(LatencyUs {
                 min: latencies.min_us,
@@ -320,7 +320,7 @@ impl Operation {
 /// generator.
 pub(crate) const BUSY_MAX: f64 = 0.9;
 
-impl Generator {
+impl GeneratorReport {
     /// Judges the schedule by the measured latencies, and by the share of time in which the thread was busy.
     pub(crate) fn new(
         punctuality: Punctuality,
@@ -355,7 +355,7 @@ impl Operations {
     }
 
     /// Each kind by itself, with its name.
-    pub(crate) fn apart(&self) -> impl Iterator<Item = (&'static str, Self)> + use<> {
+    pub(crate) fn by_kind(&self) -> impl Iterator<Item = (&'static str, Self)> + use<> {
         let Self { write, read } = *self;
         let kinds = [
             ("write", Self { write, read: None }),
@@ -395,8 +395,8 @@ impl Operations {
     }
 }
 
-impl From<Second> for PerSecond {
-    fn from(second: Second) -> Self {
+impl From<SecondSummary> for PerSecond {
+    fn from(second: SecondSummary) -> Self {
         Self {
             second: second.second,
             per_s: second.per_s,

@@ -27,7 +27,7 @@ pub(crate) fn report() -> Report {
     };
     Report {
         schema: SCHEMA,
-        margay: Margay::parse("0.1.0 (4be1c02)"),
+        margay: ServerVersion::parse("0.1.0 (4be1c02)"),
         host: host(),
         cluster: Topology {
             tls: false,
@@ -55,7 +55,7 @@ pub(crate) fn report() -> Report {
         }),
         durable: Some("proven"),
         driver: None,
-        check: Some(Checked {
+        check: Some(CheckReport {
             commands: 1_200_345,
             items: None,
             applied_exactly_once: true,
@@ -76,8 +76,8 @@ pub(crate) fn report() -> Report {
     }
 }
 
-fn workload() -> Shape {
-    Shape {
+fn workload() -> WorkloadShape {
+    WorkloadShape {
         keys: None,
         key_bytes: None,
         skew: None,
@@ -93,7 +93,7 @@ fn workload() -> Shape {
         duration_s: 5.0,
         connections: 8,
         threads: 1,
-        ..Shape::default()
+        ..WorkloadShape::default()
     }
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn open_report() -> Report {
         waited_count: 1_100,
         unsent_count: 0,
     };
-    report.generator = Some(Generator::new(
+    report.generator = Some(GeneratorReport::new(
         punctuality,
         (0, Some(0.5)),
         &report.operations,
@@ -201,9 +201,9 @@ fn a_kind_of_which_nothing_was_done_has_no_part_in_the_verdict() {
     };
     let mut operations = open_report().operations;
     operations.read = Some(Operation::new(Latencies::default(), 0, 1.0));
-    assert!(Generator::new(punctuality, (0, Some(0.5)), &operations).valid);
+    assert!(GeneratorReport::new(punctuality, (0, Some(0.5)), &operations).valid);
     operations.write = None;
-    assert!(!Generator::new(punctuality, (0, Some(0.5)), &operations).valid);
+    assert!(!GeneratorReport::new(punctuality, (0, Some(0.5)), &operations).valid);
 }
 
 /// The generator has no time left, although the cluster does. Sends leave on time after each check of the clock, but
@@ -218,7 +218,8 @@ fn a_generator_without_time_or_with_sends_that_never_left_measures_itself() {
         unsent_count: 0,
     };
     let operations = open_report().operations;
-    let is_valid = |punctuality, busy| Generator::new(punctuality, (0, busy), &operations).valid;
+    let is_valid =
+        |punctuality, busy| GeneratorReport::new(punctuality, (0, busy), &operations).valid;
     assert!(is_valid(on_time, Some(0.89)) && is_valid(on_time, None));
     assert!(!is_valid(on_time, Some(0.91)));
     let missing = |unsent_count| Punctuality {
@@ -232,6 +233,6 @@ fn a_generator_without_time_or_with_sends_that_never_left_measures_itself() {
 
 #[test]
 fn a_version_may_come_without_a_commit() {
-    let margay = Margay::parse("0.1.0");
+    let margay = ServerVersion::parse("0.1.0");
     assert_eq!((margay.version.as_str(), margay.commit), ("0.1.0", None));
 }

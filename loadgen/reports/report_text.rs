@@ -3,11 +3,11 @@
 //! Numbers are rounded. `run.json` has all digits.
 
 use crate::host::facts::{Disk, Host};
-use crate::host::floor::FloorLine;
-use crate::latency::histogram::Second;
+use crate::host::floor::FloorSummary;
+use crate::latency::histogram::SecondSummary;
 use crate::plan::condition::{Figure, Metric};
 use crate::reports::report::{
-    Checked, ETCD, Generator, LatencyUs, Margay, Operation, Report, Shape,
+    CheckReport, ETCD, GeneratorReport, LatencyUs, Operation, Report, ServerVersion, WorkloadShape,
 };
 use crate::reports::write_time::WriteTime;
 use std::path::Path;
@@ -19,7 +19,7 @@ const REMARK_COLUMN: usize = 92;
 const CHAIN_DIGITS: usize = 6;
 
 /// The first line: versions, machine and disk.
-pub(crate) fn head(margay: &Margay, host: &Host) -> String {
+pub(crate) fn head(margay: &ServerVersion, host: &Host) -> String {
     let name = if margay.version.starts_with(ETCD) {
         ""
     } else {
@@ -55,7 +55,7 @@ fn core_count(host: &Host) -> String {
 }
 
 /// The latency of disk and network without Margay.
-pub(crate) fn floor(floor: FloorLine) -> String {
+pub(crate) fn floor(floor: FloorSummary) -> String {
     let line = format!(
         "floor   4 KiB O_DSYNC write p50 {} p99 {}   loopback round trip p50 {}",
         time(floor.sync_write_us_p50),
@@ -104,7 +104,7 @@ pub(crate) fn table(report: &Report) -> String {
 }
 
 /// The scheduled rate of one kind of operation, per second. `share` is its share of all operations.
-fn offered(shape: &Shape, share: f64) -> String {
+fn offered(shape: &WorkloadShape, share: f64) -> String {
     match shape.rate_per_s {
         Some(rate) => count(rounded(rate as f64 * share)),
         None => "closed".to_owned(),
@@ -174,7 +174,7 @@ pub(crate) fn remarks(report: &Report) -> Vec<String> {
 }
 
 /// How well the generator kept its schedule, and whether the result is valid.
-pub(crate) fn generator(generator: &Generator, shape: &Shape) -> String {
+pub(crate) fn generator(generator: &GeneratorReport, shape: &WorkloadShape) -> String {
     let verdict = if generator.valid {
         "valid"
     } else {
@@ -263,7 +263,7 @@ pub(crate) fn value(metric: Metric, value: Option<f64>) -> String {
 }
 
 /// The line of progress for a second that has just ended.
-pub(crate) fn progress(second: Second, errors: u64) -> String {
+pub(crate) fn progress(second: SecondSummary, errors: u64) -> String {
     let longest = second.longest;
     let p99 = longest.map_or(NOTHING.to_owned(), |longest| time(longest.p99_us));
     format!(
@@ -275,7 +275,7 @@ pub(crate) fn progress(second: Second, errors: u64) -> String {
 }
 
 /// The result of the check.
-pub(crate) fn checked(check: &Checked) -> String {
+pub(crate) fn checked(check: &CheckReport) -> String {
     let digits = check.effect_chain.get(..CHAIN_DIGITS);
     let (commands, items) = (count(check.commands), check.items.map(count));
     let each = match items {
@@ -350,8 +350,8 @@ pub(crate) fn time(us: f64) -> String {
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (position, digit) in digits.chars().enumerate() {
+        if position > 0 && (digits.len() - position).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -373,13 +373,13 @@ pub(crate) fn rounded(rate: f64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::histogram::Longest;
+    use crate::latency::histogram::TailLatency;
     use crate::reports::report::tests::{open_report, report};
 
     #[test]
     fn a_run_reads_as_its_journey_says() {
         let report = report();
-        let line = FloorLine {
+        let line = FloorSummary {
             sync_write_us_p50: 380.0,
             sync_write_us_p99: 1_240.0,
             round_trip_us_p50: 21.0,
@@ -424,10 +424,10 @@ mod tests {
 
     #[test]
     fn the_line_of_progress_fits_on_a_terminal() {
-        let second = Second {
+        let second = SecondSummary {
             second: 7,
             per_s: 1_234_567.0,
-            longest: Some(Longest {
+            longest: Some(TailLatency {
                 p99_us: 4_800.0,
                 max_us: 61_000.0,
             }),
@@ -450,7 +450,7 @@ mod tests {
             cells,
             ["write", "closed", "0", "-", "-", "-", "-", "-", "0"]
         );
-        let second = Second {
+        let second = SecondSummary {
             second: 8,
             per_s: 0.0,
             longest: None,

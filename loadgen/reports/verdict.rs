@@ -1,7 +1,7 @@
 //! Says in words whether the generator or its host limited a run, and which limits of the user it missed.
 
 use crate::failure::{Exit, Failure};
-use crate::latency::lateness::PART_MAX;
+use crate::latency::lateness::LATENESS_SHARE_MAX;
 use crate::plan::condition::Condition;
 use crate::reports::report::{BUSY_MAX, ETCD, Operations, Report, Verdict};
 use crate::reports::report_text::{count, percent, time, value};
@@ -36,7 +36,7 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
             unsent => format!("{} operations were not sent", count(unsent)),
         });
     }
-    let unoptimised = Vec::from_iter(build::complaint(&report.unoptimised));
+    let unoptimised = Vec::from_iter(build::warning(&report.unoptimised));
     let reasons = [unoptimised, reasons, generator, host].concat().join("; ");
     let valid = validity.is_ok() && report.incomplete.is_none();
     let text = if !valid {
@@ -60,7 +60,7 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
 
 /// Fails if the measurement is invalid, so that scripts do not take it for the speed of the cluster. The report is
 /// printed in any case.
-pub(crate) fn demand_valid(report: &Report) -> Result<(), Failure> {
+pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
     let mut kinds = report.operations.kinds();
     // Calls to etcd's API are not sent again, so a quick refusal would pass for speed.
     if report.cluster.machine == ETCD && kinds.any(|it| it.errors > it.count) {
@@ -126,14 +126,14 @@ fn busy_text(report: &Report) -> String {
 
 /// The conditions that are true, each with what was measured. A latency that was never measured passes no limit.
 pub(crate) fn missed(conditions: &[Condition], operations: &Operations) -> Vec<String> {
-    let told = |condition: &Condition| {
+    let describe = |condition: &Condition| {
         let found = operations.value(condition.metric);
         let (name, shown) = (condition.metric.name(), value(condition.metric, found));
         found
             .is_none_or(|it| condition.is_true_of(it))
             .then(|| format!("{name} is {shown} ({})", condition.text))
     };
-    conditions.iter().filter_map(told).collect()
+    conditions.iter().filter_map(describe).collect()
 }
 
 fn generator_limits(report: &Report) -> Vec<String> {
@@ -146,7 +146,7 @@ fn generator_limits(report: &Report) -> Vec<String> {
     }
     let mut latencies = report.operations.kinds().filter_map(|it| it.latency_us);
     if let Some(sends) = report.generator
-        && latencies.any(|it| sends.late_us_p99 > it.p99 * PART_MAX)
+        && latencies.any(|it| sends.late_us_p99 > it.p99 * LATENESS_SHARE_MAX)
     {
         limits.push(format!(
             "the generator was late by {} (p99)",
@@ -169,8 +169,8 @@ fn host_limits(report: &Report) -> Vec<String> {
         ),
         ("the generator ran or waited to run", runnable, BUSY_MAX),
     ];
-    let told = |(what, share, max)| Some(format!("{what} {} of the time", above(share, max)?));
-    limits.into_iter().filter_map(told).collect()
+    let describe = |(what, share, max)| Some(format!("{what} {} of the time", above(share, max)?));
+    limits.into_iter().filter_map(describe).collect()
 }
 
 fn above(share: Option<f64>, max: f64) -> Option<String> {
@@ -184,32 +184,32 @@ mod tests {
 
     #[test]
     fn each_limit_is_named() {
-        let told = |change: fn(&mut Report), words: &str| {
+        let describe = |change: fn(&mut Report), words: &str| {
             let mut report = open_report();
             report.host_busy = Some(0.5);
             change(&mut report);
             let verdict = of(&report, &Ok(()));
             assert!(verdict.text.contains(words), "{verdict:?}");
         };
-        told(|_| {}, "valid: neither");
-        told(
+        describe(|_| {}, "valid: neither");
+        describe(
             |it| it.unoptimised = vec!["margay"],
             "NO MEASUREMENT: margay is not optimised",
         );
-        told(|it| it.host_busy = None, "unknown");
-        told(|it| it.host_busy = Some(0.95), "busy 95 %");
-        told(|it| it.host_stolen = Some(0.04), "took 4 %");
-        told(|it| it.client_waiting = Some(0.3), "for a core 30 %");
-        told(
+        describe(|it| it.host_busy = None, "unknown");
+        describe(|it| it.host_busy = Some(0.95), "busy 95 %");
+        describe(|it| it.host_stolen = Some(0.04), "took 4 %");
+        describe(|it| it.client_waiting = Some(0.3), "for a core 30 %");
+        describe(
             |it| (it.client_busy, it.client_waiting) = (Some(0.88), Some(0.08)),
             "ran or waited to run 96 %",
         );
-        told(|it| it.client_busy = Some(0.97), "97 % of a core");
-        told(
+        describe(|it| it.client_busy = Some(0.97), "97 % of a core");
+        describe(
             |it| it.generator.as_mut().unwrap().late_us_p99 = 500.0,
             "late by 500 us",
         );
-        told(
+        describe(
             |it| it.incomplete = Some("stopped".into()),
             "INVALID: stopped",
         );

@@ -13,7 +13,7 @@ pub(crate) fn unoptimised(version: &str) -> Vec<&'static str> {
 }
 
 /// Says why a run with these programs is no measurement. `None` if there are none.
-pub(crate) fn complaint(programs: &[&str]) -> Option<String> {
+pub(crate) fn warning(programs: &[&str]) -> Option<String> {
     let verb = if programs.len() > 1 { "are" } else { "is" };
     let names = programs.join(" and ");
     (!programs.is_empty())
@@ -33,6 +33,6 @@ mod tests {
             assert_eq!(unoptimised(version)[0], "margay");
         }
         assert!(!unoptimised("0.1.0 (4be1c02)").contains(&"margay"));
-        assert_eq!(complaint(&[]), None);
+        assert_eq!(warning(&[]), None);
     }
 }

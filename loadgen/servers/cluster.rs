@@ -10,7 +10,7 @@ use crate::failure::{Exit, Failure};
 use crate::options::Run;
 use crate::servers::build;
 use crate::servers::processes::Processes;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use margay_client::operator::{self, ChoiceError, Deadline, OperatorError};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
@@ -28,24 +28,24 @@ const CLUSTER_NAME: &str = "loadgen";
 const PAGE_GROUPS: u32 = 1_024;
 
 /// How long one request to the cluster may take.
-const ASK_TIME: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same for a question beside the load. A node that is down must not hold the measurement up.
-const GLANCE_TIME: Duration = Duration::from_secs(1);
+const QUICK_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause between two checks whether something is ready.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How many checks the cluster has to become ready: half a minute.
-const LOOKS_MAX: usize = 600;
+const POLLS_MAX: usize = 600;
 /// The same for the spare segments. With some profiles three nodes fill gigabytes, which takes a shared disk minutes.
-const FILLING_LOOKS_MAX: usize = 8 * LOOKS_MAX;
+const FILLING_POLLS_MAX: usize = 8 * POLLS_MAX;
 
 /// A node that wrote less than this since the last check is not filling segments.
 const QUIET_BYTES: u64 = 64 << 10;
 
 /// How many checks in a row must find no such writes: half a second.
-const QUIET_LOOKS: usize = 10;
+const QUIET_POLLS: usize = 10;
 
 /// The cluster that the run drives.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ pub(crate) struct NodeFacts {
     pub(crate) version: String,
     /// The highest number of shards on one node.
     pub(crate) shards: usize,
-    /// `proven`, `told`, `unproven` or `no`: the weakest answer of any shard. `None` if no node answered.
+    /// `proven`, `reported`, `unproven` or `no`: the weakest answer of any shard. `None` if no node answered.
     pub(crate) durable: Option<&'static str>,
     /// Their I/O drivers, each once, with the reason if it is not io_uring. `None` if no node tells.
     pub(crate) driver: Option<String>,
@@ -80,39 +80,42 @@ impl Cluster {
     pub(crate) fn spawn(
         mut processes: Processes,
         options: &Run,
-        stop: &Stop,
+        stop: &StopFlag,
     ) -> Result<Self, Failure> {
         if options.tls.is_for_started_nodes() {
-            processes.secure(CLUSTER_NAME)?;
+            processes.enable_tls(CLUSTER_NAME)?;
         }
         processes.start()?;
         stop.check()?;
-        processes.bootstrap(CLUSTER_NAME, ASK_TIME * 4)?;
+        processes.bootstrap(CLUSTER_NAME, REQUEST_TIMEOUT * 4)?;
         stop.check()?;
         let endpoints = processes.addresses();
         Self::with_keyspace(endpoints, Some(processes), options, stop)
     }
 
     /// Gives started nodes the settings of these options, and waits until they are ready again.
-    pub(crate) fn restart(&mut self, options: &Run, stop: &Stop) -> Result<(), Failure> {
+    pub(crate) fn restart(&mut self, options: &Run, stop: &StopFlag) -> Result<(), Failure> {
         self.processes
             .iter_mut()
             .try_for_each(|it| it.restart(&options.nodes))?;
         // Only short questions, because a recovery may outlast the time of `stop`.
         let is_led =
             |leaders: BTreeMap<_, _>| self.groups.iter().all(|it| leaders.contains_key(it));
-        while operator::map(&self.endpoints, GLANCE_TIME).is_err() || !is_led(self.leaders()) {
+        while operator::map(&self.endpoints, QUICK_REQUEST_TIMEOUT).is_err()
+            || !is_led(self.leaders())
+        {
             self.check_alive()?;
-            stop.pause(PAUSE)?;
+            stop.pause(POLL_INTERVAL)?;
         }
         self.wait_for_quiet(stop)
     }
 
     /// Joins a cluster that is running.
-    pub(crate) fn join(options: &Run, stop: &Stop) -> Result<Self, Failure> {
+    pub(crate) fn join(options: &Run, stop: &StopFlag) -> Result<Self, Failure> {
         options.tls.apply()?;
         let expected = options.cluster_name();
-        let chosen = operator::choose_cluster(&options.endpoints, expected.as_deref(), ASK_TIME);
+        let chosen =
+            operator::choose_cluster(&options.endpoints, expected.as_deref(), REQUEST_TIMEOUT);
         let chosen = chosen.map_err(|error| {
             if let ChoiceError::Unanswered(error) = &error {
                 return Failure::of_operator("reach the cluster", error);
@@ -127,7 +130,7 @@ impl Cluster {
     }
 
     /// Follows the nodes and replicas that have moved during the load. `newest` is the last map of its clients.
-    pub(crate) fn follow(&mut self, newest: &Map) {
+    pub(crate) fn refresh_map(&mut self, newest: &Map) {
         if newest.version > self.map.version {
             self.take_map(newest.clone());
         }
@@ -135,7 +138,7 @@ impl Cluster {
         let former = self.endpoints.iter();
         let former = former.filter(|it| !members.clone().any(|member| member == *it));
         self.endpoints = members.clone().chain(former).cloned().collect();
-        let read = ask_map(&self.endpoints).ok();
+        let read = fetch_map(&self.endpoints).ok();
         let is_newer = |it: &Map| it.cluster == self.map.cluster && it.version > self.map.version;
         if let Some(map) = read.filter(is_newer) {
             self.take_map(map);
@@ -143,7 +146,11 @@ impl Cluster {
     }
 
     fn take_map(&mut self, map: Map) {
-        self.addresses = operator::locate(&self.endpoints, &map.nodes, Deadline::after(ASK_TIME));
+        self.addresses = operator::locate(
+            &self.endpoints,
+            &map.nodes,
+            Deadline::after(REQUEST_TIMEOUT),
+        );
         self.map = map;
     }
 
@@ -151,11 +158,11 @@ impl Cluster {
         endpoints: Vec<String>,
         processes: Option<Processes>,
         options: &Run,
-        stop: &Stop,
+        stop: &StopFlag,
     ) -> Result<Self, Failure> {
         let groups = keyspace_groups(&endpoints, options)?;
         let mut cluster = Self {
-            map: ask_map(&endpoints)?,
+            map: fetch_map(&endpoints)?,
             addresses: BTreeMap::new(),
             endpoints,
             processes,
@@ -209,11 +216,11 @@ impl Cluster {
     /// The nodes that are members of a group, with their addresses.
     pub(crate) fn members(&self, group: GroupId) -> Vec<(NodeId, String)> {
         let members = self.map.group(group).map(|group| group.members.as_slice());
-        let place = |node: &NodeId| Some((*node, self.addresses.get(node)?.clone()));
+        let with_address = |node: &NodeId| Some((*node, self.addresses.get(node)?.clone()));
         members
             .unwrap_or_default()
             .iter()
-            .filter_map(place)
+            .filter_map(with_address)
             .collect()
     }
 
@@ -227,11 +234,15 @@ impl Cluster {
         let own_version = self.processes.as_ref().and_then(Processes::version);
         let versions = statuses.iter().map(|status| &status.version);
         // One unoptimised node is enough to spoil a measurement.
-        let told = versions
+        let reported = versions
             .min_by_key(|it| !build::is_unoptimised(it))
             .cloned();
         let driver = |address: &String| {
-            operator::ask(address, &IoRequest::default(), Deadline::after(ASK_TIME))
+            operator::ask(
+                address,
+                &IoRequest::default(),
+                Deadline::after(REQUEST_TIMEOUT),
+            )
         };
         let drivers: BTreeSet<String> = self
             .addresses
@@ -239,9 +250,9 @@ impl Cluster {
             .flat_map(driver)
             .map(|it| it.to_string())
             .collect();
-        let told_settings = self.tuning(ASK_TIME).flat_map(|(_, it)| it.settings);
+        let reported_settings = self.tuning(REQUEST_TIMEOUT).flat_map(|(_, it)| it.settings);
         let mut settings = BTreeMap::<_, String>::new();
-        for (key, value) in BTreeSet::from_iter(told_settings) {
+        for (key, value) in BTreeSet::from_iter(reported_settings) {
             settings
                 .entry(key)
                 .and_modify(|all| *all += &format!(" and {value}"))
@@ -252,7 +263,7 @@ impl Cluster {
             driver: drivers
                 .into_iter()
                 .reduce(|all, next| format!("{all} and {next}")),
-            version: own_version.or(told).unwrap_or_default(),
+            version: own_version.or(reported).unwrap_or_default(),
             shards: statuses
                 .iter()
                 .map(|status| status.shards.len())
@@ -264,31 +275,31 @@ impl Cluster {
 
     /// Where the time of commands has gone so far, at each node that tells.
     pub(crate) fn command_times(&self) -> BTreeMap<NodeId, CommandTimes> {
-        self.tuning(GLANCE_TIME)
+        self.tuning(QUICK_REQUEST_TIMEOUT)
             .map(|(node, it)| (node, it.times))
             .collect()
     }
 
     fn tuning(&self, time: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
         self.addresses.iter().filter_map(move |(node, address)| {
-            let told = operator::ask(address, &TuningRequest::default(), Deadline::after(time));
-            Some((*node, told.ok()?))
+            let reported = operator::ask(address, &TuningRequest::default(), Deadline::after(time));
+            Some((*node, reported.ok()?))
         })
     }
 
-    fn wait_for_leaders(&mut self, stop: &Stop) -> Result<(), Failure> {
+    fn wait_for_leaders(&mut self, stop: &StopFlag) -> Result<(), Failure> {
         let mut missing: BTreeSet<GroupId> = self.groups.iter().copied().collect();
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..POLLS_MAX {
             self.check_alive()?;
-            self.take_map(ask_map(&self.endpoints)?);
+            self.take_map(fetch_map(&self.endpoints)?);
             for (group, _) in self.leaders() {
                 missing.remove(&group);
             }
-            if missing.is_empty() && self.has_whole_map() {
+            if missing.is_empty() && self.has_complete_map() {
                 return Ok(());
             }
             missing = self.groups.iter().copied().collect();
-            stop.pause(PAUSE)?;
+            stop.pause(POLL_INTERVAL)?;
         }
         let numbers: Vec<String> = missing.iter().map(GroupId::to_string).collect();
         Err(Failure::new(Exit::NotReached, "groups have no leader")
@@ -312,26 +323,26 @@ impl Cluster {
         leaders
     }
 
-    fn has_whole_map(&self) -> bool {
+    fn has_complete_map(&self) -> bool {
         self.groups
             .iter()
             .all(|group| self.map.group(*group).is_some())
     }
 
-    fn wait_for_quiet(&self, stop: &Stop) -> Result<(), Failure> {
+    fn wait_for_quiet(&self, stop: &StopFlag) -> Result<(), Failure> {
         let Some(processes) = &self.processes else {
             return Ok(());
         };
         let mut written = processes.written_bytes().unwrap_or_default();
-        let mut quiet_looks = 0;
-        for _ in 0..FILLING_LOOKS_MAX {
-            stop.pause(PAUSE)?;
+        let mut quiet_polls = 0;
+        for _ in 0..FILLING_POLLS_MAX {
+            stop.pause(POLL_INTERVAL)?;
             processes.check_alive()?;
             let now_written = processes.written_bytes().unwrap_or_default();
             let is_quiet = now_written.saturating_sub(written) < QUIET_BYTES;
-            quiet_looks = if is_quiet { quiet_looks + 1 } else { 0 };
+            quiet_polls = if is_quiet { quiet_polls + 1 } else { 0 };
             written = now_written;
-            if quiet_looks == QUIET_LOOKS {
+            if quiet_polls == QUIET_POLLS {
                 return Ok(());
             }
         }
@@ -358,7 +369,7 @@ impl Cluster {
 /// The groups of the keyspace. Creates the keyspace if it does not exist.
 fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
     let what = "find the keyspace";
-    let list = operator::keyspace_list(endpoints, ASK_TIME * 4)
+    let list = operator::keyspace_list(endpoints, REQUEST_TIMEOUT * 4)
         .map_err(|error| Failure::of_operator(what, &error))?;
     let known = list
         .keyspaces
@@ -380,7 +391,7 @@ fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
 }
 
 fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
-    let deadline = Deadline::after(ASK_TIME);
+    let deadline = Deadline::after(REQUEST_TIMEOUT);
     // As `keyspace create` does. If a node does not say, the first version is one that all have.
     let version = operator::try_version_of_all(endpoints, options.target.machine(), deadline);
     let request = KeyspaceCreate {
@@ -392,7 +403,7 @@ fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
         replicas: 0,
     };
     // New nodes fill their spare segments meanwhile, so this may wait for the disk.
-    match operator::keyspace_create(endpoints, &request, ASK_TIME * 4) {
+    match operator::keyspace_create(endpoints, &request, REQUEST_TIMEOUT * 4) {
         Ok(KeyspaceCreated::Created(made) | KeyspaceCreated::Existed(made)) => Ok(made.groups),
         Ok(KeyspaceCreated::Refused(refusal)) => {
             Err(Failure::new(Exit::Refused, "cannot create the keyspace")
@@ -420,8 +431,8 @@ fn refusal_text(refusal: &KeyspaceRefusal, machine: &str) -> String {
     }
 }
 
-fn ask_map(endpoints: &[String]) -> Result<Map, Failure> {
-    operator::map(endpoints, ASK_TIME * 4)
+fn fetch_map(endpoints: &[String]) -> Result<Map, Failure> {
+    operator::map(endpoints, REQUEST_TIMEOUT * 4)
         .map_err(|error| Failure::of_operator("reach the cluster", &error))
 }
 
@@ -442,7 +453,7 @@ fn page(address: &str, from_group: GroupId) -> Result<Status, OperatorError> {
         from_group,
         groups_max: PAGE_GROUPS,
     };
-    operator::status(address, &request, ASK_TIME)
+    operator::status(address, &request, REQUEST_TIMEOUT)
 }
 
 /// The weakest durability that any shard of any node reports; `None` if no node answered.
@@ -459,7 +470,7 @@ fn durable(statuses: &[Status]) -> Option<&'static str> {
 }
 
 /// Prints the line of this stage.
-pub(crate) fn announce(console: Console, cluster: &Cluster, facts: &NodeFacts, took: Duration) {
+pub(crate) fn print_ready(console: Console, cluster: &Cluster, facts: &NodeFacts, took: Duration) {
     let nodes = cluster.map.nodes.len();
     let verb = if cluster.processes.is_some() {
         "started"
@@ -481,8 +492,8 @@ pub(crate) fn announce(console: Console, cluster: &Cluster, facts: &NodeFacts, t
         s(groups),
         cluster.machine,
     );
-    console.stage(&format!("{line:<92} [{:.1} s]", took.as_secs_f64()));
+    console.print_stage(&format!("{line:<92} [{:.1} s]", took.as_secs_f64()));
     if let Some(driver) = &facts.driver {
-        console.stage(&format!("driver  {driver}"));
+        console.print_stage(&format!("driver  {driver}"));
     }
 }

@@ -3,7 +3,7 @@
 //! Every node is brought back by the end of the measured time, so that the check can compare all replicas.
 
 use crate::failure::{Exit, Failure};
-use crate::plan::fault::{Fault, Harm, Victim};
+use crate::plan::fault::{Fault, FaultKind, Victim};
 use crate::servers::cluster::Cluster;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
@@ -11,22 +11,22 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
-const SPAWNED: &str = "the options allow faults only for started nodes";
+const ONLY_SPAWNED_NODES: &str = "the options allow faults only for started nodes";
 
 /// The faults of one run. All times count from the start of the measured time.
 #[derive(Debug)]
-pub(crate) struct Faults {
+pub(crate) struct FaultInjector {
     planned: VecDeque<Fault>,
-    away: Vec<Away>,
+    active: Vec<ActiveFault>,
     end: Duration,
-    inflicted: Vec<Inflicted>,
+    injected: Vec<InjectedFault>,
 }
 
 /// A node that is killed or paused.
 #[derive(Debug)]
-struct Away {
+struct ActiveFault {
     node: usize,
-    harm: Harm,
+    kind: FaultKind,
     until: Duration,
     /// Its place among the faults that were inflicted.
     number: usize,
@@ -34,7 +34,7 @@ struct Away {
 
 /// A fault as it happened, for the report.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Inflicted {
+pub(crate) struct InjectedFault {
     pub(crate) action: String,
     pub(crate) at_s: f64,
     pub(crate) until_s: f64,
@@ -43,22 +43,26 @@ pub(crate) struct Inflicted {
     pub(crate) led_count: usize,
 }
 
-impl Faults {
+impl FaultInjector {
     pub(crate) fn new(planned: &[Fault], end: Duration) -> Self {
         let mut planned = planned.to_vec();
         planned.sort_by_key(|fault| fault.at);
         Self {
             planned: planned.into(),
-            away: Vec::new(),
+            active: Vec::new(),
             end,
-            inflicted: Vec::new(),
+            injected: Vec::new(),
         }
     }
 
     /// When there is something to do next. It is in the past while a fault waits for its victim.
     pub(crate) fn due(&self) -> Option<Duration> {
         let next = self.planned.front().map(|fault| fault.at);
-        self.away.iter().map(|away| away.until).chain(next).min()
+        self.active
+            .iter()
+            .map(|active| active.until)
+            .chain(next)
+            .min()
     }
 
     /// Does what is due. Asking the nodes for their roles takes time, so the clock is read again after it.
@@ -67,12 +71,12 @@ impl Faults {
         cluster: &mut Cluster,
         now: impl Fn() -> Duration,
     ) -> Result<(), Failure> {
-        for away in self.away.extract_if(.., |away| away.until <= now()) {
-            self.inflicted[away.number].until_s = now().as_secs_f64();
-            let processes = cluster.processes_mut().expect(SPAWNED);
-            match away.harm {
-                Harm::Kill => processes.start_node(away.node)?,
-                Harm::Pause => processes.signal_node(away.node, Signal::CONT),
+        for active in self.active.extract_if(.., |active| active.until <= now()) {
+            self.injected[active.number].until_s = now().as_secs_f64();
+            let processes = cluster.processes_mut().expect(ONLY_SPAWNED_NODES);
+            match active.kind {
+                FaultKind::Kill => processes.start_node(active.node)?,
+                FaultKind::Pause => processes.signal_node(active.node, Signal::CONT),
             }
         }
         while let Some(fault) = self.planned.front().copied().filter(|it| it.at <= now()) {
@@ -91,20 +95,20 @@ impl Faults {
             let Some((led_count, node)) = victim else {
                 break;
             };
-            let processes = cluster.processes_mut().expect(SPAWNED);
-            match fault.harm {
-                Harm::Kill => processes.kill_node(node),
-                Harm::Pause => processes.signal_node(node, Signal::STOP),
+            let processes = cluster.processes_mut().expect(ONLY_SPAWNED_NODES);
+            match fault.kind {
+                FaultKind::Kill => processes.kill_node(node),
+                FaultKind::Pause => processes.signal_node(node, Signal::STOP),
             }
             let until = fault.length.map_or(self.end, |it| self.end.min(at + it));
             self.planned.pop_front();
-            self.away.push(Away {
+            self.active.push(ActiveFault {
                 node,
-                harm: fault.harm,
+                kind: fault.kind,
                 until,
-                number: self.inflicted.len(),
+                number: self.injected.len(),
             });
-            self.inflicted.push(Inflicted {
+            self.injected.push(InjectedFault {
                 action: fault.name.to_owned(),
                 at_s: at.as_secs_f64(),
                 until_s: until.as_secs_f64(),
@@ -116,12 +120,12 @@ impl Faults {
     }
 
     /// The faults as they happened in a run that ended after so many seconds, perhaps early.
-    pub(crate) fn inflicted_by(mut self, end_s: f64) -> Vec<Inflicted> {
-        for away in &self.away {
-            let fault = &mut self.inflicted[away.number];
+    pub(crate) fn injected_until(mut self, end_s: f64) -> Vec<InjectedFault> {
+        for active in &self.active {
+            let fault = &mut self.injected[active.number];
             fault.until_s = fault.until_s.min(end_s);
         }
-        self.inflicted
+        self.injected
     }
 
     /// How many groups the victim leads, and which node it is. A paused node is not asked: it would never answer.
@@ -130,7 +134,7 @@ impl Faults {
             .endpoints()
             .iter()
             .enumerate()
-            .filter(|(node, _)| self.away.iter().all(|away| away.node != *node))
+            .filter(|(node, _)| self.active.iter().all(|active| active.node != *node))
             .filter_map(|(node, address)| Some((cluster.led_count(address)?, node)));
         match victim {
             Victim::Leader => nodes.max().filter(|(led, _)| *led > 0),
@@ -139,7 +143,7 @@ impl Faults {
     }
 }
 
-impl fmt::Display for Inflicted {
+impl fmt::Display for InjectedFault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,

@@ -9,7 +9,7 @@ use super::process::{Process, last_lines};
 use crate::failure::{Exit, Failure};
 use crate::plan::nodes::Nodes;
 use crate::servers::usage;
-use crate::tls::unfit;
+use crate::tls::tls_failure;
 use margay_client::tls::{self, Choice, Tls};
 use rustix::process::{Signal, getpid};
 use std::ffi::OsString;
@@ -24,7 +24,7 @@ use tempfile::TempDir;
 /// The first part of the names of temporary directories.
 const PREFIX: &str = "margay-";
 /// The same in a directory of the user, whose own folders may well begin with the name of the server.
-const GUEST_PREFIX: &str = "loadgen-trial-";
+const USER_DIRECTORY_PREFIX: &str = "loadgen-trial-";
 
 /// How many lines of a node's output are shown if it has ended.
 const LINES_SHOWN: usize = 8;
@@ -68,7 +68,7 @@ impl Processes {
     ) -> Result<Self, Failure> {
         let program = server.map_or_else(server_program, named_program)?;
         let (parent, prefix) = match &nodes.parent {
-            Some(parent) => (parent.clone(), GUEST_PREFIX),
+            Some(parent) => (parent.clone(), USER_DIRECTORY_PREFIX),
             None => (std::env::temp_dir(), PREFIX),
         };
         remove_left_over(&parent, prefix);
@@ -96,14 +96,14 @@ impl Processes {
             directory,
             _owner: owner,
         };
-        if !nodes.words().is_empty() {
+        if !nodes.arguments().is_empty() {
             let checked = processes.check(&["config"])?;
             if !checked.status.success() {
-                let said = [checked.stdout, checked.stderr].concat();
+                let printed = [checked.stdout, checked.stderr].concat();
                 return Err(
                     Failure::new(Exit::Usage, "the server refuses these settings")
                         .with("program", processes.program.display())
-                        .with("it said", String::from_utf8_lossy(&said).trim()),
+                        .with("it said", String::from_utf8_lossy(&printed).trim()),
                 );
             }
         }
@@ -111,9 +111,9 @@ impl Processes {
     }
 
     /// Runs `margay check` with the settings of the nodes, on their disk.
-    pub(crate) fn check(&self, words: &[&str]) -> Result<Output, Failure> {
-        let mut command = sealed(&self.program, &self.variables);
-        command.arg("check").args(words).args(&self.settings);
+    pub(crate) fn check(&self, arguments: &[&str]) -> Result<Output, Failure> {
+        let mut command = server_command(&self.program, &self.variables);
+        command.arg("check").args(arguments).args(&self.settings);
         let output = command.arg("--data").arg(self.directory()).output();
         output.map_err(|error| Failure::of_path("run this server", &self.program, &error))
     }
@@ -136,7 +136,7 @@ impl Processes {
 
     /// Makes certificates, and lets the nodes require them. The load has a granted role, so its requests are checked
     /// as those of any program are.
-    pub(crate) fn secure(&mut self, cluster: &str) -> Result<(), Failure> {
+    pub(crate) fn enable_tls(&mut self, cluster: &str) -> Result<(), Failure> {
         let folder = self.directory.path().join("certs");
         for (action, more) in [
             ("init", ["--cluster", cluster].as_slice()),
@@ -150,7 +150,7 @@ impl Processes {
         let [ca, cert, key] =
             ["ca.crt", "node.crt", "node.key"].map(|it| folder.join(it).into_os_string());
         let own = ["crt", "key"].map(|end| folder.join(format!("{PRINCIPAL}.{end}")));
-        tls::set_default(Some(Tls::new(&ca, &own[0], &own[1]).map_err(unfit)?));
+        tls::set_default(Some(Tls::new(&ca, &own[0], &own[1]).map_err(tls_failure)?));
         self.variables = vec![
             ("MARGAY_SECURITY_MODE", "required".into()),
             ("MARGAY_SECURITY_ADMIN", "node".into()),
@@ -182,7 +182,7 @@ impl Processes {
         let node = &mut self.nodes[at];
         let start = || -> io::Result<Child> {
             let output = File::create(&node.output)?;
-            sealed(&program, &self.variables)
+            server_command(&program, &self.variables)
                 .arg("run")
                 .args(&self.settings)
                 .arg("--set")
@@ -253,7 +253,7 @@ impl Processes {
 
     fn command(&self, what: &str, arguments: impl FnOnce(&mut Command)) -> Result<(), Failure> {
         let run = || {
-            let mut command = sealed(&self.program, &self.variables);
+            let mut command = server_command(&self.program, &self.variables);
             arguments(&mut command);
             command.stdin(Stdio::null()).output()
         };
@@ -261,7 +261,7 @@ impl Processes {
         if output.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        let printed = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         // If a node has ended, its output explains the failure best.
         self.check_alive()?;
         let exit = match output.status.code() {
@@ -273,7 +273,7 @@ impl Processes {
         let program = format!("{} ({})", self.program.display(), output.status);
         Err(Failure::new(exit, format!("cannot {what}"))
             .with("program", program)
-            .with("server", said))
+            .with("server", printed))
     }
 
     /// Fails if a node has ended by itself.
@@ -322,13 +322,13 @@ impl Drop for Processes {
 }
 
 fn settings(nodes: &Nodes) -> Vec<String> {
-    [vec![CORES.to_owned()], nodes.words()].concat()
+    [vec![CORES.to_owned()], nodes.arguments()].concat()
 }
 
 /// A command that runs the server. The server ends with this process, even if this process is killed.
 ///
 /// The kernel ties the child to the *thread* that starts it, so start it on the main thread.
-fn sealed(program: &Path, variables: &[(&str, OsString)]) -> Command {
+fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {
     let mut command = Command::new(program);
     for name in Choice::VARIABLES {
         command.env_remove(name);
@@ -362,9 +362,9 @@ fn server_program() -> Result<PathBuf, Failure> {
     let beside = own.with_file_name(SERVER);
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|folder| folder.join(SERVER));
-    let mut places = std::iter::once(beside).chain(found);
-    places
-        .find(|place| place.is_file())
+    let mut candidates = std::iter::once(beside).chain(found);
+    candidates
+        .find(|candidate| candidate.is_file())
         .ok_or_else(|| no_server(&own))
 }
 

@@ -42,14 +42,14 @@ pub(crate) fn waiting_time(thread: &str) -> Option<Duration> {
 
 /// How the cores that this process may use have spent their time, in ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cores {
+pub(crate) struct CoreTimes {
     busy: u64,
     /// Time in which the hypervisor ran something else.
     stolen: u64,
     all: u64,
 }
 
-impl Cores {
+impl CoreTimes {
     pub(crate) fn now() -> Option<Self> {
         let allowed = sched_getaffinity(None).ok()?;
         let stat = fs::read_to_string("/proc/stat").ok()?;
@@ -107,8 +107,8 @@ mod tests {
     #[test]
     fn only_the_cores_that_may_be_used_count() {
         let stat = "cpu  9 9 9 9 9 9 9 9\ncpu0 0 0 0 99 0 0 0 0\ncpu1 30 0 15 20 5 0 5 25 0 0\n";
-        let cores = Cores::parse(stat, |core| core == 1);
-        assert_eq!(cores.shares_since(Cores::default()), Some((0.5, 0.25)));
+        let cores = CoreTimes::parse(stat, |core| core == 1);
+        assert_eq!(cores.shares_since(CoreTimes::default()), Some((0.5, 0.25)));
         assert_eq!(cores.shares_since(cores), None);
     }
 

@@ -6,7 +6,7 @@ use crate::options::{Compare, Output};
 use crate::plan::condition::{Figure, Metric};
 use crate::reports::report::{Operations, SCHEMA};
 use crate::reports::report_text::figure;
-use crate::reports::saved::Saved;
+use crate::reports::saved_run::SavedRun;
 use crate::studies::differences::{self, Difference};
 use crate::studies::ratio::Ratio;
 use serde::Serialize;
@@ -49,13 +49,13 @@ struct Row {
     ratio: Ratio,
     verdict: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<Limit>,
+    limit: Option<LimitVerdict>,
 }
 
 /// Where an interval lies, seen from `--fail-below`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Limit {
+enum LimitVerdict {
     Kept,
     /// The interval includes the limit, and the ratio keeps it.
     Undecided,
@@ -66,9 +66,9 @@ enum Limit {
 
 /// Prints the comparison. Fails after that if a run is invalid, or the limit is missed.
 pub(crate) fn execute(options: &Compare) -> Result<(), Failure> {
-    let (base, new) = (side(&options.base)?, side(&options.new)?);
+    let (base, new) = (read_side(&options.base)?, read_side(&options.new)?);
     let comparison = Comparison::new(&base, &new, options)?;
-    Console::new(options.output).result(&match options.output {
+    Console::new(options.output).print_result(&match options.output {
         Output::Table => comparison.table(),
         Output::Json => serde_json::to_string(&comparison).expect("its keys are text"),
     })?;
@@ -79,11 +79,11 @@ pub(crate) fn execute(options: &Compare) -> Result<(), Failure> {
                 .with("verdict", run.verdict_text()),
         );
     }
-    if let Some(names) = comparison.names_with(Limit::Missed) {
+    if let Some(names) = comparison.names_with(LimitVerdict::Missed) {
         let title = "the new runs are worse than --fail-below allows";
         return Err(Failure::new(Exit::ConditionFalse, title).with("in", names));
     }
-    if let Some(names) = comparison.names_with(Limit::Doubtful) {
+    if let Some(names) = comparison.names_with(LimitVerdict::Doubtful) {
         let title =
             "the new runs seem worse than --fail-below allows, but they differ too much to be sure";
         return Err(Failure::new(Exit::Invalid, title)
@@ -95,13 +95,16 @@ pub(crate) fn execute(options: &Compare) -> Result<(), Failure> {
 
 /// The table of a comparison; `None` if these directories cannot be compared.
 pub(crate) fn table(options: &Compare) -> Option<String> {
-    let (base, new) = (side(&options.base).ok()?, side(&options.new).ok()?);
+    let (base, new) = (
+        read_side(&options.base).ok()?,
+        read_side(&options.new).ok()?,
+    );
     Some(Comparison::new(&base, &new, options).ok()?.table())
 }
 
-fn side(directory: &Path) -> Result<Vec<Saved>, Failure> {
-    let runs = Saved::all_in(directory)?;
-    if let Some(failed) = Saved::missing_beside(&runs, directory) {
+fn read_side(directory: &Path) -> Result<Vec<SavedRun>, Failure> {
+    let runs = SavedRun::all_in(directory)?;
+    if let Some(failed) = SavedRun::missing_beside(&runs, directory) {
         return Err(Failure::new(Exit::Invalid, "a run has left no report")
             .with("run", failed.display())
             .remedy("repeat it; if it is not a run, move that directory away"));
@@ -131,10 +134,14 @@ fn side(directory: &Path) -> Result<Vec<Saved>, Failure> {
 }
 
 impl Comparison {
-    pub(crate) fn new(base: &[Saved], new: &[Saved], options: &Compare) -> Result<Self, Failure> {
+    pub(crate) fn new(
+        base: &[SavedRun],
+        new: &[SavedRun],
+        options: &Compare,
+    ) -> Result<Self, Failure> {
         let all = || base.iter().chain(new);
         let differences = differences::between(base, new, &options.vary)?;
-        let is_one_round = |(a, b): (&Saved, &Saved)| a.round.is_some() && a.round == b.round;
+        let is_one_round = |(a, b): (&SavedRun, &SavedRun)| a.round.is_some() && a.round == b.round;
         let paired = base.len() == new.len() && base.iter().zip(new).all(is_one_round);
         let method = if paired {
             Ratio::paired
@@ -154,10 +161,10 @@ impl Comparison {
         } else {
             &options.metrics
         };
-        let judged = subjects(&base[0].operations, metrics)
+        let rows = subjects(&base[0].operations, metrics)
             .into_iter()
             .map(|it| row(it, options.fail_below));
-        let mut metrics = judged.collect::<Result<Vec<_>, Failure>>()?;
+        let mut metrics = rows.collect::<Result<Vec<_>, Failure>>()?;
         if options.metrics.is_empty() {
             // Costs are shown where the runs have them, and judged only on request.
             metrics.extend(
@@ -178,7 +185,7 @@ impl Comparison {
             durable: all().filter_map(|run| run.durable.clone()).collect(),
             base_drivers: base.iter().filter_map(|run| run.driver.clone()).collect(),
             new_drivers: new.iter().filter_map(|run| run.driver.clone()).collect(),
-            valid: all().all(Saved::is_valid),
+            valid: all().all(SavedRun::is_valid),
             unoptimised_count: all().filter(|run| !run.unoptimised.is_empty()).count(),
             metrics,
             differences,
@@ -186,7 +193,7 @@ impl Comparison {
     }
 
     /// The names of the rows with this result, if there are any.
-    fn names_with(&self, limit: Limit) -> Option<String> {
+    fn names_with(&self, limit: LimitVerdict) -> Option<String> {
         let rows = self.metrics.iter().filter(|row| row.limit == Some(limit));
         let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
         (!names.is_empty()).then(|| names.join(", "))
@@ -245,13 +252,13 @@ impl Row {
         };
         let limit = fail_below.map(|limit| {
             if best < limit {
-                Limit::Missed
+                LimitVerdict::Missed
             } else if middle < limit {
-                Limit::Doubtful
+                LimitVerdict::Doubtful
             } else if worst < limit {
-                Limit::Undecided
+                LimitVerdict::Undecided
             } else {
-                Limit::Kept
+                LimitVerdict::Kept
             }
         });
         Self {
@@ -267,11 +274,11 @@ impl Row {
         let [base, new] = [self.ratio.base, self.ratio.new].map(|it| figure(self.metric, it));
         let interval = format!("{:.3} .. {:.3}", self.ratio.low, self.ratio.high);
         let limit = match self.limit {
-            Some(Limit::Missed) => "; BEYOND THE LIMIT",
-            Some(Limit::Undecided | Limit::Doubtful) => {
+            Some(LimitVerdict::Missed) => "; BEYOND THE LIMIT",
+            Some(LimitVerdict::Undecided | LimitVerdict::Doubtful) => {
                 "; the limit is within the noise: run more rounds"
             }
-            Some(Limit::Kept) | None => "",
+            Some(LimitVerdict::Kept) | None => "",
         };
         format!(
             " {:<12} {base:<10} {new:<10} {:<7.3} {interval:<16} {}{limit}",
@@ -287,14 +294,14 @@ fn subjects(operations: &Operations, metrics: &[Figure]) -> Vec<(Option<&'static
         if operations.kinds().count() < 2 || !matches!(metric, Figure::Of(it) if it.is_latency()) {
             subjects.push((None, *metric));
         } else {
-            subjects.extend(operations.apart().map(|(kind, _)| (Some(kind), *metric)));
+            subjects.extend(operations.by_kind().map(|(kind, _)| (Some(kind), *metric)));
         }
     }
     subjects
 }
 
-fn values(runs: &[Saved], kind: Option<&str>, metric: Figure) -> Result<Vec<f64>, Failure> {
-    let of = |run: &Saved| {
+fn values(runs: &[SavedRun], kind: Option<&str>, metric: Figure) -> Result<Vec<f64>, Failure> {
+    let of = |run: &SavedRun| {
         run.figure(metric, kind).ok_or_else(|| {
             let title = format!(
                 "{} has no ratio: it is 0 or missing in a run",
@@ -309,7 +316,7 @@ fn values(runs: &[Saved], kind: Option<&str>, metric: Figure) -> Result<Vec<f64>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::directory::Directory;
+    use crate::reports::directory::ReportDirectory;
     use crate::reports::report::{
         Report,
         tests::{open_report, report},
@@ -318,13 +325,13 @@ mod tests {
     /// Three rounds, of which the new runs are changed.
     fn rounds(change: fn(&mut Report)) -> (tempfile::TempDir, Compare) {
         let out = tempfile::tempdir().unwrap();
-        let [base, new] = ["a", "b"].map(|side| out.path().join(side));
+        let [base, new] = ["a", "b"].map(|read_side| out.path().join(read_side));
         for round in 1..=3 {
             let mut report = report();
             report.round = Some(round.to_string());
             scale(&mut report, f64::from(round));
-            for side in [&base, &new] {
-                let directory = Directory::at(side.join(round.to_string())).unwrap();
+            for read_side in [&base, &new] {
+                let directory = ReportDirectory::at(read_side.join(round.to_string())).unwrap();
                 directory.write("run.json", &report.json()).unwrap();
                 change(&mut report);
             }
@@ -377,7 +384,7 @@ mod tests {
 
     #[test]
     fn more_is_better_for_rates_and_worse_for_latencies() {
-        let judged = |metric, new: [f64; 2]| {
+        let rows = |metric, new: [f64; 2]| {
             let row = Row::new(
                 Figure::Of(metric),
                 Ratio::paired(&[1.0; 2], &new),
@@ -385,16 +392,16 @@ mod tests {
             );
             (row.verdict, row.limit.unwrap())
         };
-        assert_eq!(judged(Metric::Done, [1.1; 2]), ("better", Limit::Kept));
-        assert_eq!(judged(Metric::P99, [1.1; 2]), ("worse", Limit::Missed));
-        assert_eq!(judged(Metric::P99, [1.02; 2]), ("worse", Limit::Kept));
+        assert_eq!(rows(Metric::Done, [1.1; 2]), ("better", LimitVerdict::Kept));
+        assert_eq!(rows(Metric::P99, [1.1; 2]), ("worse", LimitVerdict::Missed));
+        assert_eq!(rows(Metric::P99, [1.02; 2]), ("worse", LimitVerdict::Kept));
         assert_eq!(
-            judged(Metric::Done, [0.8, 1.0]),
-            ("unclear", Limit::Doubtful)
+            rows(Metric::Done, [0.8, 1.0]),
+            ("unclear", LimitVerdict::Doubtful)
         );
         assert_eq!(
-            judged(Metric::Done, [0.997, 1.002]),
-            ("same", Limit::Undecided)
+            rows(Metric::Done, [0.997, 1.002]),
+            ("same", LimitVerdict::Undecided)
         );
     }
 

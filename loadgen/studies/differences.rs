@@ -1,7 +1,7 @@
 //! What differs between the sides of a comparison. Servers may differ freely, and loads only where the user says so.
 
 use crate::failure::{Exit, Failure};
-use crate::reports::saved::Saved;
+use crate::reports::saved_run::SavedRun;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,8 +16,8 @@ pub(super) struct Difference {
 
 /// All differences. Fails if the loads differ within a side, or in a part that `vary` does not name.
 pub(super) fn between(
-    base: &[Saved],
-    new: &[Saved],
+    base: &[SavedRun],
+    new: &[SavedRun],
     vary: &[String],
 ) -> Result<Vec<Difference>, Failure> {
     let keys = [base, new].into_iter().flat_map(|it| it[0].conditions());
@@ -33,11 +33,11 @@ pub(super) fn between(
     }
     for side in [base, new] {
         side.iter()
-            .try_for_each(|run| demand_alike(&side[0], run, &[]))?;
+            .try_for_each(|run| require_same_conditions(&side[0], run, &[]))?;
     }
-    demand_alike(&base[0], &new[0], vary)
+    require_same_conditions(&base[0], &new[0], vary)
         .map_err(|it| it.remedy("if that is what you compare, name it in --vary"))?;
-    let sides = [base, new].map(|side| Vec::from_iter(side.iter().map(Saved::facts)));
+    let sides = [base, new].map(|side| Vec::from_iter(side.iter().map(SavedRun::facts)));
     let names: BTreeSet<&String> = sides.iter().flatten().flat_map(BTreeMap::keys).collect();
     let difference = |name: &String| {
         let value =
@@ -57,17 +57,22 @@ fn is_named(key: &str, name: &str) -> bool {
     matches!(unit, Some("" | "_s" | "_per_s" | "_bytes"))
 }
 
-fn demand_alike(first: &Saved, other: &Saved, vary: &[String]) -> Result<(), Failure> {
+fn require_same_conditions(
+    first: &SavedRun,
+    other: &SavedRun,
+    vary: &[String],
+) -> Result<(), Failure> {
     let others = other.conditions();
     for (key, value) in first.conditions() {
         if let Some(differing) = others.get(&key).filter(|it| **it != value)
             && !vary.iter().any(|name| is_named(&key, name))
         {
             let title = format!("the runs did not measure the same: `{key}` differs");
-            let place = |value, run: &Saved| format!("{value} in {}", run.directory.display());
+            let describe =
+                |value, run: &SavedRun| format!("{value} in {}", run.directory.display());
             return Err(Failure::new(Exit::Usage, title)
-                .with("one", place(&value, first))
-                .with("other", place(differing, other)));
+                .with("one", describe(&value, first))
+                .with("other", describe(differing, other)));
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ const GAP_PARTS: u64 = 20;
 
 /// What is known of the knee. All rates are per second.
 #[derive(Debug)]
-pub(crate) struct Knee {
+pub(crate) struct KneeSearch {
     first: u64,
     last: u64,
     /// The highest rate that held.
@@ -13,17 +13,17 @@ pub(crate) struct Knee {
     /// The lowest rate that failed twice.
     pub(crate) failed: Option<u64>,
     /// A rate that failed once. It is tried again, or one hiccup of the disk would rule out all rates above it.
-    doubted: Option<u64>,
+    failed_once: Option<u64>,
 }
 
-impl Knee {
+impl KneeSearch {
     pub(crate) const fn between(first: u64, last: u64) -> Self {
         Self {
             first,
             last,
             held: None,
             failed: None,
-            doubted: None,
+            failed_once: None,
         }
     }
 
@@ -44,7 +44,7 @@ impl Knee {
     }
 
     pub(crate) fn on_failed(&mut self, rate: u64) {
-        if self.doubted.replace(rate) == Some(rate) {
+        if self.failed_once.replace(rate) == Some(rate) {
             self.failed = Some(rate);
         }
     }
@@ -54,8 +54,8 @@ impl Knee {
 mod tests {
     use super::*;
 
-    fn search(first: u64, last: u64, holds: impl Fn(usize, u64) -> bool) -> Knee {
-        let mut knee = Knee::between(first, last);
+    fn search(first: u64, last: u64, holds: impl Fn(usize, u64) -> bool) -> KneeSearch {
+        let mut knee = KneeSearch::between(first, last);
         for step in 0..40 {
             match knee.next_rate() {
                 Some(rate) if holds(step, rate) => knee.on_held(rate),

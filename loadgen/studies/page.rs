@@ -4,10 +4,10 @@ use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::{Compare, Output, Page};
 use crate::plan::condition::{Condition, Metric};
-use crate::reports::directory::Directory;
+use crate::reports::directory::ReportDirectory;
 use crate::reports::report::PerSecond;
 use crate::reports::report_text::{count, head, percent, time, value};
-use crate::reports::saved::{Saved, read_json};
+use crate::reports::saved_run::{SavedRun, read_json};
 use crate::studies::picture::{Axis, Line, NAMES_MAX, Picture};
 use crate::studies::sweep::{self, Summary};
 use crate::studies::{compare, pair};
@@ -21,7 +21,7 @@ const POINTS_PER_NINE: f64 = 25.0;
 /// The runs of one directory, by rate.
 struct Section<'a> {
     directory: &'a Path,
-    runs: Vec<Saved>,
+    runs: Vec<SavedRun>,
     sweep: Option<Summary>,
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
     )?;
     written
         .iter()
-        .try_for_each(|it| Console::new(Output::Table).result(&it.to_string_lossy()))
+        .try_for_each(|it| Console::new(Output::Table).print_result(&it.to_string_lossy()))
 }
 
 /// Writes a page with this opening, and returns its files.
@@ -70,7 +70,7 @@ pub(crate) fn write(
         }
     }
     files.push((format!("{stem}.md"), parts.join("\n\n")));
-    let out = Directory::at(parent.to_owned())?;
+    let out = ReportDirectory::at(parent.to_owned())?;
     for (name, text) in &files {
         out.write(name, text)?;
     }
@@ -79,8 +79,8 @@ pub(crate) fn write(
 
 impl<'a> Section<'a> {
     fn read(directory: &'a Path) -> Result<Self, Failure> {
-        let mut runs = Saved::all_in(directory)?;
-        runs.sort_by_key(Saved::rate_per_s);
+        let mut runs = SavedRun::all_in(directory)?;
+        runs.sort_by_key(SavedRun::rate_per_s);
         let path = directory.join(sweep::FILE);
         let sweep = path.exists().then(|| read_json(&path)).transpose()?;
         Ok(Self {
@@ -92,7 +92,12 @@ impl<'a> Section<'a> {
 
     fn paragraphs(&self) -> Vec<String> {
         let mut parts = vec![format!("## {}", self.directory.display())];
-        parts.extend(self.runs.iter().map(setting).collect::<BTreeSet<_>>());
+        parts.extend(
+            self.runs
+                .iter()
+                .map(describe_setup)
+                .collect::<BTreeSet<_>>(),
+        );
         parts.extend(
             self.sweep
                 .iter()
@@ -101,13 +106,13 @@ impl<'a> Section<'a> {
         parts.extend(self.comparison());
         parts.push(self.table());
         parts.extend(self.write_times());
-        if self.runs.iter().any(|run| !self.counts(run)) {
+        if self.runs.iter().any(|run| !self.is_counted(run)) {
             parts.push("In the pictures, invalid runs are dashed or crossed out.".to_owned());
         }
-        let (drawn, all) = (self.drawn().len(), self.runs.len());
-        if drawn < all {
+        let (drawn_runs, all) = (self.drawn_runs().len(), self.runs.len());
+        if drawn_runs < all {
             parts.push(format!(
-                "The pictures by percentile and by second show {drawn} of these {all} runs."
+                "The pictures by percentile and by second show {drawn_runs} of these {all} runs."
             ));
         }
         if self.runs.iter().any(|run| run.rate_per_s().is_none()) {
@@ -152,7 +157,7 @@ impl<'a> Section<'a> {
             let name = name.replace('|', "\\|");
             let offered = run.rate_per_s().map_or("closed".to_owned(), count);
             let busy = run.client_busy.map_or("-".to_owned(), percent);
-            for (kind, alone) in run.operations.apart() {
+            for (kind, alone) in run.operations.by_kind() {
                 let cells = Metric::ALL.map(|it| value(it, alone.value(it))).join(" | ");
                 table +=
                     &format!("\n| {name} | {kind} | {offered} | {cells} | {busy} | {verdict} |");
@@ -162,7 +167,7 @@ impl<'a> Section<'a> {
     }
 
     fn write_times(&self) -> Option<String> {
-        let row = |run: &Saved| {
+        let row = |run: &SavedRun| {
             let (write, name) = (run.write_time.as_ref()?, self.name(run).replace('|', "\\|"));
             let cells = write.stages().map(|(_, us)| time(us)).join(" | ");
             Some(format!("\n| {name} | {cells} | {} |", write.advice))
@@ -175,11 +180,11 @@ impl<'a> Section<'a> {
     }
 
     /// A late generator makes a run invalid, but a rate that holds all the same counts in a sweep.
-    fn counts(&self, run: &Saved) -> bool {
+    fn is_counted(&self, run: &SavedRun) -> bool {
         run.is_valid() || self.sweep.iter().any(|it| it.has_held(&self.name(run)))
     }
 
-    fn name(&self, run: &Saved) -> String {
+    fn name(&self, run: &SavedRun) -> String {
         let below = run
             .directory
             .strip_prefix(self.directory)
@@ -194,8 +199,8 @@ impl<'a> Section<'a> {
     /// The runs that get lines of their own, with their names. The rounds of a side share a name, and so do the tries
     /// of a rate. Of a long sweep, the first rate, the knee, the rate above it and some between them
     /// are taken.
-    fn drawn(&self) -> Vec<(String, &Saved)> {
-        let label = |run: &Saved| {
+    fn drawn_runs(&self) -> Vec<(String, &SavedRun)> {
+        let label = |run: &SavedRun| {
             let name = self.name(run);
             match (run.rate_per_s(), name.split_once('/')) {
                 (Some(rate), _) if self.sweep.is_some() => format!("{}/s", count(rate)),
@@ -243,8 +248,9 @@ impl<'a> Section<'a> {
     }
 
     fn rates(&self) -> Picture {
-        let point =
-            |run: &Saved, metric| Some((run.rate_per_s()? as f64, run.operations.value(metric)?));
+        let point = |run: &SavedRun, metric| {
+            Some((run.rate_per_s()? as f64, run.operations.value(metric)?))
+        };
         let line = |metric: Metric| Line {
             name: metric.name().to_owned(),
             is_valid: true,
@@ -254,7 +260,7 @@ impl<'a> Section<'a> {
                 .filter_map(|run| point(run, metric))
                 .collect(),
         };
-        let rates: BTreeSet<u64> = self.runs.iter().filter_map(Saved::rate_per_s).collect();
+        let rates: BTreeSet<u64> = self.runs.iter().filter_map(SavedRun::rate_per_s).collect();
         let metrics = [Metric::P50, Metric::P99, Metric::P999];
         let knee = self.sweep.as_ref().and_then(|it| it.knee_per_s);
         // If no higher rate was tried, the knee was not reached.
@@ -265,7 +271,7 @@ impl<'a> Section<'a> {
             .map(line)
             .collect();
         let marks = Vec::from_iter(knee.map(|rate| (rate as f64, "knee".to_owned())));
-        let invalid = self.runs.iter().filter(|run| !self.counts(run));
+        let invalid = self.runs.iter().filter(|run| !self.is_counted(run));
         Picture {
             crosses: invalid
                 .flat_map(|run| metrics.map(|it| point(run, it)))
@@ -277,11 +283,11 @@ impl<'a> Section<'a> {
 
     fn percentiles(&self) -> Result<Picture, Failure> {
         let mut lines = Vec::new();
-        for (name, run) in self.drawn() {
+        for (name, run) in self.drawn_runs() {
             for (kind, latencies) in run.latencies()? {
                 lines.push(Line {
                     name: format!("{name} {kind}"),
-                    is_valid: self.counts(run),
+                    is_valid: self.is_counted(run),
                     points: curve(&latencies),
                 });
             }
@@ -292,12 +298,12 @@ impl<'a> Section<'a> {
     fn seconds(&self, axis: Axis, height: fn(&PerSecond) -> Option<f64>) -> Picture {
         let mut lines = Vec::new();
         let point = |it: &PerSecond| Some((it.second as f64, height(it)?));
-        for (name, run) in self.drawn() {
+        for (name, run) in self.drawn_runs() {
             // A second without answers is a gap. A line across it would hide the outage.
             for stretch in run.per_second.split(|it| height(it).is_none()) {
                 lines.push(Line {
                     name: name.clone(),
-                    is_valid: self.counts(run),
+                    is_valid: self.is_counted(run),
                     points: stretch.iter().filter_map(point).collect(),
                 });
             }
@@ -329,7 +335,7 @@ fn curve(latencies: &Histogram<u64>) -> Vec<(f64, f64)> {
 }
 
 /// What it takes to repeat a run: command, versions, machine, cluster and load.
-fn setting(run: &Saved) -> String {
+fn describe_setup(run: &SavedRun) -> String {
     let mut host = run.host.clone();
     // The path is a temporary one, and differs between runs that are alike.
     let disk = host
@@ -405,7 +411,7 @@ mod tests {
 
     #[test]
     fn an_outage_is_a_gap_and_the_command_can_be_pasted() {
-        let mut run = Saved::of(&report());
+        let mut run = SavedRun::of(&report());
         run.per_second = vec![run.per_second[0]; 3];
         run.per_second[1].max_us = None;
         run.command = vec!["--fail-if".to_owned(), "p99>5ms".to_owned()];

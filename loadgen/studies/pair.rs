@@ -5,11 +5,11 @@
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::options::{Compare, Run};
-use crate::reports::directory::{Directory, wall_time};
+use crate::reports::directory::{ReportDirectory, wall_time};
 use crate::reports::report_text::brief;
-use crate::run::{demand_limits, prepare};
+use crate::run::{prepare, require_within_limits};
 use crate::servers::processes::Processes;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use crate::studies::compare;
 
 /// The directories of the two sides.
@@ -18,7 +18,7 @@ pub(crate) const SIDES: [&str; 2] = ["a", "b"];
 pub(crate) const TUNED_SIDES: [&str; 2] = ["before", "after"];
 
 /// The order of the sides in a round, counted from 1.
-pub(crate) const fn turns(round: u16) -> [usize; 2] {
+pub(crate) const fn side_order(round: u16) -> [usize; 2] {
     if round % 2 == 1 { [0, 1] } else { [1, 0] }
 }
 
@@ -28,24 +28,24 @@ pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
     let describe = |run: &Run| {
         let tried = Processes::prepare(0, run.server.as_deref(), &run.nodes)?;
         let program = tried.program().display().to_string();
-        Ok::<_, Failure>([vec![program], run.nodes.words()].concat().join(" "))
+        Ok::<_, Failure>([vec![program], run.nodes.arguments()].concat().join(" "))
     };
     let servers = [describe(&runs[0])?, describe(&runs[1])?];
     let console = Console::new(options.output);
-    let stop = Stop::on_signals()?;
-    let out = Directory::for_several(options.out.as_deref())?;
+    let stop = StopFlag::on_signals()?;
+    let out = ReportDirectory::for_several(options.out.as_deref())?;
     let sides = SIDES.map(|side| out.path().join(side));
     for (side, server) in sides.iter().zip(&servers) {
-        console.stage(&format!("report   {}/  for {server}", side.display(),));
+        console.print_stage(&format!("report   {}/  for {server}", side.display(),));
     }
     let started_us = wall_time().as_micros();
     let mut limits = Ok(());
     for round in 1..=options.rounds {
-        for side in turns(round) {
+        for side in side_order(round) {
             let name = format!("round {round} of {}, {}", options.rounds, SIDES[side]);
             let named = |failure: Failure| {
                 // Half a round would keep `compare` from reading the whole ones.
-                for side in sides.iter().filter(|_| stop.demand_no_signal().is_err()) {
+                for side in sides.iter().filter(|_| stop.require_no_signal().is_err()) {
                     let _ = std::fs::remove_dir_all(side.join(format!("{round:03}")));
                 }
                 failure.with("in", &name)
@@ -53,16 +53,16 @@ pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
             let run = &runs[side];
             let mut testbed = prepare(run, console.without_stages(), &stop).map_err(named)?;
             testbed.round = Some(format!("{started_us}-{round}"));
-            let directory = Directory::at(sides[side].join(format!("{round:03}")))?;
+            let directory = ReportDirectory::at(sides[side].join(format!("{round:03}")))?;
             let (report, ended) = testbed
                 .measure(run, Some(&directory), console, &stop)
                 .map_err(named)?;
             ended.map_err(named)?;
-            console.stage(&format!("{name}   {}", brief(&report)));
-            limits = limits.and(demand_limits(options, &report).map_err(named));
+            console.print_stage(&format!("{name}   {}", brief(&report)));
+            limits = limits.and(require_within_limits(options, &report).map_err(named));
         }
     }
-    console.stage("");
+    console.print_stage("");
     let compared = compare::execute(&Compare::of(sides, options.output));
     Failure::first_of(compared, limits)
 }

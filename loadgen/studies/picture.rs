@@ -9,7 +9,7 @@ use std::error::Error;
 use std::ops::Range;
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
-type Drawn = Result<(), Box<dyn Error>>;
+type DrawResult = Result<(), Box<dyn Error>>;
 
 /// The size without the legend, in pixels.
 const WIDTH: u32 = 840;
@@ -99,10 +99,10 @@ impl Picture {
     }
 
     fn points(&self) -> impl Iterator<Item = (f64, f64)> {
-        self.lines.iter().flat_map(Line::drawn)
+        self.lines.iter().flat_map(Line::clamped_points)
     }
 
-    fn draw(&self, area: Area<'_>, names: &[&str]) -> Drawn {
+    fn draw(&self, area: Area<'_>, names: &[&str]) -> DrawResult {
         area.fill(&WHITE)?;
         let (above, legend) = area.split_vertically(HEIGHT);
         let limits = self.limits.iter().map(|it| it.0.max(1.0));
@@ -141,7 +141,7 @@ impl Picture {
         names: &[&str],
         scale: Scale,
         heights: Range<f64>,
-    ) -> Drawn
+    ) -> DrawResult
     where
         Scale: AsRangedCoord<Value = f64, CoordDescType: ValueFormatter<f64>>,
     {
@@ -165,7 +165,7 @@ impl Picture {
             .x_max_light_lines(0)
             .y_labels(8)
             .light_line_style(BLACK.mix(0.06))
-            .x_label_formatter(&|place| self.axis.label(*place))
+            .x_label_formatter(&|position| self.axis.label(*position))
             .y_label_formatter(&|height| self.axis.height_label(*height))
             .x_desc(self.axis.unit())
             .label_style(FONT)
@@ -174,34 +174,37 @@ impl Picture {
             for line in self.lines.iter().filter(|line| line.name == *name) {
                 let (stroke, mut dot) = (colour.stroke_width(2), colour.filled());
                 match line.is_valid {
-                    true => chart.draw_series(LineSeries::new(line.drawn(), stroke))?,
-                    false => {
-                        chart.draw_series(DashedLineSeries::new(line.drawn(), 5, 5, stroke))?
-                    }
+                    true => chart.draw_series(LineSeries::new(line.clamped_points(), stroke))?,
+                    false => chart.draw_series(DashedLineSeries::new(
+                        line.clamped_points(),
+                        5,
+                        5,
+                        stroke,
+                    ))?,
                 };
                 dot.filled = line.is_valid;
                 if self.axis != Axis::Nines {
-                    chart.draw_series(line.drawn().map(|it| Circle::new(it, 3, dot)))?;
+                    chart.draw_series(line.clamped_points().map(|it| Circle::new(it, 3, dot)))?;
                 }
             }
         }
-        let cross = |place: &(f64, f64)| Cross::new(*place, 6, BLACK.stroke_width(2));
+        let cross = |position: &(f64, f64)| Cross::new(*position, 6, BLACK.stroke_width(2));
         chart.draw_series(self.crosses.iter().map(cross))?;
-        self.draw_numbers(area, names, |place| chart.backend_coord(&place))?;
+        self.draw_numbers(area, names, |position| chart.backend_coord(&position))?;
         let marks = self
             .marks
             .iter()
-            .map(|(x, word)| ([(*x, heights.end), (*x, heights.start)], word));
+            .map(|(x, label)| ([(*x, heights.end), (*x, heights.start)], label));
         let limits = self
             .limits
             .iter()
-            .map(|(y, word)| ([(0.0, *y), (right, *y)], word));
-        for ((ends, word), row) in marks
+            .map(|(y, label)| ([(0.0, *y), (right, *y)], label));
+        for ((ends, label), row) in marks
             .zip((0..4).cycle())
             .chain(limits.zip([0].into_iter().cycle()))
         {
             chart.draw_series(LineSeries::new(ends, BLACK))?;
-            let text = Text::new(word.clone(), (4, 4 + 16 * row), FONT);
+            let text = Text::new(label.clone(), (4, 4 + 16 * row), FONT);
             chart
                 .plotting_area()
                 .draw(&(EmptyElement::at(ends[0]) + text))?;
@@ -215,15 +218,18 @@ impl Picture {
         area: &Area<'_>,
         names: &[&str],
         pixel: impl Fn((f64, f64)) -> (i32, i32),
-    ) -> Drawn {
+    ) -> DrawResult {
         if names.len() <= NAMES_MAX {
             return Ok(());
         }
         let font = TextStyle::from((FONT.0, 14)).pos(Pos::new(HPos::Center, VPos::Center));
         for ((name, colour), number) in names.iter().zip(colours()).zip(1..) {
             let lines = self.lines.iter().filter(|line| line.name == *name);
-            let place = |it: &Line| it.drawn().nth(it.points.len() * number / (names.len() + 1));
-            for centre in lines.filter_map(place).map(&pixel) {
+            let position = |it: &Line| {
+                it.clamped_points()
+                    .nth(it.points.len() * number / (names.len() + 1))
+            };
+            for centre in lines.filter_map(position).map(&pixel) {
                 area.draw(&Circle::new(centre, 9, WHITE.filled()))?;
                 area.draw(&Circle::new(centre, 9, colour))?;
                 area.draw(&Text::new(number.to_string(), centre, &font))?;
@@ -242,10 +248,10 @@ fn colours() -> impl Iterator<Item = RGBAColor> {
 
 impl Line {
     /// The points, within what a logarithmic axis can show: from a microsecond to some hours.
-    fn drawn(&self) -> impl Iterator<Item = (f64, f64)> + Clone {
+    fn clamped_points(&self) -> impl Iterator<Item = (f64, f64)> + Clone {
         self.points
             .iter()
-            .map(|(place, us)| (*place, us.clamp(1.0, 1e10)))
+            .map(|(position, us)| (*position, us.clamp(1.0, 1e10)))
     }
 }
 
@@ -277,13 +283,14 @@ impl Axis {
         }
     }
 
-    fn label(self, place: f64) -> String {
+    fn label(self, position: f64) -> String {
         match self {
             Self::Nines => {
-                let digits = usize::try_from(rounded(place).saturating_sub(2)).unwrap_or_default();
-                format!("{:.digits$} %", 100.0 - 100.0 / 10_f64.powf(place))
+                let digits =
+                    usize::try_from(rounded(position).saturating_sub(2)).unwrap_or_default();
+                format!("{:.digits$} %", 100.0 - 100.0 / 10_f64.powf(position))
             }
-            Self::Rate | Self::Seconds | Self::Throughput => count(rounded(place)),
+            Self::Rate | Self::Seconds | Self::Throughput => count(rounded(position)),
         }
     }
 

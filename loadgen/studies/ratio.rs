@@ -22,7 +22,7 @@ pub(crate) struct Ratio {
 }
 
 /// The mean of the logarithms of some values.
-struct Mean {
+struct LogMean {
     value: f64,
     /// The square of its standard error.
     variance: f64,
@@ -34,15 +34,20 @@ impl Ratio {
     pub(crate) fn paired(base: &[f64], new: &[f64]) -> Self {
         assert_eq!(base.len(), new.len(), "a round has two runs");
         let ratios: Vec<f64> = base.iter().zip(new).map(|(base, new)| new / base).collect();
-        let mean = Mean::of(&ratios);
-        Self::new(&Mean::of(base), &Mean::of(new), mean.variance, mean.freedom)
+        let mean = LogMean::of(&ratios);
+        Self::new(
+            &LogMean::of(base),
+            &LogMean::of(new),
+            mean.variance,
+            mean.freedom,
+        )
     }
 
     /// For values that were measured apart (Welch).
     pub(crate) fn unpaired(base: &[f64], new: &[f64]) -> Self {
-        let (base, new) = (Mean::of(base), Mean::of(new));
+        let (base, new) = (LogMean::of(base), LogMean::of(new));
         let variance = base.variance + new.variance;
-        let weight = |mean: &Mean| mean.variance.powi(2) / mean.freedom;
+        let weight = |mean: &LogMean| mean.variance.powi(2) / mean.freedom;
         let freedom = variance.powi(2) / (weight(&base) + weight(&new));
         // Without any variance it is not a number, which `max` drops.
         Self::new(&base, &new, variance, freedom.max(1.0))
@@ -55,7 +60,7 @@ impl Ratio {
         gains
     }
 
-    fn new(base: &Mean, new: &Mean, variance: f64, freedom: f64) -> Self {
+    fn new(base: &LogMean, new: &LogMean, variance: f64, freedom: f64) -> Self {
         let ratio = (new.value - base.value).exp();
         let margin = (student(freedom) * variance.sqrt()).exp();
         Self {
@@ -68,7 +73,7 @@ impl Ratio {
     }
 }
 
-impl Mean {
+impl LogMean {
     fn of(values: &[f64]) -> Self {
         assert!(values.len() >= 2, "one value has no spread");
         let count = values.len() as f64;

@@ -9,13 +9,13 @@ use crate::options::{Output, Sweep};
 use crate::plan::condition::{Condition, Metric};
 use crate::plan::rate::Rate;
 use crate::plan::steps::Steps;
-use crate::reports::directory::Directory;
+use crate::reports::directory::ReportDirectory;
 use crate::reports::report::{Operations, Report, SCHEMA};
 use crate::reports::report_text::{count, value};
 use crate::reports::verdict;
 use crate::run::prepare;
-use crate::stop::Stop;
-use crate::studies::knee::Knee;
+use crate::stop::StopFlag;
+use crate::studies::knee::KneeSearch;
 use serde::{Deserialize, Serialize};
 
 /// The file with the [`Summary`], beside the directories of the steps.
@@ -57,12 +57,12 @@ struct Step {
 
 pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
     let console = Console::new(options.run.output);
-    let stop = Stop::on_signals()?;
-    let out = Directory::for_several(options.run.out.as_deref())?;
+    let stop = StopFlag::on_signals()?;
+    let out = ReportDirectory::for_several(options.run.out.as_deref())?;
     let mut testbed = prepare(&options.run, console, &stop)?;
     let mut run = options.run.clone();
-    run.patience.get_or_insert(options.steps.patience());
-    conduct(
+    run.patience.get_or_insert(options.steps.queue_timeout());
+    run_steps(
         &options.steps,
         run.rate,
         &out,
@@ -76,12 +76,12 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
 }
 
 /// Runs the steps, prints a line for each, and keeps their summary.
-pub(crate) fn conduct(
+pub(crate) fn run_steps(
     options: &Steps,
     first: Option<Rate>,
-    out: &Directory,
+    out: &ReportDirectory,
     console: Console,
-    mut measure: impl FnMut(Rate, &Directory) -> Result<Report, Failure>,
+    mut measure: impl FnMut(Rate, &ReportDirectory) -> Result<Report, Failure>,
 ) -> Result<(), Failure> {
     let first = first.expect("the options of a sweep have a rate");
     let mut summary = Summary {
@@ -89,17 +89,17 @@ pub(crate) fn conduct(
         slo: options.slo.iter().map(|it| it.text.clone()).collect(),
         ..Summary::default()
     };
-    console.stage(&format!(
+    console.print_stage(&format!(
         "\n{}",
         row("offered", |it| it.name().to_owned(), "result")
     ));
     let searched = search(options, first, |rate| {
         let name = format!("{:02}-{rate}", summary.steps.len() + 1);
-        let directory = Directory::at(out.path().join(&name))?;
+        let directory = ReportDirectory::at(out.path().join(&name))?;
         let report = measure(Rate::new(rate), &directory)?;
         let step = Step::new(name, &report, &options.slo);
         summary.driver.clone_from(&report.driver);
-        console.stage(&step.line());
+        console.print_stage(&step.line());
         let holds = step.missed.is_empty();
         summary.steps.push(step);
         Ok(holds)
@@ -108,14 +108,14 @@ pub(crate) fn conduct(
         .inspect_err(|failure| summary.text = format!("INCOMPLETE: {}", failure.title()))
         .and_then(|knee| summary.conclude(&knee));
     let json = serde_json::to_string(&summary).expect("its keys are text");
-    console.stage(&format!("knee     {}", summary.text));
+    console.print_stage(&format!("knee     {}", summary.text));
     out.write(FILE, &json)?;
-    console.stage(&format!(
+    console.print_stage(&format!(
         "report   {}/  ({FILE}, and each step)",
         out.path().display()
     ));
     if console.output() == Output::Json {
-        console.result(&json)?;
+        console.print_result(&json)?;
     }
     ended
 }
@@ -124,8 +124,8 @@ fn search(
     options: &Steps,
     first: Rate,
     mut try_rate: impl FnMut(u64) -> Result<bool, Failure>,
-) -> Result<Knee, Failure> {
-    let mut knee = Knee::between(first.per_s(), options.to.per_s());
+) -> Result<KneeSearch, Failure> {
+    let mut knee = KneeSearch::between(first.per_s(), options.to.per_s());
     while let Some(rate) = knee.next_rate()
         && (options.find_knee || knee.failed.is_none())
     {
@@ -160,7 +160,7 @@ impl Summary {
     }
 
     /// Puts the result into words. Fails if no rate held, or the generator may have set the limit.
-    fn conclude(&mut self, knee: &Knee) -> Result<(), Failure> {
+    fn conclude(&mut self, knee: &KneeSearch) -> Result<(), Failure> {
         self.knee_per_s = knee.held;
         let at = |rate: Option<u64>| {
             self.steps
@@ -296,7 +296,7 @@ mod tests {
     fn a_knee_that_the_generator_set_is_invalid() {
         let mut summary = Summary::default();
         summary.steps.push(step(&open_report(), "p99=2ms"));
-        let mut knee = Knee::between(1, 200_000);
+        let mut knee = KneeSearch::between(1, 200_000);
         knee.failed = Some(200_000);
         assert_eq!(
             summary.conclude(&knee).unwrap_err().exit(),

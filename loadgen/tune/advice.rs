@@ -1,16 +1,16 @@
 //! The result of `tune`: a profile, a page, and an object whose keys are an interface.
 
-use super::levers::hidden_cost;
-use super::search::{Fate, Found, Rounds, Tried, words};
+use super::candidates::hidden_cost;
+use super::search::{CandidateResult, Outcome, Rounds, SearchResult, settings_text};
 use super::trials::{CONFIRMATION, START};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::{Output, Tune};
 use crate::plan::condition::{Condition, Figure, Metric};
-use crate::reports::directory::Directory;
+use crate::reports::directory::ReportDirectory;
 use crate::reports::report::SCHEMA;
 use crate::reports::report_text::{figure, value};
-use crate::reports::saved::Saved;
+use crate::reports::saved_run::SavedRun;
 use crate::servers::build;
 use crate::studies::page;
 use serde_json::{Value, json};
@@ -26,52 +26,52 @@ const UNCHANGED_MIN: f64 = 0.95;
 pub(super) struct Advice<'a> {
     options: &'a Tune,
     goal: Figure,
-    start: Saved,
-    found: Found,
+    start: SavedRun,
+    result: SearchResult,
 }
 
 impl<'a> Advice<'a> {
-    pub(super) const fn new(options: &'a Tune, start: Saved, found: Found) -> Self {
+    pub(super) const fn new(options: &'a Tune, start: SavedRun, result: SearchResult) -> Self {
         Self {
             options,
             goal: options.tuning.goal.figure(options.run.rate),
             start,
-            found,
+            result,
         }
     }
 
     /// Writes and prints it. Fails after that if no candidate was decided, or an objective is missed.
-    pub(super) fn give(&self, out: &Directory, console: Console) -> Result<(), Failure> {
+    pub(super) fn publish(&self, out: &ReportDirectory, console: Console) -> Result<(), Failure> {
         let (text, json) = (self.text(), self.json().to_string());
-        console.stage(&format!("\n{text}"));
+        console.print_stage(&format!("\n{text}"));
         let mut opening = format!("# Tuning for {}\n\n```\n{text}\n```", self.goal.name());
-        if self.found.is_confirmed {
+        if self.result.is_confirmed {
             let profile = self.profile();
             out.write(PROFILE, &profile)?;
             opening += &format!("\n\n```toml\n{profile}\n```");
-            console.stage(&format!(
+            console.print_stage(&format!(
                 "use      margay run --profile {}",
                 out.path().join(PROFILE).display()
             ));
         }
         out.write("tune.json", &json)?;
         let shown = self
-            .found
+            .result
             .confirmation
             .side(0)
             .next()
             .map_or(START, |_| CONFIRMATION);
         page::write(&out.path().join(PAGE), opening, &[out.path().join(shown)])?;
-        console.stage(&format!("report   {}", out.path().join(PAGE).display()));
+        console.print_stage(&format!("report   {}", out.path().join(PAGE).display()));
         if console.output() == Output::Json {
-            console.result(&json)?;
+            console.print_result(&json)?;
         }
-        self.demand_goal()
+        self.require_goal()
     }
 
-    fn demand_goal(&self) -> Result<(), Failure> {
+    fn require_goal(&self) -> Result<(), Failure> {
         if self
-            .found
+            .result
             .tried
             .iter()
             .all(|it| it.rounds.side(0).next().is_none())
@@ -95,17 +95,20 @@ impl<'a> Advice<'a> {
 
     /// The objectives that the recommended settings miss, by the median of their runs.
     fn missed(&self) -> Vec<String> {
-        let found = &self.found;
-        let mut runs = Vec::from_iter(found.confirmation.side(found.is_confirmed.into()));
+        let result = &self.result;
+        let mut runs = Vec::from_iter(result.confirmation.side(result.is_confirmed.into()));
         if runs.is_empty() {
-            let unchanged = found.tried.iter().take_while(|it| it.fate != Fate::Won);
+            let unchanged = result
+                .tried
+                .iter()
+                .take_while(|it| it.outcome != Outcome::Won);
             runs.extend(
                 unchanged
                     .flat_map(|it| it.rounds.side(0))
                     .chain([&self.start]),
             );
         }
-        let told = |slo: &Condition| {
+        let describe = |slo: &Condition| {
             let mut values =
                 Vec::from_iter(runs.iter().filter_map(|it| it.operations.value(slo.metric)));
             values.sort_by(f64::total_cmp);
@@ -118,37 +121,42 @@ impl<'a> Advice<'a> {
             );
             median.is_none_or(|it| slo.is_true_of(it)).then_some(text)
         };
-        self.options.tuning.slo.iter().filter_map(told).collect()
+        self.options
+            .tuning
+            .slo
+            .iter()
+            .filter_map(describe)
+            .collect()
     }
 
     fn text(&self) -> String {
-        let line = |tried: &Tried| {
-            let fate = match tried.fate {
-                Fate::Won => "won",
-                Fate::NoGain => "no steady gain",
-                Fate::Harmful => "it breaks --slo, or fails operations",
-                Fate::Unfinished => "a run did not finish",
-                Fate::NoTime => "undecided, for lack of --time",
+        let line = |tried: &CandidateResult| {
+            let outcome = match tried.outcome {
+                Outcome::Won => "won",
+                Outcome::NoGain => "no steady gain",
+                Outcome::Harmful => "it breaks --slo, or fails operations",
+                Outcome::Unfinished => "a run did not finish",
+                Outcome::NoTime => "undecided, for lack of --time",
             };
             let change = change(&tried.rounds, self.goal).map(|it| format!("; {it}"));
             format!(
-                "tried    {}: {fate}{}",
-                words(&tried.candidate),
+                "tried    {}: {outcome}{}",
+                settings_text(&tried.candidate),
                 change.unwrap_or_default()
             )
         };
-        let mut lines = Vec::from_iter(self.found.tried.iter().map(line));
+        let mut lines = Vec::from_iter(self.result.tried.iter().map(line));
         lines.extend(self.proof().map(|it| format!("again    {it}")));
         lines.extend(self.notes().iter().map(|it| format!("note     {it}")));
         let is_open = self
-            .found
+            .result
             .tried
             .iter()
-            .any(|it| matches!(it.fate, Fate::Won | Fate::NoTime));
-        lines.push(match (self.found.is_confirmed, is_open) {
+            .any(|it| matches!(it.outcome, Outcome::Won | Outcome::NoTime));
+        lines.push(match (self.result.is_confirmed, is_open) {
             (true, _) => format!(
                 "result   confirmed; cost: {}",
-                costs(&self.found.confirmation, None)
+                costs(&self.result.confirmation, None)
             ),
             (false, true) => {
                 "result   nothing helped for sure: keep your settings, or give more --time"
@@ -163,7 +171,7 @@ impl<'a> Advice<'a> {
     }
 
     fn proof(&self) -> Option<String> {
-        let rounds = &self.found.confirmation;
+        let rounds = &self.result.confirmation;
         let (ratio, count) = (rounds.ratio(self.goal)?, rounds.side(0).count());
         Some(format!(
             "{} in {count} new rounds: ratio {:.2}, 95 % interval {:.2} .. {:.2}",
@@ -177,15 +185,14 @@ impl<'a> Advice<'a> {
     /// What limits the worth of the result.
     fn notes(&self) -> Vec<String> {
         let unoptimised = Vec::from_iter(self.start.unoptimised.iter().map(String::as_str));
-        let mut notes = Vec::from_iter(
-            build::complaint(&unoptimised).map(|it| format!("NO MEASUREMENT: {it}")),
-        );
+        let mut notes =
+            Vec::from_iter(build::warning(&unoptimised).map(|it| format!("NO MEASUREMENT: {it}")));
         let rounds = self
-            .found
+            .result
             .tried
             .iter()
             .map(|it| &it.rounds)
-            .chain([&self.found.confirmation]);
+            .chain([&self.result.confirmation]);
         let runs = Vec::from_iter(rounds.flat_map(|it| it.side(0).chain(it.side(1))));
         let verdicts = runs.iter().flat_map(|it| &it.verdict);
         let limited = verdicts
@@ -206,10 +213,10 @@ impl<'a> Advice<'a> {
     /// Each recommended key, with its value and the rounds that it won.
     fn recommended(&self) -> BTreeMap<&str, (&str, &Rounds)> {
         let won = self
-            .found
+            .result
             .tried
             .iter()
-            .filter(|it| self.found.is_confirmed && it.fate == Fate::Won);
+            .filter(|it| self.result.is_confirmed && it.outcome == Outcome::Won);
         won.flat_map(|it| {
             it.candidate
                 .iter()
@@ -264,9 +271,9 @@ impl<'a> Advice<'a> {
     }
 
     fn json(&self) -> Value {
-        let tried = self.found.tried.iter().map(|it| {
+        let tried = self.result.tried.iter().map(|it| {
             let settings = BTreeMap::from_iter(it.candidate.clone());
-            json!({"settings": settings, "result": it.fate, "ratio": it.rounds.ratio(self.goal)})
+            json!({"settings": settings, "result": it.outcome, "ratio": it.rounds.ratio(self.goal)})
         });
         let settings = self
             .recommended()
@@ -275,9 +282,9 @@ impl<'a> Advice<'a> {
         json!({
             "schema": SCHEMA,
             "metric": self.goal.name(),
-            "changed": self.found.is_confirmed,
+            "changed": self.result.is_confirmed,
             "settings": BTreeMap::from_iter(settings),
-            "confirmation": self.found.confirmation.ratio(self.goal),
+            "confirmation": self.result.confirmation.ratio(self.goal),
             "tried": Vec::from_iter(tried),
             "missed": self.missed(),
             "notes": self.notes(),
@@ -328,18 +335,22 @@ mod tests {
         let Verb::Tune(options) = Arguments::parse_from(line.split(' ')).verb else {
             unreachable!("`tune` was typed");
         };
-        let tried = [("2", Fate::Won), ("3", Fate::Won), ("4", Fate::NoGain)];
-        let tried = tried.map(|(value, fate)| Tried {
+        let tried = [
+            ("2", Outcome::Won),
+            ("3", Outcome::Won),
+            ("4", Outcome::NoGain),
+        ];
+        let tried = tried.map(|(value, outcome)| CandidateResult {
             candidate: vec![("a.c".to_owned(), value.to_owned())],
             rounds: Rounds::default(),
-            fate,
+            outcome,
         });
-        let found = Found {
+        let result = SearchResult {
             tried: tried.into(),
             is_confirmed: true,
-            ..Found::default()
+            ..SearchResult::default()
         };
-        let advice = Advice::new(&options, Saved::of(&report()), found);
+        let advice = Advice::new(&options, SavedRun::of(&report()), result);
         let expected = "extends = 'vm'\n[node]\na.b = '8MiB'\na.c = 3";
         assert_eq!(advice.profile().parse::<toml::Table>(), expected.parse());
         assert_eq!(advice.missed(), ["p99 is 4.8 ms (p99=1ms)"]);

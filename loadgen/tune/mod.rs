@@ -9,7 +9,7 @@
 //! There is one node, because three would share the disk. So the network and followers are not measured.
 
 mod advice;
-mod levers;
+mod candidates;
 mod search;
 mod site;
 mod trials;
@@ -17,8 +17,8 @@ mod trials;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::options::Tune;
-use crate::reports::directory::Directory;
-use crate::stop::Stop;
+use crate::reports::directory::ReportDirectory;
+use crate::stop::StopFlag;
 use advice::Advice;
 use search::Search;
 use site::Site;
@@ -26,24 +26,24 @@ use trials::Trials;
 
 pub(crate) fn execute(options: &Tune) -> Result<(), Failure> {
     let (tuning, console) = (&options.tuning, Console::new(options.run.output));
-    let stop = Stop::on_signals()?.within(tuning.time);
-    let site = Site::survey(options)?;
-    let named = levers::named(tuning);
-    named.iter().try_for_each(|it| site.demand_accepted(it))?;
-    let out = Directory::for_several(options.run.out.as_deref())?;
+    let stop = StopFlag::on_signals()?.with_timeout(tuning.time);
+    let site = Site::inspect(options)?;
+    let named = candidates::named(tuning);
+    named.iter().try_for_each(|it| site.require_accepted(it))?;
+    let out = ReportDirectory::for_several(options.run.out.as_deref())?;
     let search = Search::new(tuning.goal.figure(options.run.rate), &tuning.slo);
     let find = || {
         let mut trials = Trials::new(&site, &out, &stop);
         let start = trials.run_first()?;
         let candidates = match tuning.tries.is_empty() {
-            true => levers::usual(tuning, &site, &start, console)?,
+            true => candidates::usual(tuning, &site, &start, console)?,
             false => named,
         };
         trials.divide_time(candidates.len())?;
-        let found = search.run(&candidates, &mut trials)?;
-        Ok(Advice::new(options, start, found))
+        let result = search.run(&candidates, &mut trials)?;
+        Ok(Advice::new(options, start, result))
     };
     find()
         .inspect_err(|_| out.discard(&trials::FOLDERS))?
-        .give(&out, console)
+        .publish(&out, console)
 }

@@ -7,7 +7,7 @@
 use crate::failure::Failure;
 use crate::plan::condition::{Condition, Figure, Metric};
 use crate::plan::nodes::Setting;
-use crate::reports::saved::Saved;
+use crate::reports::saved_run::SavedRun;
 use crate::studies::ratio::Ratio;
 use serde::Serialize;
 
@@ -22,8 +22,8 @@ const LOSSES: usize = 2;
 pub(super) const ROUNDS_MIN: usize = 2;
 
 /// The rounds that are kept back for the confirmation, and the most that it takes.
-const CONFIRMING: usize = 6;
-const CONFIRMING_MAX: usize = 10;
+const CONFIRMATION_ROUNDS: usize = 6;
+const CONFIRMATION_ROUNDS_MAX: usize = 10;
 
 /// Settings that are tried together.
 pub(super) type Candidate = Vec<Setting>;
@@ -37,7 +37,7 @@ pub(super) enum Stage<'a> {
 }
 
 /// Where runs come from: nodes, or the seeded noise of a test.
-pub(super) trait Bench {
+pub(super) trait RoundRunner {
     /// How many more rounds there is time for.
     fn rounds_left(&self) -> usize;
 
@@ -47,17 +47,17 @@ pub(super) trait Bench {
         stage: Stage<'_>,
         number: u16,
         sides: [&[Setting]; 2],
-    ) -> Result<Option<[Saved; 2]>, Failure>;
+    ) -> Result<Option<[SavedRun; 2]>, Failure>;
 }
 
 /// The runs of two sides, round by round.
 #[derive(Debug, Default)]
-pub(super) struct Rounds(Vec<[Saved; 2]>);
+pub(super) struct Rounds(Vec<[SavedRun; 2]>);
 
 /// What became of a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Fate {
+pub(super) enum Outcome {
     Won,
     NoGain,
     Harmful,
@@ -66,15 +66,15 @@ pub(super) enum Fate {
 }
 
 #[derive(Debug)]
-pub(super) struct Tried {
+pub(super) struct CandidateResult {
     pub(super) candidate: Candidate,
     pub(super) rounds: Rounds,
-    pub(super) fate: Fate,
+    pub(super) outcome: Outcome,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) tried: Vec<Tried>,
+pub(super) struct SearchResult {
+    pub(super) tried: Vec<CandidateResult>,
     pub(super) confirmation: Rounds,
     /// Whether the candidates that won are recommended.
     pub(super) is_confirmed: bool,
@@ -87,11 +87,11 @@ pub(super) struct Search<'a> {
 
 /// The rounds that a search usually takes.
 pub(super) const fn rounds_for(candidates: usize) -> usize {
-    candidates * (WINS + LOSSES) / 2 + CONFIRMING
+    candidates * (WINS + LOSSES) / 2 + CONFIRMATION_ROUNDS
 }
 
 /// Settings as the command line has them.
-pub(super) fn words(settings: &[Setting]) -> String {
+pub(super) fn settings_text(settings: &[Setting]) -> String {
     Vec::from_iter(settings.iter().map(|(key, value)| format!("{key}={value}"))).join(" ")
 }
 
@@ -103,51 +103,55 @@ impl<'a> Search<'a> {
     pub(super) fn run(
         &self,
         candidates: &[Candidate],
-        bench: &mut impl Bench,
-    ) -> Result<Found, Failure> {
-        let reserve = (bench.rounds_left() / 2).clamp(ROUNDS_MIN, CONFIRMING);
-        let (mut found, mut best) = (Found::default(), Vec::new());
+        runner: &mut impl RoundRunner,
+    ) -> Result<SearchResult, Failure> {
+        let reserve = (runner.rounds_left() / 2).clamp(ROUNDS_MIN, CONFIRMATION_ROUNDS);
+        let (mut result, mut best) = (SearchResult::default(), Vec::new());
         for (candidate, number) in candidates.iter().cloned().zip(1..) {
             let (with, mut rounds) = ([&best[..], &candidate].concat(), Rounds::default());
-            let fate = loop {
-                if let Some(fate) = self.fate(&rounds, bench.rounds_left().saturating_sub(reserve))
+            let outcome = loop {
+                if let Some(outcome) =
+                    self.outcome(&rounds, runner.rounds_left().saturating_sub(reserve))
                 {
-                    break fate;
+                    break outcome;
                 }
-                if !rounds.add(bench, Stage::Trial(number, &candidate), [&best, &with])? {
-                    break Fate::Unfinished;
+                if !rounds.add(runner, Stage::Trial(number, &candidate), [&best, &with])? {
+                    break Outcome::Unfinished;
                 }
             };
-            if fate == Fate::Won {
+            if outcome == Outcome::Won {
                 best = with;
             }
-            found.tried.push(Tried {
+            result.tried.push(CandidateResult {
                 candidate,
                 rounds,
-                fate,
+                outcome,
             });
         }
         if best.is_empty() {
-            return Ok(found);
+            return Ok(result);
         }
-        let rounds = &mut found.confirmation;
-        for done in 0..bench.rounds_left().clamp(ROUNDS_MIN, CONFIRMING_MAX) {
-            let is_late = done >= ROUNDS_MIN && bench.rounds_left() == 0;
-            if is_late || !rounds.add(bench, Stage::Confirmation, [&[], &best])? {
+        let rounds = &mut result.confirmation;
+        for done in 0..runner
+            .rounds_left()
+            .clamp(ROUNDS_MIN, CONFIRMATION_ROUNDS_MAX)
+        {
+            let is_late = done >= ROUNDS_MIN && runner.rounds_left() == 0;
+            if is_late || !rounds.add(runner, Stage::Confirmation, [&[], &best])? {
                 break;
             }
         }
-        found.is_confirmed = self.is_shown(rounds) && !self.is_harmful(rounds);
-        Ok(found)
+        result.is_confirmed = self.is_gain_proven(rounds) && !self.is_harmful(rounds);
+        Ok(result)
     }
 
     /// `None` if another round should decide.
-    fn fate(&self, rounds: &Rounds, rounds_left: usize) -> Option<Fate> {
+    fn outcome(&self, rounds: &Rounds, rounds_left: usize) -> Option<Outcome> {
         let count = rounds.0.len();
         if count < ROUNDS_MIN {
-            return (count == 0 && rounds_left < ROUNDS_MIN).then_some(Fate::NoTime);
+            return (count == 0 && rounds_left < ROUNDS_MIN).then_some(Outcome::NoTime);
         }
-        let gain = |[a, b]: &[Saved; 2]| {
+        let gain = |[a, b]: &[SavedRun; 2]| {
             Some(
                 self.goal
                     .gain(b.figure(self.goal, None)? / a.figure(self.goal, None)?),
@@ -159,19 +163,20 @@ impl<'a> Search<'a> {
             .filter(|it| gain(it) >= Some(GAIN_MIN))
             .count();
         if count - wins >= LOSSES {
-            Some(Fate::NoGain)
-        } else if self.is_shown(rounds) || wins == WINS || (rounds_left == 0 && wins == count) {
+            Some(Outcome::NoGain)
+        } else if self.is_gain_proven(rounds) || wins == WINS || (rounds_left == 0 && wins == count)
+        {
             Some(if self.is_harmful(rounds) {
-                Fate::Harmful
+                Outcome::Harmful
             } else {
-                Fate::Won
+                Outcome::Won
             })
         } else {
-            (rounds_left == 0).then_some(Fate::NoTime)
+            (rounds_left == 0).then_some(Outcome::NoTime)
         }
     }
 
-    fn is_shown(&self, rounds: &Rounds) -> bool {
+    fn is_gain_proven(&self, rounds: &Rounds) -> bool {
         let gains = rounds.ratio(self.goal).map(|it| it.gains(self.goal));
         gains.is_some_and(|[worst, middle, _]| worst > 1.0 && middle >= GAIN_MIN)
     }
@@ -193,7 +198,7 @@ impl<'a> Search<'a> {
 }
 
 impl Rounds {
-    pub(super) fn side(&self, side: usize) -> impl Iterator<Item = &Saved> {
+    pub(super) fn side(&self, side: usize) -> impl Iterator<Item = &SavedRun> {
         self.0.iter().map(move |it| &it[side])
     }
 
@@ -211,12 +216,12 @@ impl Rounds {
     /// Returns whether the round came to its end.
     fn add(
         &mut self,
-        bench: &mut impl Bench,
+        runner: &mut impl RoundRunner,
         stage: Stage<'_>,
         sides: [&[Setting]; 2],
     ) -> Result<bool, Failure> {
         let number = u16::try_from(self.0.len() + 1).expect("a stage has few rounds");
-        Ok(bench
+        Ok(runner
             .round(stage, number, sides)?
             .map(|it| self.0.push(it))
             .is_some())
@@ -232,11 +237,11 @@ mod tests {
     /// The value of each setting multiplies the p99, and divides the p50. One run in thirty meets a stall.
     struct Noise {
         random: Random,
-        run: Saved,
+        run: SavedRun,
         rounds_left: usize,
     }
 
-    impl Bench for Noise {
+    impl RoundRunner for Noise {
         fn rounds_left(&self) -> usize {
             self.rounds_left
         }
@@ -246,7 +251,7 @@ mod tests {
             _: Stage<'_>,
             _: u16,
             sides: [&[Setting]; 2],
-        ) -> Result<Option<[Saved; 2]>, Failure> {
+        ) -> Result<Option<[SavedRun; 2]>, Failure> {
             self.rounds_left = self.rounds_left.checked_sub(1).expect("it keeps its time");
             Ok(Some(sides.map(|settings| {
                 let effect: f64 = settings
@@ -281,11 +286,11 @@ mod tests {
         let is_changed = |seed: &u64| {
             let mut noise = Noise {
                 random: Random::new(*seed),
-                run: Saved::of(&report()),
+                run: SavedRun::of(&report()),
                 rounds_left,
             };
-            let found = Search::new(Figure::Of(Metric::P99), slo).run(&candidates, &mut noise);
-            found.unwrap().is_confirmed
+            let result = Search::new(Figure::Of(Metric::P99), slo).run(&candidates, &mut noise);
+            result.unwrap().is_confirmed
         };
         (0..200).filter(is_changed).count()
     }

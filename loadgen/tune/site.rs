@@ -18,19 +18,19 @@ pub(super) struct Site {
     run: Run,
     allowed: Vec<usize>,
     /// Empty if the shards are not pinned.
-    of_shards: Vec<usize>,
+    shard_cores: Vec<usize>,
 }
 
 impl Site {
     /// Fails if the directory or the starting settings are not fit.
-    pub(super) fn survey(options: &Tune) -> Result<Self, Failure> {
+    pub(super) fn inspect(options: &Tune) -> Result<Self, Failure> {
         let mut run = options.run.clone();
         (run.spawn, run.nodes.parent) = (Some(1), Some(options.tuning.data.clone()));
         let set =
             sched_getaffinity(None).map_err(|it| Failure::of_io("find the cores", &it.into()))?;
         let allowed = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|it| set.is_set(*it)));
-        let of_shards = match run.nodes.set.iter().rfind(|(key, _)| key == CORES) {
-            Some((_, list)) => listed(list),
+        let shard_cores = match run.nodes.set.iter().rfind(|(key, _)| key == CORES) {
+            Some((_, list)) => parse_core_list(list),
             None => {
                 let free = allowed.iter().copied().skip(run.threads.into());
                 let cores = Vec::from_iter(free.take(run.groups() as usize));
@@ -41,16 +41,16 @@ impl Site {
                 cores
             }
         };
-        demand_fit(
+        require_usable_directory(
             &options.tuning.data,
-            SHARD_BYTES_MIN * of_shards.len().max(1) as u64,
+            SHARD_BYTES_MIN * shard_cores.len().max(1) as u64,
         )?;
         let site = Self {
             run,
             allowed,
-            of_shards,
+            shard_cores,
         };
-        site.demand_accepted(&[])?;
+        site.require_accepted(&[])?;
         Ok(site)
     }
 
@@ -61,16 +61,16 @@ impl Site {
         run
     }
 
-    pub(super) fn demand_accepted(&self, settings: &[Setting]) -> Result<(), Failure> {
+    pub(super) fn require_accepted(&self, settings: &[Setting]) -> Result<(), Failure> {
         self.processes(settings).map(drop)
     }
 
     pub(super) const fn is_pinned(&self) -> bool {
-        !self.of_shards.is_empty()
+        !self.shard_cores.is_empty()
     }
 
     /// Keeps the threads of `load` off the cores of the shards. A node that is started later does not inherit that.
-    pub(super) fn apart<Done>(&self, load: impl FnOnce() -> Done) -> Done {
+    pub(super) fn run_off_shard_cores<T>(&self, load: impl FnOnce() -> T) -> T {
         let keep_off = |cores: &[usize]| {
             let mut set = CpuSet::new();
             self.allowed
@@ -80,7 +80,7 @@ impl Site {
             // It fails if no core is left. Then they are shared, and the verdict of each run shows it.
             let _ = sched_setaffinity(None, &set);
         };
-        keep_off(&self.of_shards);
+        keep_off(&self.shard_cores);
         let done = load();
         keep_off(&[]);
         done
@@ -92,8 +92,9 @@ impl Site {
             .processes(&[])?
             .check(&["disk", "--measure", "-o", "json"])?;
         // The exit code is that of other checks.
-        let told: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let [iops, bandwidth] = ["iops", "bandwidth_bytes"].map(|it| told["measured"][it].as_u64());
+        let reported: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let [iops, bandwidth] =
+            ["iops", "bandwidth_bytes"].map(|it| reported["measured"][it].as_u64());
         iops.zip(bandwidth).ok_or_else(|| {
             Failure::new(Exit::Configuration, "cannot measure the disk")
                 .with("server", String::from_utf8_lossy(&output.stderr).trim())
@@ -111,7 +112,7 @@ impl Site {
 }
 
 /// The cores of a list such as `0,2-5`. The server judges its form.
-fn listed(list: &str) -> Vec<usize> {
+fn parse_core_list(list: &str) -> Vec<usize> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         Some(first.trim().parse().ok()?..=CpuSet::MAX_CPU.min(last.trim().parse().ok()?))
@@ -119,7 +120,7 @@ fn listed(list: &str) -> Vec<usize> {
     list.split(',').filter_map(range).flatten().collect()
 }
 
-fn demand_fit(data: &Path, needed_bytes: u64) -> Result<(), Failure> {
+fn require_usable_directory(data: &Path, needed_bytes: u64) -> Result<(), Failure> {
     let disk = rustix::fs::statvfs(data)
         .map_err(|error| Failure::of_path("use the directory of --data", data, &error.into()))?;
     let unfit = |title| Failure::new(Exit::Configuration, title).with("path", data.display());
@@ -149,22 +150,22 @@ mod tests {
     #[test]
     fn a_directory_that_is_missing_full_or_in_use_is_refused_with_the_cause() {
         let data = tempfile::tempdir().unwrap();
-        let told = |name, bytes| {
-            demand_fit(&data.path().join(name), bytes)
+        let reported = |name, bytes| {
+            require_usable_directory(&data.path().join(name), bytes)
                 .unwrap_err()
                 .to_string()
         };
         let lock = File::create(data.path().join("lock")).unwrap();
-        assert!(told("none", 0).contains("No such file"));
-        assert!(told("", u64::MAX).contains("too little space"));
+        assert!(reported("none", 0).contains("No such file"));
+        assert!(reported("", u64::MAX).contains("too little space"));
         lock.lock().unwrap();
-        assert!(told("", 0).contains("a node uses"));
+        assert!(reported("", 0).contains("a node uses"));
     }
 
     #[test]
     fn only_a_list_pins_shards() {
         assert_eq!(
-            (listed("0,2-4"), listed("anywhere:2")),
+            (parse_core_list("0,2-4"), parse_core_list("anywhere:2")),
             (vec![0, 2, 3, 4], vec![])
         );
     }

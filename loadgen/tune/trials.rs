@@ -3,20 +3,20 @@
 //! A new node fills its spare segments first, which on a slow disk takes much longer than a run. So runs share a data
 //! directory where their settings allow it, and the node is started again before each.
 
-use super::levers::lasting;
-use super::search::{Bench, ROUNDS_MIN, Stage, rounds_for, words};
+use super::candidates::persistent_settings;
+use super::search::{ROUNDS_MIN, RoundRunner, Stage, rounds_for, settings_text};
 use super::site::Site;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::Run;
 use crate::plan::nodes::Setting;
-use crate::reports::directory::Directory;
+use crate::reports::directory::ReportDirectory;
 use crate::reports::report::Report;
 use crate::reports::report_text::brief;
-use crate::reports::saved::Saved;
+use crate::reports::saved_run::SavedRun;
 use crate::run::{Testbed, prepare};
-use crate::stop::Stop;
-use crate::studies::pair::{TUNED_SIDES, turns};
+use crate::stop::StopFlag;
+use crate::studies::pair::{TUNED_SIDES, side_order};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,29 +29,29 @@ pub(super) const FOLDERS: [&str; 3] = [START, TRIALS, CONFIRMATION];
 const LOAD_MIN: Duration = Duration::from_secs(1);
 
 /// A run is given up after this many times the usual, so that one bad candidate leaves time for the others.
-const OVERRUN: u32 = 6;
+const OVERRUN_FACTOR: u32 = 6;
 
 pub(super) struct Trials<'a> {
     site: &'a Site,
-    out: &'a Directory,
-    stop: &'a Stop,
+    out: &'a ReportDirectory,
+    stop: &'a StopFlag,
     console: Console,
     /// The time for the warm-up and the measurement of each run.
     load: Duration,
     /// What each run so far has taken besides.
     overheads: Vec<Duration>,
-    kept: Option<Kept>,
+    kept: Option<ReusableNode>,
 }
 
 /// The node of the last run.
-struct Kept {
+struct ReusableNode {
     testbed: Testbed,
     made_with: Vec<Setting>,
     made_in: Duration,
 }
 
 impl<'a> Trials<'a> {
-    pub(super) fn new(site: &'a Site, out: &'a Directory, stop: &'a Stop) -> Self {
+    pub(super) fn new(site: &'a Site, out: &'a ReportDirectory, stop: &'a StopFlag) -> Self {
         let console = Console::new(site.run_with(&[]).output);
         Self {
             site,
@@ -65,28 +65,29 @@ impl<'a> Trials<'a> {
     }
 
     /// Runs the starting settings once.
-    pub(super) fn run_first(&mut self) -> Result<Saved, Failure> {
+    pub(super) fn run_first(&mut self) -> Result<SavedRun, Failure> {
         let first = self.measure(&[], &self.out.path().join(START), None);
         let first = first.map_err(|it| {
-            if self.stop.left().is_zero() {
+            if self.stop.time_left().is_zero() {
                 too_short()
             } else {
                 it
             }
         })?;
-        self.console.stage(&format!("start    {}", brief(&first)));
+        self.console
+            .print_stage(&format!("start    {}", brief(&first)));
         if self.rounds_left() < 2 * ROUNDS_MIN {
             self.divide_time(1)?;
         }
-        Ok(Saved::of(&first))
+        Ok(SavedRun::of(&first))
     }
 
     /// Chooses the length of all further runs. Fails if not even one candidate can be tried and confirmed.
     pub(super) fn divide_time(&mut self, candidates: usize) -> Result<(), Failure> {
-        self.stop.demand_no_signal()?;
+        self.stop.require_no_signal()?;
         let share = self
             .stop
-            .left()
+            .time_left()
             .div_f64(2.0 * (rounds_for(candidates) + 1) as f64);
         self.load = share.saturating_sub(self.overhead()).max(LOAD_MIN);
         let run_s = self.run_time().as_secs_f64();
@@ -98,7 +99,7 @@ impl<'a> Trials<'a> {
             ));
         }
         let measured_s = self.run_with(&[]).duration.as_secs_f64();
-        self.console.stage(&format!(
+        self.console.print_stage(&format!(
             "plan     {candidates} to try; a run measures {measured_s:.1} of its {run_s:.1} s"
         ));
         Ok(())
@@ -129,46 +130,46 @@ impl<'a> Trials<'a> {
         path: &Path,
         round: Option<String>,
     ) -> Result<Report, Failure> {
-        let (run, left) = (self.run_with(settings), self.stop.left());
+        let (run, left) = (self.run_with(settings), self.stop.time_left());
         let (console, stop) = match round {
             Some(_) => (
                 self.console.without_stages(),
                 self.stop
-                    .within((self.run_time() * OVERRUN).max(left / OVERRUN)),
+                    .with_timeout((self.run_time() * OVERRUN_FACTOR).max(left / OVERRUN_FACTOR)),
             ),
             None => (self.console, self.stop.clone()),
         };
         stop.check()?;
-        let directory = Directory::at(path.to_owned())?;
-        let (made_with, is_first) = (lasting(settings), round.is_none());
+        let directory = ReportDirectory::at(path.to_owned())?;
+        let (made_with, is_first) = (persistent_settings(settings), round.is_none());
         let mut kept = match self.kept.take().filter(|it| it.made_with == made_with) {
             Some(kept) => kept,
-            None => Kept {
+            None => ReusableNode {
                 testbed: prepare(&self.run_with(&made_with), console, &stop)?,
                 made_with,
-                made_in: left - self.stop.left(),
+                made_in: left - self.stop.time_left(),
             },
         };
-        let (testbed, left_when_made) = (&mut kept.testbed, self.stop.left());
+        let (testbed, left_when_made) = (&mut kept.testbed, self.stop.time_left());
         testbed.restart(&run, &stop)?;
         // A log that has grown may take longer to recover than a new one to make.
-        let is_worth_keeping = left_when_made - self.stop.left() < kept.made_in;
+        let is_worth_keeping = left_when_made - self.stop.time_left() < kept.made_in;
         testbed.round = round;
         let (report, ended) = self
             .site
-            .apart(|| testbed.measure(&run, Some(&directory), console, &stop))?;
+            .run_off_shard_cores(|| testbed.measure(&run, Some(&directory), console, &stop))?;
         ended?;
         self.kept = is_worth_keeping.then_some(kept);
-        let took = if is_first { left_when_made } else { left } - self.stop.left();
+        let took = if is_first { left_when_made } else { left } - self.stop.time_left();
         self.overheads
             .push(took.saturating_sub(run.warmup + run.duration));
         Ok(report)
     }
 }
 
-impl Bench for Trials<'_> {
+impl RoundRunner for Trials<'_> {
     fn rounds_left(&self) -> usize {
-        usize::try_from(self.stop.left().as_nanos() / (2 * self.run_time().as_nanos()))
+        usize::try_from(self.stop.time_left().as_nanos() / (2 * self.run_time().as_nanos()))
             .unwrap_or(usize::MAX)
     }
 
@@ -177,11 +178,11 @@ impl Bench for Trials<'_> {
         stage: Stage<'_>,
         number: u16,
         sides: [&[Setting]; 2],
-    ) -> Result<Option<[Saved; 2]>, Failure> {
+    ) -> Result<Option<[SavedRun; 2]>, Failure> {
         let (folder, title) = match stage {
             Stage::Trial(at, candidate) => (
                 format!("{TRIALS}/{at}"),
-                format!("try {at:<4} {}", words(candidate)),
+                format!("try {at:<4} {}", settings_text(candidate)),
             ),
             Stage::Confirmation => (
                 CONFIRMATION.to_owned(),
@@ -189,26 +190,26 @@ impl Bench for Trials<'_> {
             ),
         };
         if number == 1 {
-            self.console.stage(&format!("\n{title}"));
+            self.console.print_stage(&format!("\n{title}"));
         }
         let paths: [PathBuf; 2] =
             TUNED_SIDES.map(|side| self.out.path().join(format!("{folder}/{side}/{number:03}")));
         let mut runs = [None, None];
-        for side in turns(number) {
+        for side in side_order(number) {
             let name = format!("  round {number:<2} {:<6}", TUNED_SIDES[side]);
             let round = format!("{}-{folder}-{number}", std::process::id());
             match self.measure(sides[side], &paths[side], Some(round)) {
                 Ok(report) => {
-                    let left_s = self.stop.left().as_secs();
+                    let left_s = self.stop.time_left().as_secs();
                     self.console
-                        .stage(&format!("{name}  {:<60} [{left_s} s left]", brief(&report)));
-                    runs[side] = Some(Saved::of(&report));
+                        .print_stage(&format!("{name}  {:<60} [{left_s} s left]", brief(&report)));
+                    runs[side] = Some(SavedRun::of(&report));
                 }
                 Err(failure) if failure.exit() == Exit::ConditionFalse => return Err(failure),
                 Err(failure) => {
-                    self.stop.demand_no_signal()?;
+                    self.stop.require_no_signal()?;
                     self.console.end_progress();
-                    self.console.stage(&format!("{name}  {failure}"));
+                    self.console.print_stage(&format!("{name}  {failure}"));
                     // Half a round would keep `compare` from reading the whole ones.
                     paths
                         .iter()

@@ -3,7 +3,7 @@
 //! The size that a store reports lags behind. So writes that it may not include yet are added by an estimate. If the
 //! store does not tell its size, all writes are.
 
-use super::messages::Status;
+use super::messages::StatusResponse;
 use crate::failure::{Exit, Failure};
 
 /// That of etcd, for a store that does not tell its own.
@@ -16,10 +16,10 @@ const FULL_PERCENT: u64 = 80;
 const OVERHEAD_BYTES: u64 = 64;
 
 /// etcd commits to its file at this interval.
-const LOOK_NS: u64 = 100_000_000;
+const POLL_INTERVAL_NS: u64 = 100_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Space {
+pub(super) struct QuotaGuard {
     quota_bytes: u64,
     size_bytes: u64,
     write_bytes: u64,
@@ -28,15 +28,15 @@ pub(super) struct Space {
     answered_counts: [u64; 3],
     /// The writes that `size_bytes` includes.
     included_count: u64,
-    look_ns: u64,
+    next_poll_ns: u64,
 }
 
-impl Space {
+impl QuotaGuard {
     /// For puts of this mean size. The lower one counts of the quotas that the store and the user name.
-    pub(super) fn new(status: &Status, quota_bytes: Option<u64>, put_bytes: u64) -> Self {
-        let told = Some(status.quota_bytes).filter(|it| *it > 0);
+    pub(super) fn new(status: &StatusResponse, quota_bytes: Option<u64>, put_bytes: u64) -> Self {
+        let reported = Some(status.quota_bytes).filter(|it| *it > 0);
         let mut space = Self {
-            quota_bytes: told
+            quota_bytes: reported
                 .into_iter()
                 .chain(quota_bytes)
                 .min()
@@ -64,19 +64,19 @@ impl Space {
     }
 
     /// Whether the store should be asked now. One question is under way at most.
-    pub(super) fn take_look(&mut self, now_ns: u64, under_way: u64) -> bool {
-        let is_due = now_ns >= self.look_ns && self.included_count < self.begun_count;
+    pub(super) fn try_begin_poll(&mut self, now_ns: u64, in_flight: u64) -> bool {
+        let is_due = now_ns >= self.next_poll_ns && self.included_count < self.begun_count;
         if is_due {
             let [_, older, newer] = self.answered_counts;
-            self.answered_counts = [older, newer, self.begun_count.saturating_sub(under_way)];
-            self.look_ns = u64::MAX;
+            self.answered_counts = [older, newer, self.begun_count.saturating_sub(in_flight)];
+            self.next_poll_ns = u64::MAX;
         }
         is_due
     }
 
     /// `None` if the question was refused, or its connection is gone.
-    pub(super) fn on_status(&mut self, status: Option<&Status>, now_ns: u64) {
-        self.look_ns = now_ns + LOOK_NS;
+    pub(super) fn on_status(&mut self, status: Option<&StatusResponse>, now_ns: u64) {
+        self.next_poll_ns = now_ns + POLL_INTERVAL_NS;
         if let Some(status) = status {
             // Free pages of the file are used again before it grows.
             self.size_bytes = status.used_bytes.unwrap_or(status.size_bytes);
@@ -105,15 +105,15 @@ mod tests {
             (5_000, true, 400_000),
             (10, false, 400_000),
         ] {
-            let mut status = Status {
+            let mut status = StatusResponse {
                 quota_bytes: 1_000_000,
-                ..Status::default()
+                ..StatusResponse::default()
             };
-            let (mut space, mut count) = (Space::new(&status, None, 1_000), 0);
+            let (mut space, mut count) = (QuotaGuard::new(&status, None, 1_000), 0);
             while space.try_write().is_ok() {
                 count += 1;
-                let now_ns = count / writes_per_look * LOOK_NS;
-                if space.take_look(now_ns, 0) {
+                let now_ns = count / writes_per_look * POLL_INTERVAL_NS;
+                if space.try_begin_poll(now_ns, 0) {
                     space.on_status(tells.then_some(&status), now_ns);
                     status.size_bytes = count * 1_400;
                 }

@@ -15,11 +15,11 @@ const GROUP: GroupId = GroupId::new(1);
 fn a_read_outlives_the_session_of_its_client() {
     let address = "127.0.0.1:1".to_owned();
     let mut protocol = Protocol::new(Options::default(), vec![address], ClientId::ZERO, 1);
-    let client = Account::new(protocol.open_session(GROUP), GROUP, 1);
+    let client = ClientState::new(protocol.open_session(GROUP), GROUP, 1);
     let session = client.key;
-    let check = Check::new(&[GROUP], 1);
-    let mut accounts = Accounts::new(vec![client], Workload::new(8, 1.0, 1), check);
-    accounts.read_totals(true);
+    let check = Checker::new(&[GROUP], 1);
+    let mut states = ClientStates::new(vec![client], Workload::new(8, 1.0, 1), check);
+    states.read_totals(true);
     let question = Question {
         session: None,
         group: GROUP,
@@ -28,17 +28,17 @@ fn a_read_outlives_the_session_of_its_client() {
         deadline_ns: u64::MAX,
     };
     let query = protocol.ask(question, |out| Total {}.encode(out));
-    accounts.on_read_issued(0, query, 5);
+    states.on_read_issued(0, query, 5);
     let refusal = Refusal::SessionExpired;
-    accounts.open_count = 1;
-    accounts.on_completion(Completion::Lost { session, refusal }, 6);
-    accounts.reopen(0, protocol.open_session(GROUP));
-    assert_eq!(accounts.outstanding(), 1);
+    states.open_count = 1;
+    states.on_completion(Completion::Lost { session, refusal }, 6);
+    states.reopen(0, protocol.open_session(GROUP));
+    assert_eq!(states.outstanding(), 1);
     let answered = Completion::Query {
         query,
         index: Index::new(9),
         outcome: Outcome::Done(&[0; 8]),
     };
-    accounts.on_completion(answered, 7);
-    assert_eq!(accounts.outstanding(), 0);
+    states.on_completion(answered, 7);
+    assert_eq!(states.outstanding(), 0);
 }

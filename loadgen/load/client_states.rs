@@ -7,12 +7,12 @@
 //! time in an open loop.
 
 use crate::checks::chain::Chain;
-use crate::checks::check::{Check, Place, Seen};
+use crate::checks::check::{Checker, CommandPosition, ObservedTotal};
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
-use crate::load::keys::{Asked, KeyBreach, Keys};
+use crate::load::keys::{KeyLoad, KeyRead, KeyViolation};
 use crate::load::pacer::Pacer;
-use crate::load::queues::Queues;
+use crate::load::queues::QueueLoad;
 use crate::plan::workload::{Kind, Workload};
 use margay_client::{Completion, Outcome, QueryKey, SessionKey};
 use margay_machine::Decode;
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// One client, with its session in one group.
 #[derive(Debug)]
-pub(crate) struct Account {
+pub(crate) struct ClientState {
     pub(crate) key: SessionKey,
     pub(crate) group: GroupId,
     /// The id of the session; `None` until it is open.
@@ -39,14 +39,14 @@ pub(crate) struct Account {
 
 /// A read that has no answer yet.
 #[derive(Clone, Copy, Debug)]
-struct Read {
+struct PendingRead {
     client: usize,
     issued_ns: u64,
     /// How many commands of the session were complete when the read was issued.
     completed: u64,
     /// The newest state of the group that any client had seen at that time.
-    seen: Seen,
-    asked: Asked,
+    seen: ObservedTotal,
+    key_read: KeyRead,
 }
 
 /// Operations that failed, in the measured time.
@@ -65,14 +65,14 @@ impl Errors {
 
 /// The accounts of all clients.
 #[derive(Debug)]
-pub(crate) struct Accounts {
-    pub(crate) clients: Vec<Account>,
+pub(crate) struct ClientStates {
+    pub(crate) clients: Vec<ClientState>,
     pub(crate) workload: Workload,
-    pub(crate) check: Check,
+    pub(crate) check: Checker,
     /// `None` unless the machine is `queue`.
-    pub(crate) queues: Option<Queues>,
+    pub(crate) queues: Option<QueueLoad>,
     /// `None` unless the machine is `map` or `kv`.
-    pub(crate) keys: Option<Keys>,
+    pub(crate) keys: Option<KeyLoad>,
     /// Records latencies; `None` outside the measured time.
     pub(crate) recorder: Option<Recorder>,
     /// Operations that count from an earlier time are not measured. In an open loop, these are the operations of the
@@ -87,18 +87,18 @@ pub(crate) struct Accounts {
     pub(crate) opened: Vec<usize>,
     pub(crate) open_count: usize,
     by_slot: Vec<usize>,
-    reads: Vec<Option<Read>>,
+    reads: Vec<Option<PendingRead>>,
     reads_session: bool,
     /// Whether each read must see everything that any client had seen before.
-    demands_newest: bool,
+    requires_newest: bool,
     /// The newest state that any client has seen of each group, if reads are issued outside sessions. Later reads must
     /// not see less.
-    group_seen: BTreeMap<GroupId, Seen>,
+    group_seen: BTreeMap<GroupId, ObservedTotal>,
     refused: Option<Failure>,
     scratch: Vec<u8>,
 }
 
-impl Account {
+impl ClientState {
     pub(crate) fn new(key: SessionKey, group: GroupId, in_flight: usize) -> Self {
         Self {
             key,
@@ -128,8 +128,8 @@ impl Account {
     }
 
     /// Where the client's command with this number is in the log.
-    pub(crate) fn place(&self, sequence: SequenceNumber, index: Index) -> Place {
-        Place {
+    pub(crate) fn position(&self, sequence: SequenceNumber, index: Index) -> CommandPosition {
+        CommandPosition {
             group: self.group,
             session: self.session.unwrap_or_default(),
             sequence,
@@ -143,9 +143,9 @@ impl Account {
     }
 }
 
-impl Accounts {
-    pub(crate) fn new(clients: Vec<Account>, workload: Workload, check: Check) -> Self {
-        let mut accounts = Self {
+impl ClientStates {
+    pub(crate) fn new(clients: Vec<ClientState>, workload: Workload, check: Checker) -> Self {
+        let mut states = Self {
             clients,
             workload,
             check,
@@ -161,31 +161,31 @@ impl Accounts {
             by_slot: Vec::new(),
             reads: Vec::new(),
             reads_session: true,
-            demands_newest: true,
+            requires_newest: true,
             group_seen: BTreeMap::new(),
             refused: None,
             scratch: Vec::new(),
         };
-        for client in 0..accounts.clients.len() {
-            accounts.index(client);
+        for client in 0..states.clients.len() {
+            states.index(client);
         }
-        accounts
+        states
     }
 
     /// Makes clients read the totals of groups, outside sessions.
     pub(crate) fn read_totals(&mut self, is_linearizable: bool) {
         self.reads_session = false;
-        self.demands_newest = is_linearizable;
+        self.requires_newest = is_linearizable;
     }
 
     /// Gives the client a new session, after its old one was lost.
     pub(crate) fn reopen(&mut self, client: usize, key: SessionKey) {
-        let account = &mut self.clients[client];
-        let capacity = account.writes_ns.capacity();
-        *account = Account {
+        let state = &mut self.clients[client];
+        let capacity = state.writes_ns.capacity();
+        *state = ClientState {
             // Reads that were issued outside the old session are still under way.
-            reads: account.reads,
-            ..Account::new(key, account.group, capacity)
+            reads: state.reads,
+            ..ClientState::new(key, state.group, capacity)
         };
         self.index(client);
     }
@@ -205,42 +205,42 @@ impl Accounts {
 
     /// Notes that a client issued a read.
     pub(crate) fn on_read_issued(&mut self, client: usize, query: QueryKey, now_ns: u64) {
-        self.on_key_asked(client, (query, Asked::default()), now_ns);
+        self.on_key_read_issued(client, (query, KeyRead::default()), now_ns);
     }
 
     /// The same for the read of a key.
-    pub(crate) fn on_key_asked(
+    pub(crate) fn on_key_read_issued(
         &mut self,
         client: usize,
-        (query, asked): (QueryKey, Asked),
+        (query, key_read): (QueryKey, KeyRead),
         now_ns: u64,
     ) {
         let slot = query.slot();
         if self.reads.len() <= slot {
             self.reads.resize(slot + 1, None);
         }
-        let account = &mut self.clients[client];
-        account.reads += 1;
-        let seen = self.group_seen.get(&account.group);
-        self.reads[slot] = Some(Read {
+        let state = &mut self.clients[client];
+        state.reads += 1;
+        let seen = self.group_seen.get(&state.group);
+        self.reads[slot] = Some(PendingRead {
             client,
             issued_ns: now_ns,
-            completed: account.completed(),
+            completed: state.completed(),
             seen: seen.copied().unwrap_or_default(),
-            asked,
+            key_read,
         });
     }
 
     /// How many operations are under way, over all clients.
     pub(crate) fn outstanding(&self) -> usize {
-        self.clients.iter().map(Account::outstanding).sum()
+        self.clients.iter().map(ClientState::outstanding).sum()
     }
 
     /// How many commands were applied, by group.
     pub(crate) fn counted(&self) -> BTreeMap<GroupId, u64> {
         let mut counted = BTreeMap::new();
-        for account in &self.clients {
-            *counted.entry(account.group).or_default() += account.chain.count();
+        for state in &self.clients {
+            *counted.entry(state.group).or_default() += state.chain.count();
         }
         counted
     }
@@ -248,9 +248,9 @@ impl Accounts {
     /// The highest index that was seen in each group.
     pub(crate) fn seen(&self) -> BTreeMap<GroupId, Index> {
         let mut seen: BTreeMap<GroupId, Index> = BTreeMap::new();
-        for account in &self.clients {
-            let known = seen.entry(account.group).or_default();
-            *known = account.seen.max(*known);
+        for state in &self.clients {
+            let known = seen.entry(state.group).or_default();
+            *known = state.seen.max(*known);
         }
         seen
     }
@@ -299,9 +299,9 @@ impl Accounts {
             Completion::Lost { session, refusal } => {
                 if let Some(client) = self.client(session) {
                     self.open_count -= 1;
-                    let account = &self.clients[client];
-                    let place = account.place(account.next_sequence(), account.seen);
-                    self.check.on_lost(place, &refusal.to_string());
+                    let state = &self.clients[client];
+                    let position = state.position(state.next_sequence(), state.seen);
+                    self.check.on_session_lost(position, &refusal.to_string());
                     self.lost.push(client);
                 }
             }
@@ -325,23 +325,28 @@ impl Accounts {
         outcome: Outcome<'_>,
         now_ns: u64,
     ) {
-        let account = &mut self.clients[client];
-        let issued_ns = account.writes_ns.pop_front();
+        let state = &mut self.clients[client];
+        let issued_ns = state.writes_ns.pop_front();
         let issued_ns = issued_ns.expect("a command completes after it was issued");
-        account.seen = account.seen.max(index);
+        state.seen = state.seen.max(index);
         self.free.push(client);
         if let Some(keys) = &mut self.keys {
-            account.chain.advance(&[]);
-            let (place, result) = (account.place(sequence, index), keys.on_put(client, outcome));
-            return self.on_key(Kind::Write, place, result, (issued_ns, now_ns));
+            state.chain.advance(&[]);
+            let (position, result) = (
+                state.position(sequence, index),
+                keys.on_put(client, outcome),
+            );
+            return self.on_key(Kind::Write, position, result, (issued_ns, now_ns));
         }
         if let Some(queues) = &mut self.queues {
             // The chain only counts the commands here.
-            account.chain.advance(&[]);
+            state.chain.advance(&[]);
             match queues.on_outcome(client, outcome) {
                 Ok(true) => return self.record(Kind::Write, (issued_ns, now_ns)),
                 Ok(false) => {}
-                Err(breach) => self.check.on_breach(account.place(sequence, index), breach),
+                Err(violation) => self
+                    .check
+                    .on_violation(state.position(sequence, index), violation),
             }
             self.errors.writes += u64::from(self.is_measured(issued_ns));
             return;
@@ -350,16 +355,16 @@ impl Accounts {
             self.scratch.clear();
             self.workload
                 .write_payload(client, sequence.number(), &mut self.scratch);
-            account.chain.advance(&self.scratch);
+            state.chain.advance(&self.scratch);
         }
         if let Outcome::Done(output) = outcome {
-            let place = account.place(sequence, index);
-            self.check.on_output(place, account.chain, output);
+            let position = state.position(sequence, index);
+            self.check.on_output(position, state.chain, output);
             if !self.reads_session
                 && let Ok(appended) = Appended::decode(output)
             {
                 let total = appended.total.get();
-                self.note_seen(place.group, Seen { index, total });
+                self.note_seen(position.group, ObservedTotal { index, total });
             }
             self.record(Kind::Write, (issued_ns, now_ns));
         } else {
@@ -370,30 +375,30 @@ impl Accounts {
     fn on_query(&mut self, query: QueryKey, index: Index, outcome: Outcome<'_>, now_ns: u64) {
         let found = self.reads.get_mut(query.slot()).and_then(Option::take);
         let Some(read) = found else { return };
-        let account = &mut self.clients[read.client];
-        account.reads -= 1;
+        let state = &mut self.clients[read.client];
+        state.reads -= 1;
         self.free.push(read.client);
         if let Some(keys) = &mut self.keys {
-            let place = account.place(SequenceNumber::new(account.issued), index);
-            let result = keys.on_read(read.asked, outcome);
-            return self.on_key(Kind::Read, place, result, (read.issued_ns, now_ns));
+            let position = state.position(SequenceNumber::new(state.issued), index);
+            let result = keys.on_read(read.key_read, outcome);
+            return self.on_key(Kind::Read, position, result, (read.issued_ns, now_ns));
         }
         let Outcome::Done(output) = outcome else {
             self.errors.reads += u64::from(self.is_measured(read.issued_ns));
             return;
         };
-        account.seen = account.seen.max(index);
-        let place = account.place(SequenceNumber::new(account.issued), index);
+        state.seen = state.seen.max(index);
+        let position = state.position(SequenceNumber::new(state.issued), index);
         if self.reads_session {
             let tally = Tally::decode(output).map_or(u64::MAX, |tally| tally.count.get());
-            self.check.on_tally(place, tally, read.completed);
+            self.check.on_tally(position, tally, read.completed);
         } else {
             let total = GrandTotal::decode(output).map_or(0, |answer| answer.total.get());
-            let seen = Seen { index, total };
-            if self.demands_newest {
-                self.check.on_total(place, seen, read.seen);
+            let seen = ObservedTotal { index, total };
+            if self.requires_newest {
+                self.check.on_total(position, seen, read.seen);
             }
-            self.note_seen(place.group, seen);
+            self.note_seen(position.group, seen);
         }
         self.record(Kind::Read, (read.issued_ns, now_ns));
     }
@@ -401,14 +406,14 @@ impl Accounts {
     fn on_key(
         &mut self,
         kind: Kind,
-        place: Place,
-        result: Result<bool, KeyBreach>,
+        position: CommandPosition,
+        result: Result<bool, KeyViolation>,
         times_ns: (u64, u64),
     ) {
         match result {
             Ok(true) => return self.record(kind, times_ns),
             Ok(false) => {}
-            Err((rule, key)) => self.check.on_key_breach(place, rule, &key),
+            Err((rule, key)) => self.check.on_key_violation(position, rule, &key),
         }
         let count = u64::from(self.is_measured(times_ns.0));
         match kind {
@@ -423,7 +428,7 @@ impl Accounts {
             if intent.intended_ns >= self.measured_from_ns
                 && let Some(recorder) = &mut self.recorder
             {
-                recorder.record_undone(intent.kind, now_ns.saturating_sub(intent.intended_ns));
+                recorder.record_unanswered(intent.kind, now_ns.saturating_sub(intent.intended_ns));
             }
         }
     }
@@ -438,16 +443,16 @@ impl Accounts {
         };
         let writes = self.clients.iter().flat_map(|client| &client.writes_ns);
         for age_ns in writes.filter_map(age_ns) {
-            recorder.record_undone(Kind::Write, age_ns);
+            recorder.record_unanswered(Kind::Write, age_ns);
         }
         let reads = self.reads.iter().flatten().map(|read| &read.issued_ns);
         for age_ns in reads.filter_map(age_ns) {
-            recorder.record_undone(Kind::Read, age_ns);
+            recorder.record_unanswered(Kind::Read, age_ns);
         }
         self.recorder = Some(recorder);
     }
 
-    fn note_seen(&mut self, group: GroupId, seen: Seen) {
+    fn note_seen(&mut self, group: GroupId, seen: ObservedTotal) {
         let known = self.group_seen.entry(group).or_default();
         if seen.index > known.index {
             *known = seen;
@@ -460,7 +465,9 @@ impl Accounts {
 
     fn record(&mut self, kind: Kind, (issued_ns, now_ns): (u64, u64)) {
         match &mut self.recorder {
-            Some(recorder) if issued_ns < self.measured_from_ns => recorder.count_earlier(kind),
+            Some(recorder) if issued_ns < self.measured_from_ns => {
+                recorder.count_warmup_answer(kind)
+            }
             Some(recorder) => recorder.record(kind, now_ns - issued_ns),
             None => {}
         }
@@ -468,5 +475,5 @@ impl Accounts {
 }
 
 #[cfg(test)]
-#[path = "accounts_tests.rs"]
+#[path = "client_states_tests.rs"]
 mod tests;

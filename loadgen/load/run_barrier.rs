@@ -1,44 +1,44 @@
 //! What the threads of one run share: when they begin, how many have measured, and the first failure.
 
 use crate::failure::Failure;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use margay_client::clock::now_ns;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread::{self, Thread};
 
 /// The load begins this long after the last thread is ready, so that all have heard of it by then.
-const NOTICE_NS: u64 = 5_000_000;
+const START_DELAY_NS: u64 = 5_000_000;
 
 /// Written a few times in a run, so reading it in every turn costs next to nothing.
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct RunBarrier {
     unready_count: AtomicU16,
     measuring_count: AtomicU16,
     begin_ns: OnceLock<u64>,
     failure: OnceLock<Failure>,
-    stop: Stop,
+    stop: StopFlag,
     /// The thread that made the gate. Every change wakes it.
-    watcher: Thread,
+    coordinator: Thread,
 }
 
-impl Gate {
-    pub(crate) fn new(threads: u16, stop: &Stop) -> Self {
+impl RunBarrier {
+    pub(crate) fn new(threads: u16, stop: &StopFlag) -> Self {
         Self {
             unready_count: AtomicU16::new(threads),
             measuring_count: AtomicU16::new(threads),
             begin_ns: OnceLock::new(),
             failure: OnceLock::new(),
             stop: stop.clone(),
-            watcher: thread::current(),
+            coordinator: thread::current(),
         }
     }
 
     /// Notes that a thread has opened its sessions.
     pub(crate) fn on_ready(&self) {
         if self.unready_count.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.begin_ns.get_or_init(|| now_ns() + NOTICE_NS);
-            self.watcher.unpark();
+            self.begin_ns.get_or_init(|| now_ns() + START_DELAY_NS);
+            self.coordinator.unpark();
         }
     }
 
@@ -50,7 +50,7 @@ impl Gate {
     /// Notes that a thread has its last answer.
     pub(crate) fn on_measured(&self) {
         self.measuring_count.fetch_sub(1, Ordering::AcqRel);
-        self.watcher.unpark();
+        self.coordinator.unpark();
     }
 
     pub(crate) fn is_measured(&self) -> bool {
@@ -60,7 +60,7 @@ impl Gate {
     /// Ends the run for all threads. Returns the first failure, because later ones are mostly its consequences.
     pub(crate) fn fail(&self, failure: Failure) -> Failure {
         let first = self.failure.get_or_init(|| failure);
-        self.watcher.unpark();
+        self.coordinator.unpark();
         first.clone()
     }
 

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::plan::nodes::Setting;
 use crate::plan::tune::{Goal, Tuning};
 use crate::reports::report_text::count;
-use crate::reports::saved::Saved;
+use crate::reports::saved_run::SavedRun;
 
 const IOPS: &str = "disk.iops";
 const BANDWIDTH: &str = "disk.bandwidth";
@@ -37,16 +37,18 @@ pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
 pub(super) fn usual(
     tuning: &Tuning,
     site: &Site,
-    start: &Saved,
+    start: &SavedRun,
     console: Console,
 ) -> Result<Vec<Candidate>, Failure> {
     let mut candidates = Vec::new();
     if start.node_settings.contains_key(IOPS) {
-        let (iops, bandwidth) = disk(tuning, site, console)?;
+        let (iops, bandwidth) = disk_limits(tuning, site, console)?;
         let part = |percent| limits(Some(iops * percent / 100), Some(bandwidth * percent / 100));
         candidates.extend([100, MARGIN_PERCENT].map(part));
     } else {
-        console.stage("note     this server has no disk.iops, so the disk's limits are not tried");
+        console.print_stage(
+            "note     this server has no disk.iops, so the disk's limits are not tried",
+        );
     }
     let others: &[(&str, u32)] = match tuning.goal {
         Goal::Latency => &[
@@ -71,16 +73,16 @@ pub(super) fn usual(
         .filter(|(key, _)| *key != POLL || site.is_pinned());
     candidates.extend(others.map(|(key, value)| vec![((*key).to_owned(), value.to_string())]));
     let is_new = |(key, value): &Setting| start.node_settings.get(key) != Some(value);
-    candidates.retain(|it| it.iter().any(is_new) && site.demand_accepted(it).is_ok());
+    candidates.retain(|it| it.iter().any(is_new) && site.require_accepted(it).is_ok());
     Ok(candidates)
 }
 
 /// Those of the settings that may leave their mark on a data directory.
-pub(super) fn lasting(settings: &[Setting]) -> Vec<Setting> {
-    let passing = [IOPS, BANDWIDTH, POLL, INTERVAL, IN_FLIGHT];
+pub(super) fn persistent_settings(settings: &[Setting]) -> Vec<Setting> {
+    let transient = [IOPS, BANDWIDTH, POLL, INTERVAL, IN_FLIGHT];
     settings
         .iter()
-        .filter(|it| !passing.contains(&&it.0[..]))
+        .filter(|it| !transient.contains(&&it.0[..]))
         .cloned()
         .collect()
 }
@@ -97,17 +99,17 @@ pub(super) fn hidden_cost(key: &str, value: &str) -> Option<&'static str> {
     }
 }
 
-fn disk(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u64), Failure> {
+fn disk_limits(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u64), Failure> {
     if let Some(given) = tuning.iops.zip(tuning.bandwidth) {
         return Ok(given);
     }
     let (iops, bandwidth) = site.measure_disk()?;
-    console.stage(&format!(
+    console.print_stage(&format!(
         "disk     {} writes and {} MiB a second",
         count(iops),
         count(bandwidth >> 20)
     ));
-    console.stage(
+    console.print_stage(
         "note     a volume with burst credit looks faster than it is: give --iops and --bandwidth",
     );
     Ok((

@@ -5,9 +5,9 @@ use crate::host::facts::Host;
 use crate::latency::histogram::histogram;
 use crate::latency::interval_log;
 use crate::plan::condition::Figure;
-use crate::reports::report::{Margay, Operations, PerSecond, Report, SCHEMA, Verdict};
+use crate::reports::report::{Operations, PerSecond, Report, SCHEMA, ServerVersion, Verdict};
 use crate::reports::write_time::WriteTime;
-use crate::servers::faults::Inflicted;
+use crate::servers::faults::InjectedFault;
 use hdrhistogram::Histogram;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -22,11 +22,11 @@ const DEPTH_MAX: usize = 2;
 
 /// What comparisons and pages need of a `run.json`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Saved {
+pub(crate) struct SavedRun {
     #[serde(skip)]
     pub(crate) directory: PathBuf,
     schema: u32,
-    pub(crate) margay: Margay,
+    pub(crate) margay: ServerVersion,
     pub(crate) host: Host,
     cluster: Map<String, Value>,
     workload: Map<String, Value>,
@@ -40,7 +40,7 @@ pub(crate) struct Saved {
     pub(crate) verdict: Option<Verdict>,
     pub(crate) round: Option<String>,
     #[serde(default)]
-    pub(crate) faults: Vec<Inflicted>,
+    pub(crate) faults: Vec<InjectedFault>,
     #[serde(default)]
     pub(crate) command: Vec<String>,
     #[serde(default)]
@@ -54,7 +54,7 @@ pub(crate) struct Saved {
     log_bytes_per_operation: Option<f64>,
 }
 
-impl Saved {
+impl SavedRun {
     /// A run as it would be read back, without its directory.
     pub(crate) fn of(report: &Report) -> Self {
         serde_json::from_str(&report.json()).expect("a report can be read back")
@@ -134,7 +134,7 @@ impl Saved {
     pub(crate) fn figure(&self, figure: Figure, kind: Option<&str>) -> Option<f64> {
         let alone = self
             .operations
-            .apart()
+            .by_kind()
             .find(|(name, _)| Some(*name) == kind);
         let found = match figure {
             Figure::Of(metric) if kind.is_some() => alone?.1.value(metric),
@@ -170,11 +170,11 @@ impl Saved {
         ];
         let read = |kind| {
             let path = self.directory.join(format!("{kind}.hlog"));
-            let mut whole = histogram();
+            let mut total = histogram();
             fs::read(&path)
-                .and_then(|log| interval_log::read_into(&log, &mut whole))
+                .and_then(|log| interval_log::read_into(&log, &mut total))
                 .map_err(|error| unreadable(&path, error))?;
-            Ok((kind, whole))
+            Ok((kind, total))
         };
         kinds.into_iter().flatten().map(read).collect()
     }
@@ -195,7 +195,7 @@ impl Saved {
         let mut below: Vec<PathBuf> = fs::read_dir(directory)
             .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
             .map_err(|error| unreadable(directory, error))?;
-        below.sort_by_cached_key(|it| natural(&it.to_string_lossy()));
+        below.sort_by_cached_key(|it| natural_sort_key(&it.to_string_lossy()));
         let mut runs = Vec::new();
         for path in below.iter().filter(|path| depth > 0 && path.is_dir()) {
             runs.extend(Self::find(path, depth - 1)?);
@@ -205,7 +205,7 @@ impl Saved {
 }
 
 /// A key by which `c16` comes before `c128`.
-fn natural(name: &str) -> Vec<(usize, Vec<u8>)> {
+fn natural_sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
     let parts = name
         .as_bytes()
         .chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());

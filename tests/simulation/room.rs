@@ -28,7 +28,7 @@ fn an_idle_group_that_is_led_elsewhere_lets_go_of_the_log_of_a_hot_one() {
         assert!(
             floor > Index::ZERO,
             "node {} keeps group 0 whole",
-            node.place
+            node.slot
         );
     }
     assert_eq!(world.settle(), Ok(()));

@@ -9,7 +9,7 @@
 //! Replicas are checked after each of their turns.
 
 use crate::checkers::kept_entries::KeptStates;
-use crate::faults::faulty_machine::{Chart, Mistake, PLANNED_PANIC};
+use crate::faults::faulty_machine::{Mistake, MistakePlan, PLANNED_PANIC};
 use crate::network::NetworkSlot;
 use crate::node::environment::VirtualEnvironment;
 use margay_engine::shard::{ReplicaView, Shard};
@@ -164,7 +164,7 @@ pub struct AgreementChecker {
     /// The entries and effect chains of each group.
     pub groups: BTreeMap<GroupId, ObservedGroup>,
     /// The planned mistakes of machines, for the groups that have any.
-    pub mistake_plans: BTreeMap<GroupId, Chart>,
+    pub mistake_plans: BTreeMap<GroupId, MistakePlan>,
     /// Ends of sessions that were seen for the first time since this list was last taken.
     pub expiries: Vec<SessionExpiry>,
     /// The replicas that have dropped their state for lack of memory.
@@ -198,7 +198,9 @@ impl AgreementChecker {
     /// Whether some machine may stop. Entries that it has not applied stay in the log.
     #[must_use]
     pub fn may_keep_entries(&self) -> bool {
-        self.mistake_plans.values().any(Chart::stops_somewhere)
+        self.mistake_plans
+            .values()
+            .any(MistakePlan::stops_somewhere)
     }
 
     /// Whether logs may stay full for good. A large state needs as much room again before its old copy is reclaimed.

@@ -79,7 +79,7 @@ impl HistoryChecker {
 
     /// Checks the replicas of a node after its turn.
     pub(crate) fn check_node(&mut self, node: &Node) -> Result<(), String> {
-        let (slot, mut present) = (node.place, node.damaged_groups());
+        let (slot, mut present) = (node.slot, node.damaged_groups());
         let mut has_ended = false;
         for shard in node.shards() {
             for view in shard.replicas() {

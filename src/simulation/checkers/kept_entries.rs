@@ -51,7 +51,7 @@ pub(crate) fn absent_entry(node: &Node) -> Option<String> {
     node.shards().find_map(|shard| {
         let mut keeping = shard.replicas().filter(|it| it.host.live().is_some());
         keeping.find_map(|view| {
-            let (slot, group) = (node.place, view.group);
+            let (slot, group) = (node.slot, view.group);
             let absent = shard.absent_kept_entries(group);
             (!absent.is_empty())
                 .then(|| format!("node {slot} lacks the kept entries {absent:?} of group {group}"))

@@ -1,8 +1,8 @@
 //! A machine with one mistake of its author, and with a state as large as the world wants.
 //!
-//! It counts as `bench` does, so the same model can judge its answers. Its options, a [`Chart`], say what is wrong
-//! with it and where: on all replicas, as with a mistake in the code, or on one, as when memory or a processor fails.
-//! For the first `COMMANDS_BEFORE_MISTAKE` commands it works.
+//! It counts as `bench` does, so the same model can judge its answers. Its options, a [`MistakePlan`], say what is
+//! wrong with it and where: on all replicas, as with a mistake in the code, or on one, as when memory or a processor
+//! fails. For the first `COMMANDS_BEFORE_MISTAKE` commands it works.
 //!
 //! Its panics print nothing. If a panic gets past the guard around machines, it ends the run, and the run reports it.
 
@@ -73,16 +73,16 @@ impl Mistake {
 
 /// The options of a group: what is wrong with its machines, on which node, and how large their state is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Chart {
+pub struct MistakePlan {
     /// The mistake; `None` if the machine works.
     pub mistake: Option<Mistake>,
     /// The only node with the mistake; `None` if all nodes have it.
-    pub place: Option<NetworkSlot>,
+    pub only_node: Option<NetworkSlot>,
     /// Size of the padding in the state, in KiB.
     pub ballast_kib: u16,
 }
 
-impl Chart {
+impl MistakePlan {
     /// Whether the mistake may stop the machine on this node.
     #[must_use]
     pub fn may_stop(&self, slot: NetworkSlot) -> bool {
@@ -100,7 +100,7 @@ impl Chart {
     /// Whether the machine on this node has this mistake.
     #[must_use]
     pub fn is_at(&self, mistake: Mistake, slot: NetworkSlot) -> bool {
-        self.mistake == Some(mistake) && self.place.is_none_or(|only| only == slot)
+        self.mistake == Some(mistake) && self.only_node.is_none_or(|only| only == slot)
     }
 
     /// Whether the mistake shows now, after this many commands, on the node that has its turn.
@@ -115,27 +115,27 @@ impl Chart {
     }
 }
 
-impl Encode for Chart {
+impl Encode for MistakePlan {
     fn encode(&self, out: &mut Vec<u8>) {
         let mistake = Mistake::ALL
             .iter()
             .position(|it| Some(*it) == self.mistake)
             .unwrap_or(Mistake::ALL.len());
-        let slot = self.place.unwrap_or(usize::from(EVERYWHERE));
+        let slot = self.only_node.unwrap_or(usize::from(EVERYWHERE));
         let [low, high] = self.ballast_kib.to_le_bytes();
         let small = |number: usize| u8::try_from(number).expect("nodes and mistakes are few");
         out.extend_from_slice(&[small(mistake), small(slot), low, high]);
     }
 }
 
-impl Decode<'_> for Chart {
+impl Decode<'_> for MistakePlan {
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let &[mistake, slot, low, high] = bytes else {
             return Err(DecodeError);
         };
         Ok(Self {
             mistake: Mistake::ALL.get(usize::from(mistake)).copied(),
-            place: (slot != EVERYWHERE).then_some(usize::from(slot)),
+            only_node: (slot != EVERYWHERE).then_some(usize::from(slot)),
             ballast_kib: u16::from_le_bytes([low, high]),
         })
     }
@@ -143,7 +143,7 @@ impl Decode<'_> for Chart {
 
 /// A machine that counts as `bench` does, until its mistake shows.
 pub struct FaultyMachine {
-    mistake_plan: Chart,
+    mistake_plan: MistakePlan,
     total: u64,
     sessions: BTreeMap<u64, (u64, u64)>,
 }
@@ -156,10 +156,10 @@ operations! { FaultyMachine {
 } }
 
 impl Machine for FaultyMachine {
-    type Options = Chart;
+    type Options = MistakePlan;
     type Event = Never;
 
-    fn new(mistake_plan: Chart) -> Self {
+    fn new(mistake_plan: MistakePlan) -> Self {
         mistake_plan.panic_at(Mistake::New, COMMANDS_BEFORE_MISTAKE);
         Self {
             mistake_plan,
@@ -229,7 +229,7 @@ impl Answer<Total> for FaultyMachine {
 
 /// The encoded state: the chart, the total, the number of sessions, (session, count, hash) for each, and the padding.
 pub struct FrozenFaultyMachine {
-    mistake_plan: Chart,
+    mistake_plan: MistakePlan,
     total: u64,
     sessions: BTreeMap<u64, (u64, u64)>,
 }
@@ -262,7 +262,7 @@ impl FrozenFaultyMachine {
             Some(u64::from_le_bytes(*number))
         };
         let mut frozen = Self {
-            mistake_plan: Chart::decode(mistake_plan).ok()?,
+            mistake_plan: MistakePlan::decode(mistake_plan).ok()?,
             total: take()?,
             sessions: BTreeMap::new(),
         };
@@ -292,7 +292,7 @@ impl Residual for FaultyMachine {
         }
     }
 
-    fn restore(mistake_plan: Chart, frozen: FrozenFaultyMachine) -> Self {
+    fn restore(mistake_plan: MistakePlan, frozen: FrozenFaultyMachine) -> Self {
         mistake_plan.panic_at(Mistake::Restore, frozen.total);
         Self {
             mistake_plan,
@@ -311,14 +311,14 @@ mod tests {
         let slots = [None, Some(0), Some(4)];
         let mistakes = Mistake::ALL.map(Some).into_iter().chain([None]);
         for (mistake, slot) in mistakes.flat_map(|it| slots.map(|slot| (it, slot))) {
-            let mistake_plan = Chart {
+            let mistake_plan = MistakePlan {
                 mistake,
-                place: slot,
+                only_node: slot,
                 ballast_kib: 5_000,
             };
             let mut bytes = Vec::new();
             mistake_plan.encode(&mut bytes);
-            assert_eq!(Chart::decode(&bytes), Ok(mistake_plan));
+            assert_eq!(MistakePlan::decode(&bytes), Ok(mistake_plan));
         }
     }
 
@@ -327,9 +327,9 @@ mod tests {
     fn only_an_unreadable_state_is_not_read() {
         for (mistake, is_read) in [(None, true), (Some(Mistake::Unreadable), false)] {
             let frozen = FrozenFaultyMachine {
-                mistake_plan: Chart {
+                mistake_plan: MistakePlan {
                     mistake,
-                    place: None,
+                    only_node: None,
                     ballast_kib: 3,
                 },
                 total: COMMANDS_BEFORE_MISTAKE,

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 /// A bit that will flip, with the bytes around it.
 #[derive(Clone, Debug)]
-pub struct Flip {
+pub struct PlannedFlip {
     /// The node with the disk.
-    pub place: NetworkSlot,
+    pub slot: NetworkSlot,
     /// A file of its log.
     pub path: PathBuf,
     /// Where the bytes begin.

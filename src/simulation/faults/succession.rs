@@ -22,7 +22,7 @@ use margay_types::{GroupId, Index, Term};
 
 /// The group, and the nodes that play a part.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cast {
+pub(crate) struct Participants {
     pub(crate) group: GroupId,
     pub(crate) first: NetworkSlot,
     pub(crate) follower: NetworkSlot,
@@ -36,13 +36,13 @@ pub(crate) enum SuccessionStage {
     /// Waits for a leader with an entry that no other replica has.
     Waits,
     /// The first leader is cut off.
-    Alone(Cast),
+    Alone(Participants),
     /// A second leader was elected, and only the follower hears it.
-    Between(Cast, NetworkSlot),
+    Between(Participants, NetworkSlot),
     /// The follower has the second leader's entry, at this index and term. The first leader is connected again.
-    Back(Cast, Index, Term),
+    Back(Participants, Index, Term),
     /// The follower holds the entry of the earlier term at this index. It is not durable yet.
-    Fallen(Cast, Index),
+    Fallen(Participants, Index),
 }
 
 /// The adversary, while it is active.

@@ -10,7 +10,7 @@ impl Node {
     /// Identifies the current process in hellos.
     #[must_use]
     pub fn current_boot_id(&self) -> ProcessLife {
-        let own_boot_id = ProcessLife::new(((self.place as u64 + 1) << 32) | self.start_count);
+        let own_boot_id = ProcessLife::new(((self.slot as u64 + 1) << 32) | self.start_count);
         self.continued_boot_id.unwrap_or(own_boot_id)
     }
 

@@ -66,7 +66,7 @@ pub struct ProcessExit {
 /// A simulated node, over all lives of its process.
 pub struct Node {
     /// Its place in the network, from 0.
-    pub place: NetworkSlot,
+    pub slot: NetworkSlot,
     /// Identifies its data directory.
     pub incarnation: Incarnation,
     /// Its address, as `host:port`.
@@ -171,7 +171,7 @@ impl Node {
         disk.run(write_blank(disk.clone(), incarnation))
             .expect("a blank disk takes a manifest");
         Self {
-            place: slot,
+            slot,
             incarnation,
             address: format!("node-{slot}:7400"),
             disk,
@@ -252,7 +252,7 @@ impl Node {
         self.paused_until_ns = 0;
         self.is_disk_faulty = false;
         for connection in self.sockets.take_all() {
-            network.close(now_ns, connection, self.place, CloseMode::SomeBytes);
+            network.close(now_ns, connection, self.slot, CloseMode::SomeBytes);
         }
     }
 
@@ -334,7 +334,7 @@ impl Node {
             return Ok(Vec::new());
         }
         self.is_fresh = false;
-        faulty_machine::set_current_node(self.place);
+        faulty_machine::set_current_node(self.slot);
         self.disk
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
         let fast_ns = now_ns / 1_000_000 * self.clock_fast_ppm;
@@ -488,7 +488,7 @@ impl Node {
         connection: ConnectionNumber,
         network: &Network,
     ) {
-        let bytes = network.backlog_bytes(connection, self.place);
+        let bytes = network.backlog_bytes(connection, self.slot);
         if let Some(outbox) = self.outboxes.get(usize::from(shard.number())) {
             outbox.set_backlog_bytes(peer, bytes);
         }

@@ -7,7 +7,7 @@
 //! * `publisher`: its machine has events and timers. Worlds have it that begin with the newest rules.
 //! * `shelf`, `pallets`, `rental`: their machines keep entries.
 
-use crate::faults::faulty_machine::{Chart, MISTAKEN, Mistake};
+use crate::faults::faulty_machine::{MISTAKEN, Mistake, MistakePlan};
 use crate::faults::trials::Trial;
 use crate::network::between;
 use crate::plan::keepers::keepers_of;
@@ -57,8 +57,8 @@ pub(crate) fn plan_usual(
 /// The options of the other keyspaces; `None` for one that the world does not have.
 #[derive(Clone, Debug)]
 pub(crate) struct OptionalKeyspaces {
-    idle: Option<Chart>,
-    mistaken: Option<Chart>,
+    idle: Option<MistakePlan>,
+    mistaken: Option<MistakePlan>,
     keepers: Vec<Keeper>,
 }
 
@@ -67,9 +67,9 @@ impl OptionalKeyspaces {
         let mut random = Random::new(options.seed ^ 0x6F74_6865_7273);
         let is_large = options.trials.has(Trial::LargeState);
         let state_kib = between(&mut random, 1, 6) << 10;
-        let idle = Chart {
+        let idle = MistakePlan {
             ballast_kib: u16::try_from(state_kib).unwrap_or(0) * u16::from(is_large),
-            ..Chart::default()
+            ..MistakePlan::default()
         };
         let has_idle = random.chance(1, 3);
         let mistakes = options.trials.mistakes();
@@ -122,13 +122,17 @@ impl OptionalKeyspaces {
 
 /// Draws a mistake for a machine. With `New` on all nodes, the keyspace would be refused. With `Differs`, a replica
 /// needs another one to differ from. So these two mistakes are on one node only, and need a second node.
-fn draw_mistaken(random: &mut Random, mistakes: &[Mistake], node_count: usize) -> Option<Chart> {
+fn draw_mistaken(
+    random: &mut Random,
+    mistakes: &[Mistake],
+    node_count: usize,
+) -> Option<MistakePlan> {
     let mistake = *random.pick(mistakes);
     let slot = usize::try_from(random.below(node_count as u64)).unwrap_or(0);
     let is_of_one = matches!(mistake, Mistake::New | Mistake::Differs);
-    let mistake_plan = Chart {
+    let mistake_plan = MistakePlan {
         mistake: Some(mistake),
-        place: (is_of_one || random.chance(1, 2)).then_some(slot),
+        only_node: (is_of_one || random.chance(1, 2)).then_some(slot),
         ballast_kib: 0,
     };
     (node_count > 1 || !is_of_one).then_some(mistake_plan)

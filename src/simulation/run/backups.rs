@@ -85,7 +85,7 @@ impl<'a> Backup<'a> {
             let own = node
                 .replicas()
                 .filter(|it| it.replica.is_leader() && is_used(it.group));
-            led.extend(own.map(|it| (it.group, node.place)));
+            led.extend(own.map(|it| (it.group, node.slot)));
         }
         let mut draw = || {
             let at = usize::try_from(random.below(led.len().max(1) as u64)).ok()?;

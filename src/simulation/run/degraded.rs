@@ -21,11 +21,11 @@ enum LastingFault {
     /// No other node can reach it, but clients can.
     CutOff,
     /// It receives nothing from one other node, but that node receives from it.
-    HalfDeaf,
+    OneWayCut,
     /// The disks of all nodes are full.
     AllFull,
     /// The disks of all nodes are full, and all nodes restart.
-    AllFullAndDark,
+    AllFullAndRestarted,
 }
 
 const LASTING_FAULTS: [LastingFault; 7] = [
@@ -33,9 +33,9 @@ const LASTING_FAULTS: [LastingFault; 7] = [
     LastingFault::Stopped,
     LastingFault::Full,
     LastingFault::CutOff,
-    LastingFault::HalfDeaf,
+    LastingFault::OneWayCut,
     LastingFault::AllFull,
-    LastingFault::AllFullAndDark,
+    LastingFault::AllFullAndRestarted,
 ];
 
 impl World {
@@ -58,13 +58,13 @@ impl World {
         }
         let fault = *random.pick(&LASTING_FAULTS);
         let is_full = match fault {
-            LastingFault::AllFull | LastingFault::AllFullAndDark => true,
+            LastingFault::AllFull | LastingFault::AllFullAndRestarted => true,
             // Under the first rules, a leader does not give up its role to a member that has room.
             LastingFault::Full => self.rules_plan.eventual() == Rules::FIRST,
             LastingFault::Off
             | LastingFault::Stopped
             | LastingFault::CutOff
-            | LastingFault::HalfDeaf => false,
+            | LastingFault::OneWayCut => false,
         };
         if is_full && self.agreement.may_stay_full() {
             return Ok(());
@@ -74,7 +74,7 @@ impl World {
             .note(self.now_ns, &format!("node {slot} stays broken: {fault:?}"));
         self.inject_lasting(slot, fault);
         self.degraded = vec![slot];
-        if let LastingFault::HalfDeaf = fault {
+        if let LastingFault::OneWayCut = fault {
             // The two nodes have no working connection. If one of them leads, the other never catches up, so the run
             // waits for neither.
             self.degraded.push(usize::from(slot == 0));
@@ -100,7 +100,7 @@ impl World {
             LastingFault::Stopped => self.nodes[slot].paused_until_ns = NEVER_NS,
             LastingFault::Full => self.fill_disk(slot),
             LastingFault::AllFull => (0..self.nodes.len()).for_each(|slot| self.fill_disk(slot)),
-            LastingFault::AllFullAndDark => {
+            LastingFault::AllFullAndRestarted => {
                 for slot in 0..self.nodes.len() {
                     self.fill_disk(slot);
                     self.crash(slot, &CrashLoss::All(CrashOutcome::Kept));
@@ -113,7 +113,7 @@ impl World {
                     self.network.cut(other, slot);
                 }
             }
-            LastingFault::HalfDeaf => {
+            LastingFault::OneWayCut => {
                 for other in others.into_iter().take(1) {
                     self.network.cut(other, slot);
                 }

@@ -207,8 +207,8 @@ impl<'a> Disaster<'a> {
         let (sides, mut partitions) = ([self.side(0), self.side(1)], self.partitions.borrow_mut());
         partitions.extend(sides[1].iter().map(|other| (sides[0][0], *other)));
         for client in &world.clients {
-            let hidden = sides[client.place % 2].iter();
-            partitions.extend(hidden.map(|node| (client.place, *node)));
+            let hidden = sides[client.slot % 2].iter();
+            partitions.extend(hidden.map(|node| (client.slot, *node)));
         }
         for (one, other) in partitions.iter() {
             for connection in world.network.between(*one, *other) {

@@ -187,7 +187,7 @@ impl ScaleRun<'_> {
             let world = &mut *self.terminal.world.borrow_mut();
             let node = world.nodes.last().expect("there are founders");
             world.dismissed.insert(node.incarnation);
-            (node.place, node.incarnation)
+            (node.slot, node.incarnation)
         };
         self.change(NodeChange::Leave(leaving)).await?;
         let lack = |world: &World| {

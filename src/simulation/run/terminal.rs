@@ -58,7 +58,7 @@ pub(crate) async fn both(one: impl Future<Output = ()>, other: impl Future<Outpu
 #[derive(Clone, Copy)]
 pub(crate) struct Terminal<'a> {
     pub(crate) world: &'a RefCell<World>,
-    pub(crate) place: NetworkSlot,
+    pub(crate) slot: NetworkSlot,
 }
 
 /// Why a request has no answer.
@@ -72,7 +72,7 @@ impl<'a> Terminal<'a> {
     /// Their places follow that of the operator with the errands.
     pub(crate) fn new(world: &'a RefCell<World>, number: usize) -> Self {
         let slot = world.borrow().operator.slot() + 1 + number;
-        Self { world, place: slot }
+        Self { world, slot }
     }
 
     pub(crate) fn now_ns(self) -> u64 {
@@ -80,7 +80,7 @@ impl<'a> Terminal<'a> {
     }
 
     pub(crate) fn note(self, what: &str) {
-        let line = format!("operator {}: {what}", self.place);
+        let line = format!("operator {}: {what}", self.slot);
         self.world.borrow().trace.note(self.now_ns(), &line);
     }
 
@@ -157,7 +157,7 @@ impl<'a> Terminal<'a> {
 
     fn dial(self, node: NetworkSlot) -> ConnectionNumber {
         let mut world = self.world.borrow_mut();
-        let connection = world.network.open(Transport::Stream, self.place, node);
+        let connection = world.network.open(Transport::Stream, self.slot, node);
         world.connect(connection, node);
         connection
     }
@@ -165,7 +165,7 @@ impl<'a> Terminal<'a> {
     fn hang_up(self, connection: ConnectionNumber) {
         let world = &mut *self.world.borrow_mut();
         let network = &mut world.network;
-        network.close(world.now_ns, connection, self.place, CloseMode::AllBytes);
+        network.close(world.now_ns, connection, self.slot, CloseMode::AllBytes);
         world.at_terminals.retain(|it| it.0 != connection);
     }
 
@@ -189,7 +189,7 @@ impl<'a> Terminal<'a> {
                 Some(Packet::Connected) => {
                     let world = &mut *self.world.borrow_mut();
                     let network = &mut world.network;
-                    network.send(world.now_ns, connection, self.place, request);
+                    network.send(world.now_ns, connection, self.slot, request);
                     continue;
                 }
             };

@@ -168,7 +168,7 @@ impl Twin {
             .replicas()
             .filter(|it| it.replica.standing() == Standing::Intact);
         let intact: BTreeMap<_, _> = intact.map(|it| (it.group, it.replica.number())).collect();
-        let others = world.nodes.iter().filter(|it| it.place != slot);
+        let others = world.nodes.iter().filter(|it| it.slot != slot);
         let counted = others.flat_map(Node::replicas).filter(|leader| {
             let own = world.replica(slot, leader.group);
             let last = own.map_or(Index::new(u64::MAX), |it| it.replica.last_index());
@@ -196,7 +196,7 @@ impl Twin {
                         world.votes.on_sent(&bytes)?;
                         world
                             .network
-                            .send(world.now_ns, connection, self.node.place, &bytes);
+                            .send(world.now_ns, connection, self.node.slot, &bytes);
                     }
                 }
             }
@@ -224,7 +224,7 @@ impl Twin {
             for connection in closed {
                 world
                     .network
-                    .close(world.now_ns, connection, node.place, CloseMode::AllBytes);
+                    .close(world.now_ns, connection, node.slot, CloseMode::AllBytes);
             }
         }
     }
@@ -235,7 +235,7 @@ impl Twin {
             return;
         }
         self.next_dial_ns = world.now_ns + REDIAL_NS;
-        let (own, from) = (self.node.identity(), self.node.place);
+        let (own, from) = (self.node.identity(), self.node.slot);
         for (shard, wanted) in self.node.shards_by_number().zip(self.node.wanted()) {
             for wanted in wanted.iter() {
                 let sockets = &mut self.node.sockets;

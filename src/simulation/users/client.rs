@@ -31,7 +31,7 @@ pub struct Client {
     /// Whether its hellos name a shard. Simpler clients name none, so the node has to pass their frames on.
     names_shards: bool,
     /// Its place in the network.
-    pub place: NetworkSlot,
+    pub slot: NetworkSlot,
     protocol: Protocol,
     /// The protocol knows no other time.
     clock: DriftingClock,
@@ -89,7 +89,7 @@ impl Client {
         let protocol = protocol_of(settings, endpoints, ClientId::new(id), random.next_number());
         Self {
             names_shards,
-            place: slot,
+            slot,
             protocol,
             clock: DriftingClock::draw(&mut random),
             node_count,
@@ -215,7 +215,7 @@ impl Client {
         while let Some(connection) = self.protocol.next_hangup() {
             if let Some(number) = self.numbers.remove(&connection) {
                 self.sockets.remove(&number);
-                network.close(now_ns, number, self.place, CloseMode::SomeBytes);
+                network.close(now_ns, number, self.slot, CloseMode::SomeBytes);
             }
         }
         let mut dialed = Vec::new();
@@ -223,7 +223,7 @@ impl Client {
             let Some(node) = node_at(&dial.address) else {
                 continue;
             };
-            let number = network.open(Transport::Stream, self.place, node);
+            let number = network.open(Transport::Stream, self.slot, node);
             self.sockets.insert(number, dial.connection);
             self.numbers.insert(dial.connection, number);
             if self.older.contains(&node) {
@@ -237,7 +237,7 @@ impl Client {
                 clear_hello_shard(&mut bytes);
             }
             if let Some(number) = self.numbers.get(&connection) {
-                network.send(now_ns, *number, self.place, &bytes);
+                network.send(now_ns, *number, self.slot, &bytes);
             }
             self.protocol.on_sent(connection, bytes.len());
         }
@@ -365,7 +365,7 @@ impl Client {
                 if let Some(session) = self.session_mut(key) {
                     session.id = Some(id);
                     let (group, strategy) = (session.group, session.strategy);
-                    let (slot, at, renewal) = (self.place, strategy.read_at, strategy.renewal);
+                    let (slot, at, renewal) = (self.slot, strategy.read_at, strategy.renewal);
                     let text =
                         format!("client {slot} opened session {group}.{id}: {at:?}, {renewal:?}");
                     self.trace.note(now_ns, &text);
@@ -377,7 +377,7 @@ impl Client {
                 let gone = self.sessions.iter().position(|session| session.key == key);
                 if let Some(at) = gone {
                     let session = self.sessions.remove(at);
-                    let text = format!("client {} session {:?}: {why}", self.place, session.id);
+                    let text = format!("client {} session {:?}: {why}", self.slot, session.id);
                     self.trace.note(now_ns, &text);
                 }
                 Ok(())
@@ -411,7 +411,7 @@ impl Client {
                 self.queries.on_timed_out(key);
                 Ok(())
             }
-            ClientEvent::Broken(what) => Err(format!("client {}: {what}", self.place)),
+            ClientEvent::Broken(what) => Err(format!("client {}: {what}", self.slot)),
             ClientEvent::Other => Ok(()),
         }
     }
@@ -425,7 +425,7 @@ impl Client {
         outcome: Result<Vec<u8>, String>,
         history: &mut History,
     ) -> Result<(), String> {
-        let (slot, trace) = (self.place, self.trace.clone());
+        let (slot, trace) = (self.slot, self.trace.clone());
         let is_unreceived = self.protocol.take_unreceived(key, sequence);
         let Some(session) = self.sessions.iter_mut().find(|it| it.key == key) else {
             return Err(format!("command {sequence} of no session completes"));
@@ -488,19 +488,19 @@ impl Client {
             if session.id.is_none() {
                 left.push(format!(
                     "client {}: a session of group {} opens",
-                    self.place, session.group
+                    self.slot, session.group
                 ));
             }
             if session.is_closing {
                 left.push(format!(
                     "client {}: session {:?} closes",
-                    self.place, session.id
+                    self.slot, session.id
                 ));
             }
             if let Some(first) = session.submitted.front() {
                 left.push(format!(
                     "client {}: command {} of session {:?} of group {} is under way since {} ms",
-                    self.place,
+                    self.slot,
                     first.sequence,
                     session.id,
                     session.group,
@@ -509,7 +509,7 @@ impl Client {
             }
         }
         for (_, query) in self.queries.unanswered().filter(|it| !is_given_up(it.0)) {
-            left.push(format!("client {}: {query}", self.place));
+            left.push(format!("client {}: {query}", self.slot));
         }
         left
     }

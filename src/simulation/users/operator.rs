@@ -35,7 +35,7 @@ struct Call {
 
 /// A simulated operator, with one request at a time.
 pub struct Operator {
-    place: NetworkSlot,
+    slot: NetworkSlot,
     node_count: usize,
     genesis: Vec<u8>,
     /// The errands to do, by time. Those of the same time keep the order in which they were added.
@@ -62,7 +62,7 @@ impl Operator {
     #[must_use]
     pub fn new(slot: NetworkSlot, node_count: usize, genesis: Vec<u8>) -> Self {
         let mut operator = Self {
-            place: slot,
+            slot,
             node_count,
             genesis,
             jobs: BTreeMap::new(),
@@ -85,7 +85,7 @@ impl Operator {
     /// Its place in the network.
     #[must_use]
     pub const fn slot(&self) -> NetworkSlot {
-        self.place
+        self.slot
     }
 
     /// From now on it asks so many nodes in turn: there are more than the founders.
@@ -159,7 +159,7 @@ impl Operator {
         }
         let job = next.remove();
         let node = job.slot().unwrap_or(self.next_node);
-        let connection = network.open(Transport::Stream, self.place, node);
+        let connection = network.open(Transport::Stream, self.slot, node);
         self.call = Some(Call {
             job,
             connection,
@@ -172,7 +172,7 @@ impl Operator {
 
     fn hang_up(&mut self, now_ns: u64, network: &mut Network) -> Option<Job> {
         let call = self.call.take()?;
-        network.close(now_ns, call.connection, self.place, CloseMode::AllBytes);
+        network.close(now_ns, call.connection, self.slot, CloseMode::AllBytes);
         self.next_node = (self.next_node + 1) % self.node_count;
         Some(call.job)
     }
@@ -210,7 +210,7 @@ impl Operator {
                 let mut bytes = hello.encode().to_vec();
                 let written = call.job.write(&mut bytes, &self.genesis);
                 written.expect("small requests fit in a frame");
-                network.send(now_ns, connection, self.place, &bytes);
+                network.send(now_ns, connection, self.slot, &bytes);
             }
             Packet::Bytes(bytes) => {
                 let missing = (HELLO_BYTES - call.hello.len()).min(bytes.len());

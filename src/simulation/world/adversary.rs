@@ -2,7 +2,7 @@
 //! right moments. Its acts are in `faults::succession`.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
-use crate::faults::succession::{Cast, Succession, SuccessionStage};
+use crate::faults::succession::{Participants, Succession, SuccessionStage};
 use crate::network::NetworkSlot;
 use crate::world::world::World;
 use margay_engine::shard::ReplicaView;
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Finds a group on five running nodes whose leader has more entries than any other replica.
-    fn find_participants(&self) -> Option<Cast> {
+    fn find_participants(&self) -> Option<Participants> {
         let is_running = |slot: NetworkSlot| {
             let node = &self.nodes[slot];
             node.is_listening() && node.paused_until_ns <= self.now_ns
@@ -97,7 +97,7 @@ impl World {
             let last = replicas[first].replica.last_index();
             let mut others = (0..replicas.len()).filter(|at| *at != first);
             let is_alone = others.all(|at| replicas[at].replica.last_index() < last);
-            (replicas.len() == MEMBERS && is_alone).then_some(Cast {
+            (replicas.len() == MEMBERS && is_alone).then_some(Participants {
                 group,
                 first,
                 follower: (first + 1) % MEMBERS,
@@ -106,7 +106,7 @@ impl World {
         })
     }
 
-    fn cut_off_first(&mut self, participants: Cast) -> SuccessionStage {
+    fn cut_off_first(&mut self, participants: Participants) -> SuccessionStage {
         self.cut_between(participants.first, |_| true);
         SuccessionStage::Alone(participants)
     }
@@ -121,7 +121,11 @@ impl World {
 
     /// Leaves the second leader connected to the follower only. If the planned follower was elected itself, another
     /// node takes its part.
-    fn cut_to_follower(&mut self, mut participants: Cast, second: NetworkSlot) -> SuccessionStage {
+    fn cut_to_follower(
+        &mut self,
+        mut participants: Participants,
+        second: NetworkSlot,
+    ) -> SuccessionStage {
         let mut others = (0..MEMBERS).filter(|other| ![participants.first, second].contains(other));
         if participants.follower == second {
             participants.follower = others.next().expect("there are five");
@@ -133,7 +137,7 @@ impl World {
     /// When the follower has the second leader's entry, cuts that leader off and connects the first one again.
     fn bring_back_first(
         &mut self,
-        participants: Cast,
+        participants: Participants,
         second: NetworkSlot,
     ) -> Option<SuccessionStage> {
         let last = self
@@ -148,7 +152,7 @@ impl World {
         Some(SuccessionStage::Back(participants, last.index, last.term))
     }
 
-    fn note_fall(&mut self, participants: Cast, index: Index) -> Option<SuccessionStage> {
+    fn note_fall(&mut self, participants: Participants, index: Index) -> Option<SuccessionStage> {
         self.fall_count += 1;
         let (group, follower) = (participants.group, participants.follower);
         let text = format!("the term at {index} of group {group} falls on node {follower}");
@@ -161,7 +165,11 @@ impl World {
         self.kill_follower(participants, &loss)
     }
 
-    fn kill_follower(&mut self, participants: Cast, loss: &CrashLoss) -> Option<SuccessionStage> {
+    fn kill_follower(
+        &mut self,
+        participants: Participants,
+        loss: &CrashLoss,
+    ) -> Option<SuccessionStage> {
         self.end_succession();
         self.crash_and_restart(participants.follower, loss, 20 * MS);
         None

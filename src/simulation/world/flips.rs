@@ -6,7 +6,7 @@
 
 use crate::disk::VirtualDisk;
 use crate::disk::fault::{CrashLoss, CrashOutcome};
-use crate::faults::flip::Flip;
+use crate::faults::flip::PlannedFlip;
 use crate::network::NetworkSlot;
 use crate::world::world::{ScheduledAction, World};
 use margay_engine::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
@@ -44,8 +44,8 @@ impl World {
         let at = usize::try_from(at).unwrap_or(0);
         if at < lines.len() {
             let (path, offset, line) = lines.swap_remove(at);
-            let flip = Flip {
-                place: slot,
+            let flip = PlannedFlip {
+                slot,
                 path,
                 offset,
                 line,
@@ -55,35 +55,35 @@ impl World {
     }
 
     /// Flips the bit while the node is down, if the line is still there and all nodes are well.
-    pub(crate) fn flip(&mut self, flip: &Flip) {
+    pub(crate) fn flip(&mut self, flip: &PlannedFlip) {
         let are_healthy = self.nodes.iter().all(|node| node.is_healthy());
-        let bytes = self.nodes[flip.place].disk.bytes(&flip.path);
+        let bytes = self.nodes[flip.slot].disk.bytes(&flip.path);
         let line = bytes.ok().and_then(|bytes| {
             let line = bytes.get(flip.offset..flip.offset + LINE_BYTES)?;
             Some(line.to_vec())
         });
-        let disk = &self.nodes[flip.place].disk;
+        let disk = &self.nodes[flip.slot].disk;
         if !are_healthy || line.as_ref() != Some(&flip.line) || !is_covered(disk, flip) {
             return;
         }
-        self.crash_and_restart(flip.place, &CrashLoss::All(CrashOutcome::Kept), 50 * MS);
+        self.crash_and_restart(flip.slot, &CrashLoss::All(CrashOutcome::Kept), 50 * MS);
         let (byte, bit) = (self.random.below(LINE_BYTES as u64), self.random.below(8));
         let at = flip.offset as u64 + byte;
         let bit = u32::try_from(bit).unwrap_or(0);
-        self.agreement.on_flip(flip.place);
-        let node = &mut self.nodes[flip.place];
+        self.agreement.on_flip(flip.slot);
+        let node = &mut self.nodes[flip.slot];
         node.is_flipped = true;
         let flipped = node.disk.flip_bit(&flip.path, at, bit);
         let text = format!(
             "node {}: bit {bit} of {:?} at {at} flips: {flipped:?}",
-            flip.place, flip.path
+            flip.slot, flip.path
         );
         self.trace.note(self.now_ns, &text);
     }
 }
 
 /// Does a later batch cover the one with this line? A node that was paused may have written none.
-fn is_covered(disk: &VirtualDisk, flip: &Flip) -> bool {
+fn is_covered(disk: &VirtualDisk, flip: &PlannedFlip) -> bool {
     let headers = |path: &Path| -> Vec<BatchHeader> {
         let bytes = disk.bytes(path).unwrap_or_default();
         let units = bytes.chunks(WRITE_UNIT_BYTES);

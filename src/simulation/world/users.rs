@@ -1,6 +1,6 @@
 //! What the operator and the clients do in a step.
 
-use crate::faults::faulty_machine::Chart;
+use crate::faults::faulty_machine::MistakePlan;
 use crate::faults::trials::Trial;
 use crate::plan::keyspaces::IDLE;
 use crate::users::job::Job;
@@ -34,7 +34,7 @@ impl World {
             };
             let text = format!("keyspace {} is {:?}", request.name, created.groups);
             self.trace.note(self.now_ns, &text);
-            if let Ok(mistake_plan) = Chart::decode(&request.options) {
+            if let Ok(mistake_plan) = MistakePlan::decode(&request.options) {
                 self.trace.note(self.now_ns, &format!("{mistake_plan:?}"));
                 let mistake_plans = created.groups.iter().map(|group| (*group, mistake_plan));
                 self.agreement.mistake_plans.extend(mistake_plans);

@@ -6,7 +6,7 @@ use crate::checkers::histories::HistoryChecker;
 use crate::checkers::session_activity::SessionActivity;
 use crate::checkers::votes::VoteChecker;
 use crate::disk::fault::CrashLoss;
-use crate::faults::flip::Flip;
+use crate::faults::flip::PlannedFlip;
 use crate::faults::schedule::FaultSchedule;
 use crate::faults::succession::Succession;
 use crate::faults::trials::Trials;
@@ -109,7 +109,7 @@ pub enum ScheduledAction {
     /// Open these paths again.
     HealPaths(Vec<(NetworkSlot, NetworkSlot)>),
     /// Flip this bit. It ends a fault only in so far as the fault then shows.
-    Flip(Flip),
+    Flip(PlannedFlip),
 }
 
 impl World {

@@ -75,12 +75,8 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
         .map_or(Ok(()), |it| secure(it, &shards))?;
     review_polling(&mut config, &shards);
     watch_memory(&config, &shards)?;
-    let reserved = config.http_descriptors();
-    let shares = resource_limits::descriptor_shares_reserving(
-        resource_limits::process_limits(),
-        shards.len(),
-        reserved,
-    )?;
+    let (limits, reserved) = (resource_limits::process_limits(), config.http_descriptors());
+    let shares = resource_limits::descriptor_shares_reserving(limits, shards.len(), reserved)?;
     // It comes before the first write, so that it answers if the disk does not.
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
     let (disk, driver) = disk::prepare(&config)?;

@@ -354,19 +354,8 @@ impl AgreementChecker {
             observed.note_members(view.replica.committed_configuration())?;
         }
         let leader_term = view.replica.is_leader().then(|| view.replica.term());
-        let is_own = view.replica.term_at(commit) == leader_term;
-        let mut members = view.replica.progress();
-        let is_everywhere = members.all(|member| member.match_index >= commit);
-        if commit > seen.commit
-            && leader_term.is_some()
-            && leader_term == seen.leader_term
-            && !is_own
-            && !is_everywhere
-        {
-            return Err(format!(
-                "the leader of term {:?} commits up to {commit}, an entry of another term",
-                leader_term
-            ));
+        if commit > seen.commit && leader_term.is_some() && leader_term == seen.leader_term {
+            check_commit_term(view, leader_term)?;
         }
         if last != seen.last {
             let first = seen.commit.max(view.replica.log_floor().index).next();
@@ -397,6 +386,19 @@ impl AgreementChecker {
         };
         Ok(())
     }
+}
+
+/// Checks that a leader has advanced its commit index to an entry of its own term, or to one that all members have.
+fn check_commit_term(view: &ReplicaView<'_>, leader_term: Option<Term>) -> Result<(), String> {
+    let commit = view.replica.commit_index();
+    let is_own = view.replica.term_at(commit) == leader_term;
+    let mut members = view.replica.progress();
+    if is_own || members.all(|member| member.match_index >= commit) {
+        return Ok(());
+    }
+    Err(format!(
+        "the leader of term {leader_term:?} commits up to {commit}, an entry of another term"
+    ))
 }
 
 fn note_entries(

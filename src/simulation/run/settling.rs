@@ -124,8 +124,7 @@ impl World {
         for (group, observed) in groups.filter(|(group, _)| !self.is_given_up(**group)) {
             let mistake_plan = self.agreement.mistake_plans.get(group);
             let is_waited_for = |slot: &NetworkSlot| {
-                let may_stop =
-                    mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(*slot));
+                let may_stop = mistake_plan.is_some_and(|it| it.may_stop(*slot));
                 !self.degraded.contains(slot) && !may_stop && !self.is_full_for_good(*slot)
             };
             let members = self.member_slots(*group);
@@ -148,11 +147,8 @@ impl World {
                 if let Some(next) = view.as_ref().and_then(|it| it.host.next_to_reinstate()) {
                     left.push(format!("node {slot} rebuilds group {group}: {next:?}"));
                 }
-                if view
-                    .as_ref()
-                    .and_then(|it| it.stopped)
-                    .is_some_and(|it| it.lacks_memory() || it.is_being_built())
-                {
+                let stopped = view.as_ref().and_then(|it| it.stopped);
+                if stopped.is_some_and(|it| it.lacks_memory() || it.is_being_built()) {
                     left.push(format!(
                         "node {slot} has no state of group {group} in memory"
                     ));

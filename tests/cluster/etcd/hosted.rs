@@ -381,7 +381,7 @@ fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one()
 /// Three founders that wait for an import, because a listener has the port of the third door.
 fn founders_beside_an_etcd() -> (Cluster, Vec<Http>, TcpListener) {
     let (mut cluster, doors) = founders(3);
-    let etcd = TcpListener::bind(&doors[2].address).unwrap();
+    let etcd = TcpListener::bind(&doors[2].address).expect("the port is free");
     cluster.nodes.iter_mut().for_each(Node::start);
     for node in &cluster.nodes {
         demand_logged(node, "found the port of its door taken");

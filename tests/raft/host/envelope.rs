@@ -87,12 +87,8 @@ fn show_message(formatter: &mut fmt::Formatter<'_>, message: &Message) -> fmt::R
     match message {
         Message::PreVote(it) => write!(formatter, "PreVote @{} last={}", it.term, At(it.last)),
         Message::PreVoteResponse(it) => {
-            write!(
-                formatter,
-                "PreVoteResponse @{} {}",
-                it.term,
-                yes_or_no(it.granted)
-            )
+            let granted = yes_or_no(it.granted);
+            write!(formatter, "PreVoteResponse @{} {granted}", it.term)
         }
         Message::RequestVote(it) => {
             let transfer = if it.transfer { " transfer" } else { "" };

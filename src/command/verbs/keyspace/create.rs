@@ -1,6 +1,7 @@
 //! `margay keyspace create`: creates a keyspace. Repeating it does not create a second one.
 
 use super::options;
+use super::options_update::note_capacity_shortage;
 use super::report::ReportKeyspace;
 use crate::cluster::{CapacityNeeds, Usage};
 use crate::cluster::{MachineOffers, endpoint_failure, read_map};
@@ -139,12 +140,7 @@ impl Create {
             note.iter().for_each(|it| console.note(it));
         }
         if !existed && let Ok(map) = read_map(globals) {
-            super::options_update::note_capacity_shortage(
-                console,
-                &map,
-                &keyspace,
-                &request.options,
-            );
+            note_capacity_shortage(console, &map, &keyspace, &request.options);
         }
         let report = CreateReport {
             existed,

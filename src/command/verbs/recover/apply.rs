@@ -237,20 +237,8 @@ impl Apply {
                 ));
             }
         }
-        let mut chosen: Vec<(&GroupSurvivors, Choice)> =
-            all_survivors.iter().zip(choices).collect();
-        for (survivors, choice) in
-            chosen.extract_if(.., |(survivors, _)| survivors.group == GroupId::SYSTEM)
-        {
-            carry_out(&runner, survivors, choice)?;
-        }
-        record_recovery(console, &runner, &lost)?;
-        for some in chosen.chunks(GROUPS_AT_ONCE) {
-            let done = in_parallel(some, |(survivors, choice)| {
-                carry_out(&runner, survivors, *choice)
-            });
-            done.into_iter().collect::<Result<(), _>>()?;
-        }
+        let chosen = all_survivors.iter().zip(choices).collect();
+        carry_out_all(console, &runner, chosen, &lost)?;
         Ok(Some(RecoveryReport {
             kept: kept.first().map_or(0, |first| first.node),
             groups: kept,
@@ -366,6 +354,26 @@ fn unconfirmed(
     failure
         .with("then", "what only the other nodes have is lost for good")
         .remedy("repeat with --yes")
+}
+
+/// Recovers group 0 first, so that it can record which nodes are given up, and then the other groups in parallel.
+fn carry_out_all(
+    console: &Console,
+    runner: &Runner<'_>,
+    mut chosen: Vec<(&GroupSurvivors, Choice)>,
+    lost: &[NodeId],
+) -> Result<(), Failure> {
+    for (survivors, choice) in chosen.extract_if(.., |(it, _)| it.group == GroupId::SYSTEM) {
+        carry_out(runner, survivors, choice)?;
+    }
+    record_recovery(console, runner, lost)?;
+    for some in chosen.chunks(GROUPS_AT_ONCE) {
+        let done = in_parallel(some, |(survivors, choice)| {
+            carry_out(runner, survivors, *choice)
+        });
+        done.into_iter().collect::<Result<(), _>>()?;
+    }
+    Ok(())
 }
 
 fn carry_out(

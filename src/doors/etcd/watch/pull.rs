@@ -117,10 +117,8 @@ pub(super) async fn pull(
             };
             let changes: Vec<(&Change<'_>, bool)> =
                 changes.iter().map(|it| (it, is_omitted(it))).collect();
-            let (revision, bytes) = (
-                changes[0].0.pair.position.revision,
-                changes.iter().map(memory_bytes).sum(),
-            );
+            let revision = changes[0].0.pair.position.revision;
+            let bytes = changes.iter().map(memory_bytes).sum();
             if revision > first
                 && (revision == next
                     || (!taken.is_empty() || !events.is_empty())

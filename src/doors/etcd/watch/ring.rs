@@ -434,7 +434,8 @@ mod tests {
         let scanned = ring.candidates(&ring.streams[&stream].pending[&0]);
         assert!(scanned.map(|it| it.revision).eq([502, 513]));
         assert!(
-            matches!(take(&mut ring, stream), Some((0, _, Delivery::Events(all, 523))) if all.len() == 2)
+            matches!(take(&mut ring, stream), Some((0, _, Delivery::Events(all, 523)))
+                if all.len() == 2)
         );
     }
 

@@ -25,6 +25,7 @@ use crate::shard::parts::requests::requester_kind::OperatorConnections;
 use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, TakeOvers};
+use crate::shard::replica::cold::LoadPurpose;
 use crate::shard::replica::leader_balance::{self, Balancer};
 use crate::shard::replica::pressure::repacking::Repacker;
 use crate::shard::replica::pressure::space::SpaceStatus;
@@ -37,7 +38,7 @@ use crate::shard::turn::input::forwarding::Siblings;
 use crate::shard::turn::map_fallback::MapFallback;
 use crate::shard::turn::membership::{Membership, Tombstones};
 use crate::shard::turn::stop::{RewriteStatus, StopPhase};
-use crate::storage::WriteToken;
+use crate::storage::{LoadedEntries, StorageError, WriteToken};
 use margay_machine::Registry;
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::refusal::Refusal;
@@ -180,19 +181,14 @@ impl<S: Environment> Shard<S> {
 
     fn on_cold_done(&mut self, done: ColdResult<S::Disk>) {
         let (groups, context, builds) = (&mut self.groups, &mut self.context, &mut self.builds);
+        let repairs = &mut self.repairs;
         match done {
             ColdResult::Loaded {
-                group: id,
+                group,
                 replica,
                 purpose,
                 result,
-            } => {
-                schedule::give_load_slots(&mut self.groups, &mut self.context);
-                let result = result.inspect_err(|error| self.context.on_read_error(error));
-                self.with_replica(id, replica, |it, context| {
-                    it.on_loaded(context, purpose, result)
-                });
-            }
+            } => self.on_entries_loaded(group, replica, purpose, result),
             ColdResult::Encoded {
                 group,
                 replica,
@@ -201,30 +197,28 @@ impl<S: Environment> Shard<S> {
                 it.on_encoded_piece(context, piece)
             }),
             ColdResult::StreamDecoded {
-                group: id,
+                group,
                 replica,
                 stream,
                 result,
-            } => self.with_replica(id, replica, |it, context| {
+            } => self.with_replica(group, replica, |it, context| {
                 it.on_stream_decoded(context, stream, result)
             }),
             ColdResult::ReloadedForSkip {
-                group: id,
+                group,
                 replica,
                 result,
-            } => self.with_replica(id, replica, |it, context| {
+            } => self.with_replica(group, replica, |it, context| {
                 it.on_reloaded_for_skip(context, result)
             }),
             ColdResult::LoadedForPeer {
                 peer,
                 missing,
                 result,
-            } => self
-                .repairs
-                .on_loaded_for_peer(context, peer, &missing, result),
-            ColdResult::Repaired { group: id, result } => self.on_repaired(id, result),
+            } => repairs.on_loaded_for_peer(context, peer, &missing, result),
+            ColdResult::Repaired { group, result } => self.on_repaired(group, result),
             ColdResult::Scrubbed { segment, is_intact } => {
-                self.repairs.on_scrubbed(context, segment, is_intact)
+                repairs.on_scrubbed(context, segment, is_intact)
             }
             ColdResult::NodeTableWritten { files, result } => {
                 self.nodes.on_written(context, files, result)
@@ -238,10 +232,10 @@ impl<S: Environment> Shard<S> {
                 replica,
                 result,
             } => self.with_replica(id, replica, |it, context| it.on_reloaded(context, result)),
-            ColdResult::Built { group: id, result } => builds.on_read(groups, context, id, result),
+            ColdResult::Built { group, result } => builds.on_read(groups, context, group, result),
             ColdResult::SegmentsGone(segments) => {
-                self.repairs.on_segments_gone(context, &segments);
-                self.stop.advance(groups, context, &self.repairs);
+                repairs.on_segments_gone(context, &segments);
+                self.stop.advance(groups, context, repairs);
             }
             ColdResult::DiskSpace(to, bytes) => {
                 let query = self.health.on_disk_space(bytes);
@@ -256,6 +250,21 @@ impl<S: Environment> Shard<S> {
                 result,
             } => self.on_manifest_written(files, manifest, result),
         }
+    }
+
+    /// Passes the result of a read from the log to its replica, and gives the freed read slot to a waiting group.
+    fn on_entries_loaded(
+        &mut self,
+        group: GroupId,
+        replica: ReplicaNumber,
+        purpose: LoadPurpose,
+        result: Result<LoadedEntries, StorageError>,
+    ) {
+        schedule::give_load_slots(&mut self.groups, &mut self.context);
+        let result = result.inspect_err(|error| self.context.on_read_error(error));
+        self.with_replica(group, replica, |it, context| {
+            it.on_loaded(context, purpose, result)
+        });
     }
 
     /// Hands a result to the replica that asked for it, unless that was replaced or deleted meanwhile.

@@ -33,44 +33,10 @@ impl Network {
                 Some(probed) => self.on_probed(key, probed.clone(), &hello, context),
                 None => self.close(key, context),
             },
-            (Ok(hello), Some(peer)) => match Hello::exact_refusal(bytes) {
-                Some(code @ (AnyCode::TlsRequired | AnyCode::NotANode | AnyCode::WrongHost)) => {
-                    let cause = format_args!("it refuses this node: {}", code.text());
-                    self.log_tls_refusal(&self.remote_label(key), &cause, context.now_ns);
-                    let cluster = context.core.identity().cluster;
-                    match hello.is_introduced(cluster, Code::OtherNode) {
-                        true => self.introduce_and_close(key, context),
-                        false => self.close(key, context),
-                    }
-                }
-                Some(AnyCode::MovedAway)
-                    if counts.moves < context.core.node_locations().counts.moves =>
-                {
-                    self.close(key, context)
-                }
-                Some(AnyCode::MovedAway) => {
-                    let by = self.remote_label(key);
-                    let what = "`node move` has put a copy of this data directory in its place";
-                    context
-                        .core
-                        .on_duplicate_node(&format!("{by} says that {what}"));
-                    self.close(key, context);
-                }
-                Some(code @ AnyCode::TwinConnected) => {
-                    // After a restart, the link to the earlier life falls silent before long.
-                    if self.links.on_refused(peer, context.now_ns) {
-                        let by = self.remote_label(key);
-                        self.notices.log_per_host(
-                            NoticeKind::HelloRefused,
-                            context.now_ns,
-                            &by,
-                            &code.text(),
-                        );
-                    }
-                    self.close(key, context);
-                }
-                Some(_) | None => self.on_hello_answer(key, peer, &hello, counts, context),
-            },
+            (Ok(hello), Some(peer)) => {
+                let refusal = Hello::exact_refusal(bytes);
+                self.on_hello_of_dialed_peer(key, peer, &hello, counts, refusal, context);
+            }
             (Err(WireError::OtherVersion { .. }), None)
                 if let Err(code) = self.check_kind(key, HelloKind::Client) =>
             {
@@ -100,6 +66,56 @@ impl Network {
                 );
                 self.close(key, context);
             }
+        }
+    }
+
+    /// Handles the hello of a peer that this shard has dialled. Some refusals need more than closing the connection.
+    fn on_hello_of_dialed_peer<C: Core>(
+        &mut self,
+        key: Key,
+        peer: PeerId,
+        hello: &Hello,
+        counts: Counts,
+        refusal: Option<AnyCode>,
+        context: &mut CoreContext<'_, C>,
+    ) {
+        match refusal {
+            Some(code @ (AnyCode::TlsRequired | AnyCode::NotANode | AnyCode::WrongHost)) => {
+                let cause = format_args!("it refuses this node: {}", code.text());
+                self.log_tls_refusal(&self.remote_label(key), &cause, context.now_ns);
+                let cluster = context.core.identity().cluster;
+                match hello.is_introduced(cluster, Code::OtherNode) {
+                    true => self.introduce_and_close(key, context),
+                    false => self.close(key, context),
+                }
+            }
+            Some(AnyCode::MovedAway)
+                if counts.moves < context.core.node_locations().counts.moves =>
+            {
+                self.close(key, context)
+            }
+            Some(AnyCode::MovedAway) => {
+                let by = self.remote_label(key);
+                let what = "`node move` has put a copy of this data directory in its place";
+                context
+                    .core
+                    .on_duplicate_node(&format!("{by} says that {what}"));
+                self.close(key, context);
+            }
+            Some(code @ AnyCode::TwinConnected) => {
+                // After a restart, the link to the earlier life falls silent before long.
+                if self.links.on_refused(peer, context.now_ns) {
+                    let by = self.remote_label(key);
+                    self.notices.log_per_host(
+                        NoticeKind::HelloRefused,
+                        context.now_ns,
+                        &by,
+                        &code.text(),
+                    );
+                }
+                self.close(key, context);
+            }
+            Some(_) | None => self.on_hello_answer(key, peer, hello, counts, context),
         }
     }
 
@@ -172,20 +188,7 @@ impl Network {
                 self.become_peer(key, peer, peer_hello, context);
             }
             Err(code) => {
-                let reason = hello_validation::describe_refusal(code, hello, &me);
-                let from = self.remote_label(key);
-                // The others tell it of its cluster next, or say themselves that it does not belong to theirs.
-                let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
-                // A shard that has just started learns its peers from the first one.
-                let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
-                if !is_blank && !is_early {
-                    self.notices.log_per_host(
-                        NoticeKind::HelloRefused,
-                        context.now_ns,
-                        &from,
-                        &reason,
-                    );
-                }
+                self.log_refused_hello(key, hello, code, context);
                 self.refuse_hello(
                     key,
                     &answer.encode(),
@@ -193,6 +196,27 @@ impl Network {
                     context,
                 );
             }
+        }
+    }
+
+    /// Logs that this shard refuses a hello, unless such a refusal is expected while a cluster forms or a node starts.
+    fn log_refused_hello<C: Core>(
+        &mut self,
+        key: Key,
+        hello: &Hello,
+        code: Code,
+        context: &CoreContext<'_, C>,
+    ) {
+        let me = context.core.identity();
+        let reason = hello_validation::describe_refusal(code, hello, &me);
+        let from = self.remote_label(key);
+        // The others tell it of its cluster next, or say themselves that it does not belong to theirs.
+        let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
+        // A shard that has just started learns its peers from the first one.
+        let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
+        if !is_blank && !is_early {
+            self.notices
+                .log_per_host(NoticeKind::HelloRefused, context.now_ns, &from, &reason);
         }
     }
 

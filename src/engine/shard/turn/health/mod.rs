@@ -162,6 +162,17 @@ impl<S: Environment> Shard<S> {
                 .values()
                 .filter_map(|it| stalled_reason(own, it)),
         );
+        reasons.extend(self.access_and_child_reasons());
+        for (id, group) in self.groups.iter_mut() {
+            let text = group.as_leader().and_then(|it| it.describe_replacement());
+            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
+        }
+        reasons
+    }
+
+    /// Returns the problems with certificates and grants. Shard 0 adds those of the node's door and gateway.
+    fn access_and_child_reasons(&self) -> impl Iterator<Item = HealthReason> + use<S> {
+        let own = self.context.facts.shard;
         let mut problems = self.access.problems(!self.context.cluster.is_zero());
         if own == ShardId::FIRST {
             // A child that uses the node's certificate repeats the node's problems, after its own name.
@@ -169,16 +180,9 @@ impl<S: Environment> Shard<S> {
             of_children.retain(|(_, text)| !problems.iter().any(|(_, it)| text.ends_with(it)));
             problems.extend(of_children);
         }
-        reasons.extend(
-            problems
-                .into_iter()
-                .map(|(code, text)| reason(own, code, None, text)),
-        );
-        for (id, group) in self.groups.iter_mut() {
-            let text = group.as_leader().and_then(|it| it.describe_replacement());
-            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
-        }
-        reasons
+        problems
+            .into_iter()
+            .map(move |(code, text)| reason(own, code, None, text))
     }
 
     /// Every group that has a replica on this shard: intact, damaged or being created. Or one that it has removed:

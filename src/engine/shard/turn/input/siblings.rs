@@ -41,82 +41,73 @@ enum OwningShard {
 impl<S: Environment> Shard<S> {
     /// A message from another shard of this node arrived.
     pub fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage) {
+        use SiblingPayload as Payload;
         let (groups, context) = (&mut self.groups, &mut self.context);
         match message.0 {
-            SiblingPayload::Ready => {
+            Payload::Ready => {
                 self.siblings.ready.insert(from);
                 self.map_fallback.on_copied(from, Index::ZERO);
             }
-            SiblingPayload::Frame { connection, bytes } => {
+            Payload::Frame { connection, bytes } => {
                 self.siblings.consumed.entry(from).or_default().requests += bytes.len();
                 self.on_forwarded_frames(connection, &bytes);
             }
-            SiblingPayload::Consumed(taken) => {
+            Payload::Consumed(taken) => {
                 self.siblings.requests.release(from, taken.requests);
                 context.outbox.on_answers_consumed(from, taken.answers);
             }
-            SiblingPayload::Origin(connection, origin) => {
-                context.origins.on_open(connection, *origin)
-            }
-            SiblingPayload::Disconnected(connection) => {
+            Payload::Origin(connection, origin) => context.origins.on_open(connection, *origin),
+            Payload::Disconnected(connection) => {
                 context.origins.on_closed(connection);
                 context.attachments.on_closed(connection);
             }
-            SiblingPayload::Answer { connection, bytes } => {
+            Payload::Answer { connection, bytes } => {
                 self.siblings.consumed.entry(from).or_default().answers += bytes.len();
                 context.send_client(connection, &bytes);
             }
-            SiblingPayload::Close(connection) => context.outbox.close(connection),
-            SiblingPayload::Membership { manifest, nodes } => {
+            Payload::Close(connection) => context.outbox.close(connection),
+            Payload::Membership { manifest, nodes } => {
                 nodes::on_membership(context, &mut self.manifest, *manifest, nodes)
             }
-            SiblingPayload::ReplicasHeld { revision, count } => {
+            Payload::ReplicasHeld { revision, count } => {
                 self.leaving.on_held(from, revision, count)
             }
-            SiblingPayload::Versions(versions) => versions::adopt(
-                groups,
-                context,
-                &self.space,
-                self.repairs.damaged(),
-                versions,
-            ),
-            SiblingPayload::Policies(policies) => context.policies = policies,
-            SiblingPayload::LargestStates(largest) => {
-                context.memory.on_largest_states(from, largest)
+            Payload::Versions(new) => {
+                versions::adopt(groups, context, &self.space, self.repairs.damaged(), new)
             }
-            SiblingPayload::DiskRollback => context.rollback.on_rollback_reported_by_sibling(),
-            SiblingPayload::CreationsDoubted(up_to) => context.rollback.doubt_up_to(up_to),
-            SiblingPayload::Access(table) => self.access.follow(context, table),
-            SiblingPayload::Audit(record) => self.audit.record(context, *record),
-            SiblingPayload::Timing(order) => timeouts::on_order(groups, context, order),
-            SiblingPayload::TimingChanged(change) => {
+            Payload::Policies(policies) => context.policies = policies,
+            Payload::LargestStates(largest) => context.memory.on_largest_states(from, largest),
+            Payload::DiskRollback => context.rollback.on_rollback_reported_by_sibling(),
+            Payload::CreationsDoubted(up_to) => context.rollback.doubt_up_to(up_to),
+            Payload::Access(table) => self.access.follow(context, table),
+            Payload::Audit(record) => self.audit.record(context, *record),
+            Payload::Timing(order) => timeouts::on_order(groups, context, order),
+            Payload::TimingChanged(change) => {
                 self.timeouts.on_changed(&context.timing, from, change)
             }
-            SiblingPayload::RaiseFormat(wanted) => upgrade::on_format_wanted(context, wanted),
-            SiblingPayload::FormatRaised(written) => {
+            Payload::RaiseFormat(wanted) => upgrade::on_format_wanted(context, wanted),
+            Payload::FormatRaised(written) => {
                 context.format.on_written(written);
             }
-            SiblingPayload::Census(census, last_group) => self.follow_census(census, last_group),
-            SiblingPayload::Create(replicas) => self.on_create(replicas),
-            SiblingPayload::CreateEmpty(new_replica) => self.create_empty(*new_replica),
-            SiblingPayload::CreationsLogged(groups) => self.on_logged(&groups),
-            SiblingPayload::CreationsRecorded(groups) => self.on_recorded(&groups),
-            SiblingPayload::Step(node, message) => {
+            Payload::Census(census, last_group) => self.follow_census(census, last_group),
+            Payload::Create(replicas) => self.on_create(replicas),
+            Payload::CreateEmpty(new_replica) => self.create_empty(*new_replica),
+            Payload::CreationsLogged(groups) => self.on_logged(&groups),
+            Payload::CreationsRecorded(groups) => self.on_recorded(&groups),
+            Payload::Step(node, message) => {
                 self.siblings.consumed.entry(from).or_default().requests += STEP_MESSAGE_BYTES;
                 self.on_sibling_step_message(node, *message);
             }
-            SiblingPayload::MapCopy(copy) => self.map_fallback.on_map_copy(context, copy),
-            SiblingPayload::MapCopied(version) => self.map_fallback.on_copied(from, version),
-            SiblingPayload::Ping => {
-                context.send_sibling(from, SiblingMessage(SiblingPayload::Pong))
-            }
-            SiblingPayload::Pong => self.map_fallback.on_pong(context, &mut self.siblings),
-            SiblingPayload::GatherRequest { gather_id, query } => {
+            Payload::MapCopy(copy) => self.map_fallback.on_map_copy(context, copy),
+            Payload::MapCopied(version) => self.map_fallback.on_copied(from, version),
+            Payload::Ping => context.send_sibling(from, SiblingMessage(Payload::Pong)),
+            Payload::Pong => self.map_fallback.on_pong(context, &mut self.siblings),
+            Payload::GatherRequest { gather_id, query } => {
                 let part = Box::new(self.part_of(&query));
-                let message = SiblingPayload::GatherResponse { gather_id, part };
+                let message = Payload::GatherResponse { gather_id, part };
                 self.context.send_sibling(from, SiblingMessage(message));
             }
-            SiblingPayload::GatherResponse { gather_id, part } => {
+            Payload::GatherResponse { gather_id, part } => {
                 self.on_gather_response(gather_id, from, *part)
             }
         }

@@ -5,21 +5,13 @@
 //! does not understand completely, and each file that refers to settings in another place.
 
 use super::draft::Severity;
-use super::etcd_variables::{self, PREFIX};
+use super::etcd_variables::{self, PREFIX, Settings};
 use margay_node::config::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};
 use yaml_rust2::{Yaml, YamlLoader};
 
 /// Each value, by the name of its flag without the dashes. Empty values are left out, as etcd does.
 pub(super) type Flags = BTreeMap<String, String>;
-
-/// The contents of a file that was accepted.
-#[derive(Debug, Default)]
-pub(super) struct Settings {
-    pub(super) flags: Flags,
-    /// The names of the variables that etcd does not read.
-    pub(super) ignored_variables: BTreeSet<String>,
-}
 
 /// What to give to `--from-etcd` instead of a file that is refused.
 pub(super) const REMEDY: &str = "give the YAML of etcd's --config-file, or a file with all settings of the member as \

@@ -5,9 +5,17 @@
 //! assignment overrides an earlier one, as in a shell and in systemd. But a variable that differs between two sections
 //! of an environment file is refused, because such a file may describe several members.
 
-use super::etcd_file::Settings;
 use margay_node::config::pasting_mistake;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The contents of a file that was accepted.
+#[derive(Debug, Default)]
+pub(super) struct Settings {
+    /// The value of each setting, by the name of its flag without the dashes.
+    pub(super) flags: BTreeMap<String, String>,
+    /// The names of the variables that etcd does not read.
+    pub(super) ignored_variables: BTreeSet<String>,
+}
 
 /// The beginning of the variables that etcd reads.
 pub(super) const PREFIX: &str = "ETCD_";

@@ -234,10 +234,11 @@ const ROOMS: [Room; 69] = [
 ];
 
 /// Modules in which files import each other in one direction only.
-const WITHOUT_CIRCLES: [&str; 11] = [
+const WITHOUT_CIRCLES: [&str; 12] = [
     "client",
     "command",
     "config",
+    "doors",
     "loadgen",
     "machine",
     "raft",
@@ -294,9 +295,10 @@ struct Arrow<'a> {
 }
 
 /// Folders that are crates of their own: there, `crate::` is the folder, and `lib.rs` or `main.rs` its contents.
-const CRATES: [&str; 9] = [
+const CRATES: [&str; 10] = [
     "client",
     "command",
+    "doors",
     "loadgen",
     "machine",
     "raft",

@@ -1,5 +1,7 @@
 //! One call, from its head to its end: its caller, its place among the others, and its deadline.
 
+use super::credential::Credential;
+use super::door_state::{Connection, DoorState};
 use super::election::{self, Candidate};
 use super::failure::{
     Code, Failure, GONE, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY, WRONG_PASSWORD,
@@ -13,8 +15,7 @@ use super::protocol::messages::{
     CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse, TxnRequest,
 };
 use super::protocol::{self, Body, Dialect, Message, RequestReader, ResponseWriter};
-use super::routes::{Connection, Routes};
-use super::store_access::{Credential, StoreAccess};
+use super::store_access::StoreAccess;
 use super::{auth, range, required_roles, snapshot, tokens, txn, watch};
 use crate::memory_pool::Reservation;
 use futures_util::FutureExt;
@@ -46,7 +47,7 @@ pub(super) enum StreamKind {
 
 /// A call that has just come.
 pub(super) struct Call {
-    routes: Arc<Routes>,
+    door_state: Arc<DoorState>,
     /// A token has taken the place of its certificate's name.
     connection: Connection,
     dialect: Dialect,
@@ -59,7 +60,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn new(
-        routes: Arc<Routes>,
+        door_state: Arc<DoorState>,
         mut connection: Connection,
         dialect: Dialect,
         headers: &HeaderMap,
@@ -80,10 +81,15 @@ impl Call {
                 _ => {}
             }
         }
-        let reservation = routes.store.pool.reserve_copies(dialect.copies());
-        let reader = RequestReader::new(body, dialect, routes.store.settings.limits(), reservation);
+        let reservation = door_state.store.pool.reserve_copies(dialect.copies());
+        let reader = RequestReader::new(
+            body,
+            dialect,
+            door_state.store.settings.limits(),
+            reservation,
+        );
         Self {
-            routes,
+            door_state,
             connection,
             dialect,
             reader,
@@ -97,8 +103,8 @@ impl Call {
         method: Method,
         serve: impl AsyncFnOnce(StoreAccess<'_>, Q, &mut Reservation) -> Result<A>,
     ) -> Result<Response<Body>> {
-        let (routes, began_ns) = (Arc::clone(&self.routes), now_ns());
-        let (store, dialect) = (&routes.store, self.dialect);
+        let (door_state, began_ns) = (Arc::clone(&self.door_state), now_ns());
+        let (store, dialect) = (&door_state.store, self.dialect);
         // A large range of gRPC is encoded while it is sent.
         let is_once =
             dialect == Dialect::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
@@ -113,14 +119,14 @@ impl Call {
             biased;
             answer = async {
                 self.admit(method)?;
-                let _permit = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
+                let _permit = door_state.requests.try_acquire().map_err(|_| TOO_MANY)?;
                 let unread_bytes_max = store.settings.budget.bytes() / UNREAD_DIVISOR;
                 if !self.connection.unread.allows_call(unread_bytes_max) {
                     return Err(TOO_MANY);
                 }
                 let (request, caller) = (self.request().await?, self.connection.credential.caller());
                 let answer = serve(StoreAccess { store, caller }, request, &mut reservation).await;
-                routes.metrics.note_request(method, Duration::from_nanos(now_ns() - began_ns));
+                door_state.metrics.note_request(method, Duration::from_nanos(now_ns() - began_ns));
                 if !matches!(code_of(&answer), Some(Code::Unauthenticated | Code::InvalidArgument)) {
                     store.used_tokens.note(caller);
                 }
@@ -128,7 +134,7 @@ impl Call {
             } => answer,
             late = deadline(client_timeout) => Err(late),
         };
-        routes.metrics.note_handled(method, code_of(&answer));
+        door_state.metrics.note_handled(method, code_of(&answer));
         Ok(protocol::answer(dialect, answer?, reservation))
     }
 
@@ -179,30 +185,33 @@ impl Call {
         self,
         method: Method,
     ) -> Result<Response<Body>> {
-        let (routes, dialect, client_timeout) =
-            (Arc::clone(&self.routes), self.dialect, self.client_timeout);
+        let (door_state, dialect, client_timeout) = (
+            Arc::clone(&self.door_state),
+            self.dialect,
+            self.client_timeout,
+        );
         let led = tokio::select! {
             led = self.wait_to_lead(method) => led,
             late = deadline(client_timeout) => Err(late),
         };
-        routes.metrics.note_handled(method, code_of(&led));
+        door_state.metrics.note_handled(method, code_of(&led));
         Ok(protocol::answer(
             dialect,
             A::from(led?),
-            routes.store.pool.reserve(),
+            door_state.store.pool.reserve(),
         ))
     }
 
     async fn wait_to_lead(mut self, method: Method) -> Result<CampaignResponse> {
         self.admit(method)?;
-        let routes = Arc::clone(&self.routes);
-        let permit = Arc::clone(&routes.watch_streams).try_acquire_owned();
+        let door_state = Arc::clone(&self.door_state);
+        let permit = Arc::clone(&door_state.watch_streams).try_acquire_owned();
         let (permit, request) = (permit.map_err(|_| TOO_MANY)?, self.request().await?);
         let (credential, (mut sender, answer)) = (self.user().await?, oneshot::channel());
         let reader = self.reader;
-        self.routes.store.threads.watching().spawn(async move {
+        self.door_state.store.threads.watching().spawn(async move {
             let access = StoreAccess {
-                store: &routes.store,
+                store: &door_state.store,
                 caller: credential.caller(),
             };
             let campaign = async {
@@ -210,12 +219,12 @@ impl Call {
                 // It has paid for the request.
                 drop(reader);
                 entered?
-                    .campaign(access, &routes.hub, sender.closed())
+                    .campaign(access, &door_state.hub, sender.closed())
                     .await
             };
             let led = tokio::select! {
                 biased;
-                why = interruption(&routes) => Err(why),
+                why = interruption(&door_state) => Err(why),
                 led = Box::pin(campaign) => led,
             };
             let _ = sender.send(led);
@@ -226,9 +235,9 @@ impl Call {
 
     pub(super) fn stream(self, method: Method, kind: StreamKind) -> ResponseFuture {
         Box::pin(async move {
-            let routes = Arc::clone(&self.routes);
+            let door_state = Arc::clone(&self.door_state);
             let opened = self.open(method, kind).await;
-            opened.inspect_err(|it| routes.metrics.note_handled(method, Some(it.code)))
+            opened.inspect_err(|it| door_state.metrics.note_handled(method, Some(it.code)))
         })
     }
 
@@ -238,26 +247,34 @@ impl Call {
             StreamKind::Watch => {
                 let throttle = self.connection.throttle.clone();
                 self.reader
-                    .read_ahead(&self.routes.watch_backlogs, Some(throttle));
+                    .read_ahead(&self.door_state.watch_backlogs, Some(throttle));
             }
-            StreamKind::KeepAlive => self.reader.read_ahead(&self.routes.lease_backlogs, None),
+            StreamKind::KeepAlive => self
+                .reader
+                .read_ahead(&self.door_state.lease_backlogs, None),
             StreamKind::Range | StreamKind::Observe | StreamKind::Health | StreamKind::Snapshot => {
             }
         }
         self.admit(method)?;
-        let routes = Arc::clone(&self.routes);
+        let door_state = Arc::clone(&self.door_state);
         let (calls, pool, thread) = match kind {
-            StreamKind::Range | StreamKind::Snapshot => {
-                (&routes.requests, &routes.store.pool, Handle::current())
-            }
+            StreamKind::Range | StreamKind::Snapshot => (
+                &door_state.requests,
+                &door_state.store.pool,
+                Handle::current(),
+            ),
             StreamKind::Watch | StreamKind::Observe | StreamKind::Health => (
-                &routes.watch_streams,
-                &routes.hub.pool,
-                routes.store.threads.watching().clone(),
+                &door_state.watch_streams,
+                &door_state.hub.pool,
+                door_state.store.threads.watching().clone(),
             ),
             StreamKind::KeepAlive => {
                 self.reader.limit(SMALL_BYTES_MAX);
-                (&routes.lease_streams, &routes.store.pool, Handle::current())
+                (
+                    &door_state.lease_streams,
+                    &door_state.store.pool,
+                    Handle::current(),
+                )
             }
         };
         let permit = Arc::clone(calls)
@@ -278,15 +295,15 @@ impl Call {
             );
             let result: Result<()> = tokio::select! {
                 biased;
-                why = interruption(&routes) => Err(why),
+                why = interruption(&door_state) => Err(why),
                 result = Box::pin(self.serve(kind, &mut writer)) => result,
-                () = closed => return routes.metrics.note_handled(method, Some(Code::Canceled)),
-                () = routes.store.leader_lost(), if needs_leader => Err(NO_LEADER),
+                () = closed => return door_state.metrics.note_handled(method, Some(Code::Canceled)),
+                () = door_state.store.leader_lost(), if needs_leader => Err(NO_LEADER),
                 late = late => Err(late),
             };
-            routes.metrics.note_handled(method, code_of(&result));
+            door_state.metrics.note_handled(method, code_of(&result));
             if let Err(Failure { code, .. }) = result {
-                routes.metrics.note_failure(code);
+                door_state.metrics.note_failure(code);
             }
             writer.end(result).await;
             drop(permit);
@@ -303,14 +320,17 @@ impl Call {
         else {
             return Ok(None);
         };
-        let (routes, credential) = (&self.routes, &self.connection.credential);
-        let renewer = Renewer::new(&routes.store, &routes.renewals, credential);
+        let (door_state, credential) = (&self.door_state, &self.connection.credential);
+        let renewer = Renewer::new(&door_state.store, &door_state.renewals, credential);
         renewer.once(id).await.map(Some)
     }
 
     async fn serve(&mut self, kind: StreamKind, writer: &mut ResponseWriter) -> Result<()> {
-        let (routes, credential) = (Arc::clone(&self.routes), self.connection.credential.clone());
-        let (store, hub) = (&routes.store, &routes.hub);
+        let (door_state, credential) = (
+            Arc::clone(&self.door_state),
+            self.connection.credential.clone(),
+        );
+        let (store, hub) = (&door_state.store, &door_state.hub);
         let access = StoreAccess {
             store,
             caller: credential.caller(),
@@ -322,7 +342,7 @@ impl Call {
                 Ok(())
             }
             StreamKind::KeepAlive => {
-                let renewer = Renewer::new(store, &routes.renewals, &credential);
+                let renewer = Renewer::new(store, &door_state.renewals, &credential);
                 renewer.keep_alive(&mut self.reader, writer).await
             }
             StreamKind::Watch => watch::serve(access, hub, &mut self.reader, writer).await,
@@ -359,7 +379,7 @@ impl Call {
 
     /// The caller by name, for a call that may outlast its token.
     async fn user(&mut self) -> Result<Credential> {
-        let (store, credential) = (&self.routes.store, &self.connection.credential);
+        let (store, credential) = (&self.door_state.store, &self.connection.credential);
         let user = match credential {
             Credential::Token(_) => {
                 StoreAccess {
@@ -376,8 +396,8 @@ impl Call {
     }
 
     fn admit(&self, method: Method) -> Result<()> {
-        let store = &self.routes.store;
-        self.routes.metrics.note_started(method);
+        let store = &self.door_state.store;
+        self.door_state.metrics.note_started(method);
         if let Some(principal) = &self.connection.principal
             && let Err(denied) =
                 required_roles::require_role(principal, method, &store.settings.keyspace)
@@ -392,7 +412,7 @@ impl Call {
     }
 
     async fn request<Q: Message>(&mut self) -> Result<Q> {
-        let mut request = pin!(self.reader.read_unary(&self.routes.worker));
+        let mut request = pin!(self.reader.read_unary(&self.door_state.worker));
         // Nearly every request has come with its head, and needs no timer.
         if let Some(request) = request.as_mut().now_or_never() {
             return request;
@@ -404,10 +424,10 @@ impl Call {
 }
 
 /// Waits for what ends all streams. Their clients go on at another door, or with the new keyspace.
-async fn interruption(routes: &Routes) -> Failure {
-    let mut stopping = routes.stopping.subscribe();
+async fn interruption(door_state: &DoorState) -> Failure {
+    let mut stopping = door_state.stopping.subscribe();
     tokio::select! {
-        () = routes.store.replaced() => REPLACED,
+        () = door_state.store.replaced() => REPLACED,
         _ = stopping.wait_for(|it| *it) => STOPPED,
     }
 }

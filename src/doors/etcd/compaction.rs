@@ -1,6 +1,7 @@
 //! Compacts the store by age, as etcd's `--auto-compaction-retention` does. Several doors may do so side by side.
 
 use super::failure::COMPACTED;
+use super::settings::Retention;
 use super::store::Store;
 use super::store_access::StoreAccess;
 use margay_resources::kv::Compact;
@@ -13,16 +14,6 @@ use tokio::time::sleep;
 const SAMPLES: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const REVISIONS_PAUSE: Duration = Duration::from_mins(5);
-
-/// How much history a door leaves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Retention {
-    /// That of this time.
-    Time(Duration),
-    /// So many revisions.
-    Revisions(u64),
-}
 
 /// Runs for ever.
 pub(super) async fn compact(store: &Store) {

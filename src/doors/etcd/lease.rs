@@ -1,5 +1,6 @@
 //! Leases. The renewals of all clients share commands.
 
+use super::credential::Credential;
 use super::failure::{Failure, GONE, Result};
 use super::limits::RENEWAL_COMMANDS_MAX;
 use super::protocol::messages::{
@@ -8,7 +9,7 @@ use super::protocol::messages::{
 };
 use super::protocol::{RequestReader, ResponseWriter};
 use super::store::Store;
-use super::store_access::{Credential, ReadSource, StoreAccess};
+use super::store_access::{ReadSource, StoreAccess};
 use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use futures_util::future::join_all;

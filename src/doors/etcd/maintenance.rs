@@ -1,11 +1,12 @@
 //! What a door says of itself and its cluster. Its members have the URLs of doors, because clients switch to them.
 
 use super::failure::{Code, Failure, GONE, NO_LEADER, Result};
+use super::members::member_id;
 use super::protocol::messages::{
     AlarmMember, AlarmRequest, AlarmResponse, Empty, HeaderResponse, HealthRequest, HealthResponse,
     Member, MemberListResponse, MoveLeaderRequest, StatusResponse,
 };
-use super::store::{Store, member_id};
+use super::store::Store;
 use super::store_access::StoreAccess;
 use super::{auth, sessions};
 use crate::memory_pool::Reservation;

@@ -2,7 +2,7 @@
 
 use super::failure::{Code, Failure, GONE, Result, TOO_MANY, WRONG_PASSWORD};
 use super::limits::HASHES_WAITING_MAX;
-use super::tokens::random_bytes;
+use super::random::random_bytes;
 use base64::Engine;
 use base64::alphabet::BCRYPT;
 use base64::engine::GeneralPurpose;

@@ -3,44 +3,21 @@
 //! A put must not take effect long after its caller has left. So the command is then cancelled, and if that succeeds,
 //! the other puts are sent alone.
 
-use super::failure::{Failure, GONE, Result};
+use super::credential::Credential;
+use super::failure::{Failure, GONE};
 use super::limits::{BATCHED_PUT_BYTES_MAX, PUT_BATCH_GRACE};
+use super::pending_puts::{BatchOutcome, PendingPut};
 use super::protocol::messages::PutRequest;
-use super::store_access::{Credential, StoreAccess};
+use super::store_access::StoreAccess;
 use futures_util::future::select_all;
 use margay_client::clock::now_ns;
 use margay_client::{ClientError, Fate, Refusal, Session, SubmitError};
 use margay_resources::kv::{Caller, Kv, PUTS_MAX, Put, PutAs, Refused};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// What became of a put.
-pub(super) enum BatchOutcome {
-    /// Its revision, or its failure.
-    Answered(Result<u64>),
-    /// It was not applied, and must be sent alone. So much of its time is spent.
-    Alone(Duration),
-}
-
-struct PendingPut {
-    credential: Credential,
-    request: PutRequest,
-    answer: oneshot::Sender<BatchOutcome>,
-}
-
 type Revisions = std::result::Result<Vec<std::result::Result<u64, Refused>>, Refused>;
-
-/// The puts of this turn.
-#[derive(Default)]
-pub(super) struct PutBatch(Mutex<Vec<PendingPut>>);
-
-impl PutBatch {
-    fn waiting(&self) -> MutexGuard<'_, Vec<PendingPut>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The put as the machine takes it.
 pub(super) fn translate(request: &PutRequest) -> Put<'_> {

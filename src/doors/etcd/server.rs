@@ -1,17 +1,18 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
 use super::cluster_latency::ClusterLatency;
+use super::credential::Credential;
+use super::door_state::{Connection, DoorState, Port};
 use super::limits::{
     CONNECTION_STREAMS_MAX, IDLE_TIMEOUT, SHUTDOWN_GRACE, SMALL_BYTES_MAX, STALL_TIMEOUT,
     WINDOW_BYTES,
 };
 use super::protocol::{AuthorityRewriter, coalesce_writes};
-use super::routes::{Connection, Port, Routes};
 use super::settings::Settings;
 use super::store::Store;
-use super::store_access::Credential;
 use super::threads::Threads;
 use super::{attendance, compaction, lease, probes};
+use super::{routes, tokens};
 use crate::body_worker::BodyWorker;
 use crate::listening::Activity;
 use crate::listening::{self, PAUSE, new_runtime};
@@ -113,21 +114,22 @@ impl Door {
             settings.takes_tls12,
         )?;
         let (renewals, waiting) = mpsc::channel(lease::UNDER_WAY_MAX);
-        let routes = Arc::new(Routes::new(self.store, renewals, BodyWorker::start()?));
+        let door_state = Arc::new(DoorState::new(self.store, renewals, BodyWorker::start()?));
         self.runtime.block_on(async {
-            let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&routes));
+            let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&door_state));
             let (mut tasks, mut accepting) = (tokio::task::JoinSet::new(), Vec::new());
             for (listener, port) in self.listeners {
                 listener.set_nonblocking(true)?;
-                let (listener, routes) = (TcpListener::from_std(listener)?, Arc::clone(&routes));
+                let (listener, door_state) =
+                    (TcpListener::from_std(listener)?, Arc::clone(&door_state));
                 let handshakes = handshakes.clone().filter(|_| port == Port::Calls);
-                accepting.push(tasks.spawn(accept((listener, port), handshakes, routes)));
+                accepting.push(tasks.spawn(accept((listener, port), handshakes, door_state)));
             }
             tasks.spawn(async move { compaction::compact(&a.store).await });
             tasks.spawn(async move { b.store.observe().await });
             tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
             tasks.spawn(async move { lease::renew(&d.store, waiting).await });
-            tasks.spawn(async move { e.store.used_tokens.report(&e.store).await });
+            tasks.spawn(async move { tokens::report_used(&e.store).await });
             let attending = tasks.spawn(async move { attendance::attend(&f.store).await });
             while !should_stop() {
                 // Without one of them, watches or leases would stand still while the door seems well.
@@ -139,10 +141,10 @@ impl Door {
             }
             accepting.iter().for_each(AbortHandle::abort);
             attending.abort();
-            routes.stopping.send_replace(true);
-            let _ = timeout(SHUTDOWN_GRACE, routes.slots.drain()).await;
+            door_state.stopping.send_replace(true);
+            let _ = timeout(SHUTDOWN_GRACE, door_state.slots.drain()).await;
             tasks.abort_all();
-            routes.store.close().await;
+            door_state.store.close().await;
             Ok(())
         })
     }
@@ -151,7 +153,7 @@ impl Door {
 async fn accept(
     (listener, port): (TcpListener, Port),
     handshakes: Option<Arc<Handshakes>>,
-    routes: Arc<Routes>,
+    door_state: Arc<DoorState>,
 ) {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
@@ -175,16 +177,16 @@ async fn accept(
         .initial_connection_window_size(WINDOW_BYTES)
         .auto_date_header(false);
     let (slots, first_byte_timeout) = (
-        Arc::clone(&routes.slots),
+        Arc::clone(&door_state.slots),
         handshakes
             .as_ref()
             .map_or(IDLE_TIMEOUT, |_| HANDSHAKE_TIMEOUT),
     );
     let dispatch = move |socket| {
-        let (builder, handshakes, routes) =
-            (builder.clone(), handshakes.clone(), Arc::clone(&routes));
+        let (builder, handshakes, door_state) =
+            (builder.clone(), handshakes.clone(), Arc::clone(&door_state));
         async move {
-            let there = Arc::clone(&routes);
+            let there = Arc::clone(&door_state);
             let serve = move |socket: TcpStream| {
                 Box::pin(async move {
                     let (client, slots) = (socket.peer_addr().ok()?, Arc::clone(&there.slots));
@@ -195,7 +197,7 @@ async fn accept(
                     Some(())
                 })
             };
-            routes.store.threads.serve(socket, serve).await
+            door_state.store.threads.serve(socket, serve).await
         }
     };
     listening::accept(listener, slots, first_byte_timeout, dispatch).await;
@@ -209,7 +211,7 @@ async fn serve_connection(
     builder: Builder<TokioExecutor>,
     (socket, port): (TcpStream, Port),
     handshakes: Option<Arc<Handshakes>>,
-    routes: Arc<Routes>,
+    door_state: Arc<DoorState>,
 ) -> Option<Disconnect> {
     let local = (margay_tls::unmapped(socket.local_addr().ok()?), port);
 
@@ -217,14 +219,14 @@ async fn serve_connection(
         return serve_http(
             &builder,
             socket,
-            Connection::new(local, Credential::Nothing, None, &routes),
-            routes,
+            Connection::new(local, Credential::Nothing, None, &door_state),
+            door_state,
         )
         .await;
     };
-    let settings = &routes.store.settings;
+    let settings = &door_state.store.settings;
     let socket = match settings.has_open_probes {
-        true => answer_if_plain(socket, |uri| probes::status(uri, &routes.store)).await?,
+        true => answer_if_plain(socket, |uri| probes::status(uri, &door_state.store)).await?,
         false => socket,
     };
     let Some((mut stream, client)) = handshakes.accept(socket).await else {
@@ -246,7 +248,7 @@ async fn serve_connection(
         Ok(read) => read.ok()?,
         Err(_) => return Some(("timeout", "it has sent no request".to_owned())),
     }
-    let connection = Connection::new(local, credential, principal.clone(), &routes);
+    let connection = Connection::new(local, credential, principal.clone(), &door_state);
     let revoked = async {
         match &principal {
             Some(principal) => principal.loses_role(&settings.keyspace).await,
@@ -257,7 +259,7 @@ async fn serve_connection(
     tokio::select! {
         biased;
         () = revoked => Some(("revoked", "its role was revoked".to_owned())),
-        disconnect = serve_http(&builder, stream, connection, Arc::clone(&routes)) => disconnect,
+        disconnect = serve_http(&builder, stream, connection, Arc::clone(&door_state)) => disconnect,
         () = handshakes.await_distrust(client) => {
             Some(("revoked", "its authority is trusted no more".to_owned()))
         }
@@ -268,16 +270,16 @@ async fn serve_http(
     builder: &Builder<TokioExecutor>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     connection: Connection,
-    routes: Arc<Routes>,
+    door_state: Arc<DoorState>,
 ) -> Option<Disconnect> {
-    let mut stopping = routes.stopping.subscribe();
+    let mut stopping = door_state.stopping.subscribe();
 
     let (hang_up, throttle) = (Arc::clone(&connection.hang_up), connection.throttle.clone());
-    let (slots, activity) = (Arc::clone(&routes.slots), Arc::new(Activity::default()));
-    let (calls, traffic) = (Arc::clone(&activity), routes.metrics.traffic());
+    let (slots, activity) = (Arc::clone(&door_state.slots), Arc::new(Activity::default()));
+    let (calls, traffic) = (Arc::clone(&activity), door_state.metrics.traffic());
     let service = service_fn(move |request| {
         let (call_guard, unread) = (calls.begin_call(), connection.unread.clone());
-        let response = Arc::clone(&routes).respond(request, connection.clone());
+        let response = routes::respond(Arc::clone(&door_state), request, connection.clone());
         async move {
             let mut response = response.await;
             response.body_mut().attach(call_guard, &unread);

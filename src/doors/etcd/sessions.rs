@@ -1,7 +1,7 @@
 //! The sessions of a door in its keyspace. Each has a client, and so a connection of its own: no scan or large write is
 //! ahead of a renewal.
 
-use super::put_batch::PutBatch;
+use super::pending_puts::PutBatch;
 use super::remaining_counts::RemainingCounts;
 use super::settings::Settings;
 use super::threads::{self, Threads};

@@ -1,7 +1,6 @@
 //! What a door serves, and how.
 
 use super::cluster_latency::ClusterLatency;
-use super::compaction::Retention;
 use super::limits::RequestLimits;
 use super::threads;
 use crate::Budget;
@@ -10,6 +9,16 @@ use margay_types::NodeId;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How much history a door leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Retention {
+    /// That of this time.
+    Time(Duration),
+    /// So many revisions.
+    Revisions(u64),
+}
 
 /// What a door serves, and how.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use super::protocol::messages::ResponseHeader;
 use super::sessions::{self, DoorSessions, Identity, Sessions, StoreSession};
 use super::settings::Settings;
 use super::threads::Threads;
-use super::tokens::UsedTokens;
+use super::used_tokens::UsedTokens;
 use crate::full_nodes::FullNodes;
 use crate::memory_pool::MemoryPool;
 use margay_client::{ClientError, Conclusion, QueryLevel, ReadAt, Refusal, Session};
@@ -21,7 +21,6 @@ use tokio::time::error::Elapsed;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
-use xxhash_rust::xxh3::xxh3_64;
 
 /// The pause between two looks at the store.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -82,7 +81,9 @@ impl Store {
         let sessions = DoorSessions::open(store_session, &settings, &threads).await?;
         let url = settings.advertise.first().unwrap_or(&settings.keyspace);
         Ok(Self {
-            member_id: settings.node.map_or(member_id(url), members::id_of),
+            member_id: settings
+                .node
+                .map_or(members::member_id(url), members::id_of),
             members,
             pool: MemoryPool::new(settings.budget.bytes() / POOL_DIVISOR),
             full_nodes: FullNodes::new(&settings.addresses),
@@ -359,9 +360,4 @@ fn opened<T>(
 ) -> std::result::Result<T, String> {
     let answered = result.map_err(|_| "no leader answers; `margay health` says why".to_owned())?;
     answered.map_err(|error| error.to_string())
-}
-
-/// The id of the door with this URL. All doors agree on it.
-pub(super) fn member_id(url: &str) -> u64 {
-    xxh3_64(url.as_bytes()).max(1)
 }

@@ -2,44 +2,14 @@
 //!
 //! A keyspace whose version 3 is not in force has no users, and gets the plain operations.
 
+use super::credential::Credential;
 use super::failure::{NOT_FINALIZED, Result};
 use super::store::Store;
 use bytes::Bytes;
 use margay_client::{ClientError, QueryLevel, Session};
 use margay_machine::{Command, Decode, Query};
-use margay_resources::kv::{As, Authorize, Caller, Kv, Range, TokenHash};
+use margay_resources::kv::{As, Authorize, Caller, Kv, Range};
 use std::marker::PhantomData;
-use std::sync::Arc;
-
-/// What a call has shown.
-#[derive(Clone, Debug, Default)]
-pub(super) enum Credential {
-    #[default]
-    Nothing,
-    Token(TokenHash),
-    /// From a certificate, or from a token that was valid a moment ago.
-    Name(Arc<str>),
-}
-
-impl Credential {
-    /// `None` for the door itself.
-    pub(super) fn of(caller: Caller<'_>) -> Option<Self> {
-        match caller {
-            Caller::Anonymous => Some(Self::Nothing),
-            Caller::Token(token) => Some(Self::Token(token)),
-            Caller::User(name) => Some(Self::Name(name.into())),
-            Caller::Owner | _ => None,
-        }
-    }
-
-    pub(super) fn caller(&self) -> Caller<'_> {
-        match self {
-            Self::Nothing => Caller::Anonymous,
-            Self::Token(token) => Caller::Token(*token),
-            Self::Name(name) => Caller::User(name),
-        }
-    }
-}
 
 /// The store, and for whom it is used.
 #[derive(Clone, Copy)]

@@ -1,14 +1,13 @@
 //! The tokens that callers get for their passwords. The store knows only their hashes.
 
-use super::failure::{Code, Failure, Result};
+use super::failure::Result;
+use super::random::random_bytes;
 use super::store::Store;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use margay_resources::kv::{Caller, KeepTokens, KeepTokensFor, TOKENS_AT_ONCE_MAX, TokenHash};
 use ring::digest::{SHA256, digest};
-use ring::rand::{SecureRandom, SystemRandom};
-use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::sync::Once;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -17,9 +16,6 @@ const REPORT_PAUSE: Duration = Duration::from_secs(4);
 
 /// What a token gets beyond its time, because its last use may not be reported yet.
 const UNREPORTED_SECONDS: u32 = 5;
-
-/// Tokens that wait for a report. A store has no more valid ones.
-const USED_MAX: usize = 65_536;
 
 pub(super) fn hash(token: &[u8]) -> TokenHash {
     *digest(&SHA256, token)
@@ -30,14 +26,6 @@ pub(super) fn hash(token: &[u8]) -> TokenHash {
 
 pub(super) fn generate() -> Result<String> {
     random_bytes::<24>().map(|it| URL_SAFE_NO_PAD.encode(it))
-}
-
-pub(super) fn random_bytes<const N: usize>() -> Result<[u8; N]> {
-    let mut bytes = [0; N];
-    let filled = SystemRandom::new().fill(&mut bytes);
-    filled
-        .map(|()| bytes)
-        .map_err(|_| Failure::new(Code::Unknown, "the system gives no random bytes"))
 }
 
 /// Lets the idle time of these tokens begin now.
@@ -56,38 +44,20 @@ pub(super) async fn keep(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
     Ok(sessions.writes.call(&KeepTokens(tokens)).await?)
 }
 
-/// The tokens that were used since the last report. Queries change nothing, so the store cannot see that by itself.
-#[derive(Default)]
-pub(super) struct UsedTokens(Mutex<BTreeSet<TokenHash>>);
-
-impl UsedTokens {
-    /// The store has known this caller.
-    pub(super) fn note(&self, caller: Caller<'_>) {
-        if let Caller::Token(token) = caller {
-            let mut all = self.all();
-            if all.len() < USED_MAX {
-                all.insert(token);
+/// Periodically tells the store which tokens were used, so that they do not expire. Never returns.
+pub(super) async fn report_used(store: &Store) {
+    loop {
+        sleep(REPORT_PAUSE).await;
+        let used = store.used_tokens.take();
+        for tokens in used
+            .chunks(TOKENS_AT_ONCE_MAX)
+            .filter(|_| store.takes_callers())
+        {
+            if keep(store, tokens.to_vec()).await.is_err() {
+                tokens
+                    .iter()
+                    .for_each(|it| store.used_tokens.note(Caller::Token(*it)));
             }
         }
-    }
-
-    /// Runs for ever.
-    pub(super) async fn report(&self, store: &Store) {
-        loop {
-            sleep(REPORT_PAUSE).await;
-            let used = Vec::from_iter(std::mem::take(&mut *self.all()));
-            for tokens in used
-                .chunks(TOKENS_AT_ONCE_MAX)
-                .filter(|_| store.takes_callers())
-            {
-                if keep(store, tokens.to_vec()).await.is_err() {
-                    tokens.iter().for_each(|it| self.note(Caller::Token(*it)));
-                }
-            }
-        }
-    }
-
-    fn all(&self) -> MutexGuard<'_, BTreeSet<TokenHash>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,12 +2,13 @@
 //! What it has read or replaced is fetched afterwards.
 
 use super::failure::{Code, Failure, Result, TIMED_OUT, TOO_LARGE};
+use super::pending_puts::BatchOutcome;
 use super::protocol::messages::{
     self, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderResponse, KeyValue,
     PutRequest, PutResponse, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
     TxnResponse,
 };
-use super::put_batch::{self, BatchOutcome};
+use super::put_batch;
 use super::range::{positive, range_before};
 use super::store::Store;
 use super::store_access::StoreAccess;

@@ -8,7 +8,6 @@ mod replica_monitor;
 
 use super::failure::{Code, Failure, NO_LEADER, Result, TIMED_OUT};
 use super::protocol::messages::Member;
-use super::store::member_id;
 use door_list::DoorList;
 use margay_client::operator::{Deadline, OperatorError, ask_leader};
 use margay_types::{GroupId, Index, NodeId};
@@ -18,6 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
+use xxhash_rust::xxh3::xxh3_64;
 
 const REPLICA_PAUSE: Duration = Duration::from_millis(250);
 const LIST_PAUSE: Duration = Duration::from_secs(2);
@@ -188,6 +188,11 @@ impl MembersState {
             None => (self.list.location_of(node, self.store.0)).is_some_and(|it| it.is_member),
         }
     }
+}
+
+/// The id of the door with this URL. All doors agree on it.
+pub(super) fn member_id(url: &str) -> u64 {
+    xxh3_64(url.as_bytes()).max(1)
 }
 
 /// The id of the member that stands for a node. All doors agree on it.

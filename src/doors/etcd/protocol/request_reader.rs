@@ -1,9 +1,10 @@
 //! Reads the messages of a call.
 
 use super::backlog::Backlog;
+use super::dialect::{Dialect, Message, PREFIX_BYTES, malformed};
 use super::messages::TxnRequest;
 use super::pacing::Throttle;
-use super::{Dialect, Message, PREFIX_BYTES, transaction};
+use super::transaction;
 use crate::body_worker::BodyWorker;
 use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_FAR_AHEAD, TOO_MANY_OPERATIONS};
 use crate::etcd::limits::{INLINE_ITEMS_MAX, ITEM_BYTES, RequestLimits, SMALL_BYTES_MAX};
@@ -13,7 +14,6 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde_json::Value;
 use std::any::Any;
-use std::fmt::Display;
 
 /// Where the bytes of a request come from.
 enum Source {
@@ -215,13 +215,6 @@ fn take_message<M: Message>(
         None => message.merge(frame).map_err(malformed)?,
     }
     Ok(Some((message, items)))
-}
-
-pub(super) fn malformed(why: impl Display) -> Failure {
-    Failure::new(
-        Code::InvalidArgument,
-        format!("cannot read the request: {why}"),
-    )
 }
 
 fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {

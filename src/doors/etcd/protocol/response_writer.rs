@@ -3,8 +3,9 @@
 //! A large message is handed to the connection in small copies. So its memory can be taken back from a client that
 //! stops reading. That of a JSON stream must go whole, and is taken back by closing the connection.
 
+use super::dialect::{Dialect, Message, PREFIX_BYTES};
 use super::messages::RangeResponse;
-use super::{Dialect, Message, PREFIX_BYTES, UnreadCounter};
+use super::unread_counter::UnreadCounter;
 use crate::etcd::failure::{Failure, GONE, Result};
 use crate::etcd::limits::{CONTENDED_STALL_TIMEOUT, SMALL_BYTES_MAX, STALL_TIMEOUT};
 use crate::listening::CallGuard;

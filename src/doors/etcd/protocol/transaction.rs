@@ -1,8 +1,8 @@
 //! Decodes a transaction of gRPC. Two bytes are a comparison of over a hundred, so the parts are counted while they are
 //! decoded. It also allows deeper nesting than `prost` does.
 
+use super::dialect::malformed;
 use super::messages::{Compare, RequestOp, TxnRequest};
-use super::request_reader::malformed;
 use crate::etcd::failure::{Result, TOO_MANY_OPERATIONS};
 use crate::etcd::limits::{RequestLimits, TXN_DEPTH_MAX};
 use bytes::Bytes;

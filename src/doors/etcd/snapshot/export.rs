@@ -3,11 +3,12 @@
 //! The history is pinned, and read twice: first for the size of each version, and then for the values, in the order of
 //! the file. So the door holds the keys but no values, and needs no disk.
 
-use super::writer::{Buckets, Entry, Layout};
-use super::{
+use super::schema::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
-    USERS, key_of, stale,
+    USERS, key_of,
 };
+use super::stale;
+use super::writer::{Buckets, Entry, Layout};
 use crate::etcd::failure::{COMPACTED, Code, Failure, GONE, NO_ROLE, NO_USER, Result};
 use crate::etcd::limits::{SMALL_BYTES_MAX, STALL_TIMEOUT};
 use crate::etcd::maintenance::VERSION;

@@ -2,7 +2,7 @@
 
 use super::member_log::AppliedIndex;
 use super::reader::{Reader, Result, SnapshotError, damaged};
-use super::{
+use super::schema::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, MEMBERS,
     META, ROLES, USERS, read_key,
 };

@@ -3,8 +3,9 @@
 use super::import::add_role;
 use super::pages::{BRANCH, HEADER_BYTES};
 use super::reader::{Reader, SnapshotError};
+use super::schema::HASH_BYTES;
 use super::writer::{Buckets, Layout};
-use super::{HASH_BYTES, ImportedSnapshot, SnapshotFile};
+use super::{ImportedSnapshot, SnapshotFile};
 use crate::etcd::protocol::accounts::{Permission, StoredRole};
 use margay_machine::{Host, Registry};
 use margay_resources::kv::{Import, Kv, Manage};

@@ -1,8 +1,9 @@
 //! Asks whether a caller may watch.
 
 use super::hub::RETRY;
+use crate::etcd::credential::Credential;
 use crate::etcd::failure::{Code, Failure};
-use crate::etcd::store_access::{Credential, StoreAccess};
+use crate::etcd::store_access::StoreAccess;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use margay_resources::kv::{Authorize, Keys};

@@ -1,0 +1,165 @@
+//! The state that all calls of a door share, and the state that the calls of one connection share.
+
+use super::credential::Credential;
+use super::lease::Renewal;
+use super::limits::{BACKLOG_BYTES_MAX, BACKLOG_DIVISOR, CALLS_MAX, CONNECTIONS_MAX};
+use super::metrics::Metrics;
+use super::protocol::{Throttle, UnreadCounter};
+use super::store::Store;
+use super::watch::Hub;
+use crate::body_worker::BodyWorker;
+use crate::listening::ConnectionSlots;
+use crate::memory_pool::MemoryPool;
+use crate::roles::Principal;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::sync::{Mutex, Notify, Semaphore, mpsc, watch};
+
+/// Everything that serves calls.
+pub(super) struct DoorState {
+    pub(super) store: Store,
+    pub(super) hub: Hub,
+    pub(super) renewals: mpsc::Sender<Renewal>,
+    pub(super) metrics: Metrics,
+    pub(super) worker: BodyWorker,
+    pub(super) slots: Arc<ConnectionSlots>,
+    pub(super) unread: UnreadCounter,
+    /// These pay for the requests that wait in streams. Nothing else can take the room of renewals.
+    pub(super) watch_backlogs: MemoryPool,
+    pub(super) lease_backlogs: MemoryPool,
+    calls_max: usize,
+    /// Becomes true when the door stops.
+    pub(super) stopping: watch::Sender<bool>,
+    pub(super) requests: Arc<Semaphore>,
+    pub(super) watch_streams: Arc<Semaphore>,
+    pub(super) lease_streams: Arc<Semaphore>,
+}
+
+/// What an address of a door serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Port {
+    Calls,
+    /// Only metrics and probes, and without TLS.
+    Metrics,
+}
+
+/// What a call knows of its connection.
+#[derive(Clone)]
+pub(super) struct Connection {
+    pub(super) own_address: SocketAddr,
+    pub(super) port: Port,
+    /// Closes it.
+    pub(super) hang_up: Arc<Notify>,
+    pub(super) unread: UnreadCounter,
+    pub(super) throttle: Throttle,
+    /// Its logins take turns, so that many of them hold up no other connection.
+    pub(super) login: Arc<Mutex<()>>,
+    /// The name in its certificate.
+    pub(super) credential: Credential,
+    /// The same name, if the roles of the cluster hold for callers.
+    pub(super) principal: Option<Arc<Principal>>,
+}
+
+impl Connection {
+    pub(super) fn new(
+        (own_address, port): (SocketAddr, Port),
+        credential: Credential,
+        principal: Option<Arc<Principal>>,
+        door_state: &DoorState,
+    ) -> Self {
+        Self {
+            own_address,
+            port,
+            credential,
+            principal,
+            hang_up: Arc::default(),
+            throttle: Throttle::default(),
+            login: Arc::default(),
+            unread: door_state.unread.for_new_connection(),
+        }
+    }
+}
+
+impl DoorState {
+    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>, worker: BodyWorker) -> Self {
+        let budget = store.settings.budget;
+        let calls_max = budget.calls(CALLS_MAX);
+        let slots = ConnectionSlots::new(
+            budget.connections(CONNECTIONS_MAX, store.threads.handles().count()),
+        );
+        let calls = || Arc::new(Semaphore::new(calls_max));
+        let backlogs =
+            || MemoryPool::new((budget.bytes() / BACKLOG_DIVISOR).max(2 * BACKLOG_BYTES_MAX));
+        Self {
+            store,
+            worker,
+            calls_max,
+            slots,
+            hub: Hub::new(budget),
+            unread: UnreadCounter::default(),
+            watch_backlogs: backlogs(),
+            lease_backlogs: backlogs(),
+            stopping: watch::Sender::new(false),
+            renewals,
+            metrics: Metrics::new(),
+            requests: calls(),
+            watch_streams: calls(),
+            lease_streams: calls(),
+        }
+    }
+
+    pub(super) fn metrics_text(&self) -> String {
+        let used = |calls: &Semaphore| self.calls_max - calls.available_permits();
+        let pools = [
+            &self.store.pool,
+            &self.hub.pool,
+            &self.watch_backlogs,
+            &self.lease_backlogs,
+        ];
+        let buffered =
+            pools.map(MemoryPool::used_bytes).iter().sum::<usize>() + self.unread.all_bytes();
+        let counts = [
+            (
+                "requests",
+                "Single requests under way",
+                used(&self.requests),
+            ),
+            (
+                "watch_streams",
+                "Open watch streams, and calls that wait for a lock or an election",
+                used(&self.watch_streams),
+            ),
+            (
+                "lease_streams",
+                "Open streams of renewals",
+                used(&self.lease_streams),
+            ),
+            (
+                "watchers",
+                "Watchers in all streams",
+                self.hub.watcher_count(),
+            ),
+            (
+                "buffered_bytes",
+                "Memory of large requests, answers and events",
+                buffered,
+            ),
+        ];
+        let budget = (
+            "budget_bytes",
+            "The memory that callers may use",
+            self.store.settings.budget.bytes(),
+        );
+        self.metrics.text(
+            &self.store,
+            self.slots.disconnects(),
+            &[
+                &counts[..],
+                &self.slots.counts(),
+                &[budget],
+                &crate::tls::counts(self.store.settings.tls.as_deref()),
+            ]
+            .concat(),
+        )
+    }
+}

@@ -1,33 +1,40 @@
-//! What happens to a replica that forgot what it had promised, and to a group whose majority did.
+//! Excludes a replica that has forgotten its promises from all quorums, and stops replicas whose logs have diverged.
+//!
+//! Raft is safe only if each replica remembers its *promises*: its term, its vote, and the entries that it
+//! acknowledged. After a disk rollback, a replica may have lost some of them, and could help to elect a leader that
+//! lacks committed entries. `recollection` detects the loss. This file handles the consequences, by changing the
+//! replica's *standing*:
 //!
 //! ```text
-//!                proof                               Readmission, and all voters told their terms
-//!     Whole ──────────────> Fenced ─────────────────────────────────────────────────────────────> Whole
-//!       └── a leader wants to delete a committed entry ──> Split     an operator decides
+//!              proof of the loss             all other voters reported their terms, leader sent Readmission
+//!     Intact ─────────────────────> Fenced ─────────────────────────────────────────────────────────────> Intact
+//!       └── the leader's log contradicts a committed entry ──> Split (until an operator intervenes)
 //! ```
 //!
-//! **Fenced.** The standing is part of the hard state, so it is durable before any further answer leaves. A fenced
-//! replica learns terms and stores entries. Its answers only tell the leader what to send next: they count for no vote,
-//! commit, read, quorum of a leader or stable index. It does not campaign and serves no reads.
+//! **Fenced.** The standing is part of the hard state, so it is durable before the replica sends another response. A
+//! fenced replica still adopts newer terms and stores entries, but its responses only show the leader which entries to
+//! send next. They do not count towards an election, a commit, a read, the leader's quorum check, or the stable index
+//! (up to which the members have the log on disk). A fenced replica does not campaign and serves no reads.
 //!
-//! It may have voted for anybody in any term up to the greatest that a voter knows, and these candidates made that term
-//! durable before they asked. So it first hears the terms of *all* other voters. Otherwise, it could acknowledge an
-//! entry to an old leader although its forgotten vote has elected the next one:
+//! A fenced replica becomes intact again when two conditions hold:
 //!
-//! ```text
-//!   r votes for a in term 9, forgets it, and follows b, who leads in term 8
-//!   b commits an entry with r's acknowledgement              a leads with r's vote, and does not have it
-//! ```
+//! * It has learned the terms of *all* other voters. It may have forgotten a vote for any of them, but a candidate
+//!   makes its term durable before it requests votes, so no forgotten vote has a greater term than they report. Without
+//!   this condition, replica `r` could forget that it voted for `a` in term 9, and follow `b`, the old leader of
+//!   term 8. Then `b` would commit an entry with `r`'s acknowledgement, while `a` leads with `r`'s vote and lacks that
+//!   entry.
+//! * It has the log on disk up to an index that the leader names. The leader names an index only when a quorum without
+//!   fenced members has the log up to there, including an entry of the leader's term. Those members remember their
+//!   promises, so that part of the log contains every entry that was committed with the help of a forgotten promise.
 //!
-//! It is whole again when it holds the log up to an index that the leader names. That leader was elected without it.
-//! Everything up to the index, and an entry of the leader's term, is on the disks of a quorum without fenced members.
-//! They remember what they promised, so nothing is missing that was committed with the help of the forgotten promises.
+//! The readmitting leader must not owe its election to the fenced replica. A leader that learns that it was elected
+//! with the vote of a fenced replica therefore steps down, and campaigns again in a new term.
 //!
-//! A leader that was elected with the vote of a fenced replica stands for election again, in a new term.
-//!
-//! **Split.** If a leader's log contradicts an entry that is committed here, a majority forgot before anybody noticed.
-//! Clients were told that both entries are done. Neither side may delete its own, so both stop and name the other.
-//! `lineage` has more ways to find that out. A split replica stores and deletes nothing.
+//! **Split.** If a leader's log contradicts an entry that this replica has committed, promises were forgotten before
+//! the loss was detected. Clients may have seen both entries succeed, so neither side may delete its entry. Both
+//! replicas become split, and each records the other in its evidence. `lineage` detects more cases of divergence, by
+//! comparing the terms of the two logs. Once that comparison is enabled, a split replica neither stores nor deletes
+//! entries.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -43,21 +50,25 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
-    /// May others count on this replica?
+    /// Returns whether this replica is intact, fenced (it may have forgotten votes or entries) or split (its log has
+    /// diverged from that of another member). Only an intact replica counts towards a quorum.
     #[must_use]
     pub fn standing(&self) -> Standing {
         self.hard_state.standing
     }
 
-    /// Who proved that this replica forgot something, or contradicts it; and the entry that is missing or another one
-    /// here. `None` if it is whole, or if nobody has said so since its start.
+    /// Returns why this replica is fenced or split: the member that revealed the problem, and the entry that is missing
+    /// or different in the local log.
+    ///
+    /// Returns `None` if the replica is intact, or if no member has supplied such evidence since the replica started.
     #[must_use]
     pub fn evidence(&self) -> Option<Evidence> {
         let evidence = self.memory.evidence.as_deref().copied();
         evidence.filter(|_| self.standing() != Standing::Intact)
     }
 
-    /// The host found that the committed entries here are of two histories.
+    /// Marks this replica as split. The caller has found that the committed entries belong to two diverged histories of
+    /// the group. Does nothing before `enable_healing`.
     pub fn on_mixed_histories(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.healing_enabled && self.standing() != Standing::Split {
             self.memory.evidence = None;
@@ -66,8 +77,11 @@ impl Replica {
         }
     }
 
-    /// Another replica on the same disk has forgotten something, so this one may have, too. Returns `false` if it
-    /// keeps its standing, because the other voters are no quorum and could never readmit it.
+    /// Fences this replica because its disk was rolled back. Another replica on the same disk has forgotten promises,
+    /// so this replica may have forgotten some too.
+    ///
+    /// Returns `false` if the replica stays intact. That happens before `enable_healing`, and if the other voters are
+    /// not a quorum, because they could never readmit the replica.
     pub fn on_disk_rollback(&mut self, effects: &mut Vec<Effect>) -> bool {
         let is_other = |number: ReplicaNumber| u64::from(number != self.number);
         let can_return =
@@ -80,7 +94,8 @@ impl Replica {
         self.standing() != Standing::Intact
     }
 
-    /// Has a member proven that this replica lost promises? One that was removed from its group has lost none.
+    /// Returns whether this replica is fenced because a member proved that it has lost a term, a vote or an
+    /// acknowledged entry. Returns `false` for a replica that is fenced only because it was removed from its group.
     pub fn has_lost_promises(&self) -> bool {
         let evidence = self
             .evidence()
@@ -88,8 +103,9 @@ impl Replica {
         evidence.is_some_and(|it| it.promises.answered > Term::ZERO)
     }
 
-    /// Must the log stay as it is? Until the members compare lineages, a split replica needs the entries of a leader to
-    /// find out that they contradict its own.
+    /// Returns whether this replica must ignore appends because it is split. Until lineages (the terms of two logs) are
+    /// compared, a split replica still processes appends, because only the leader's entries can show it the
+    /// contradiction.
     pub(crate) fn is_set_aside(&self) -> bool {
         self.hard_state.standing == Standing::Split && self.compares_lineages()
     }
@@ -101,8 +117,9 @@ impl Replica {
         self.hard_state.standing == Standing::Intact
     }
 
-    /// There is proof that this replica forgot something. Its promises count no more, and those on their way do not
-    /// leave.
+    /// Handles proof that this replica has forgotten promises. An intact replica becomes fenced, and drops the messages
+    /// that still wait for a disk write. Of several proofs, the one with the highest committed index is kept as
+    /// evidence.
     pub(crate) fn become_fenced(&mut self, evidence: Evidence, effects: &mut Vec<Effect>) {
         if mutant::is(Mutant::ProofIgnored) {
             return;
@@ -118,8 +135,11 @@ impl Replica {
         self.drop_own_tail(effects);
     }
 
-    /// A leader that went back in time may have appended other entries under the indexes and the term of forgotten
-    /// ones. No later leader could tell them apart.
+    /// Deletes the uncommitted entries that this fenced replica appended as leader, unless it has followed another
+    /// leader since.
+    ///
+    /// A leader that was rolled back may have appended new entries with the same indexes and term as the entries that
+    /// it forgot. No later leader could distinguish the two versions.
     fn drop_own_tail(&mut self, effects: &mut Vec<Effect>) {
         if self.standing() == Standing::Fenced
             && !self.is_leader()
@@ -147,7 +167,9 @@ impl Replica {
         effects.push(Effect::StandingChanged { standing });
     }
 
-    /// A member says with an answer whether it counts. Returns whether this replica still leads.
+    /// Records on the leader whether a member is fenced, which the member states in each response. The leader steps
+    /// down and campaigns again if a newly fenced member had voted for it. Returns whether this replica is still the
+    /// leader.
     pub(crate) fn update_member_standing(
         &mut self,
         from: ReplicaNumber,
@@ -173,7 +195,8 @@ impl Replica {
         self.is_leader()
     }
 
-    /// Tells a fenced member that it holds enough of the log to count again.
+    /// Sends `Readmission` to a fenced member if the member has enough of the log to count towards quorums again. The
+    /// required index is chosen once, so that it does not rise as the log grows.
     pub(crate) fn offer_readmission(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let safe = self.readmission_index();
         let term = self.hard_state.term;
@@ -195,7 +218,8 @@ impl Replica {
         }
     }
 
-    /// The commit index, if a quorum has everything up to it, and an entry of this term, without any fenced member.
+    /// Returns the index up to which a fenced member needs the log to be readmitted, which is the commit index. Returns
+    /// `None` until an entry of this term is committed, and a quorum without fenced members has all committed entries.
     fn readmission_index(&self) -> Option<Index> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
@@ -210,7 +234,8 @@ impl Replica {
         (reached >= self.commit_index && self.has_committed_in_term()).then_some(self.commit_index)
     }
 
-    /// The leader says from where on this replica may promise again.
+    /// Handles the leader's offer of readmission. A fenced replica becomes intact if it has the leader's log on disk up
+    /// to the given index, and all other voters have reported their terms.
     pub(crate) fn on_readmission(
         &mut self,
         from: ReplicaNumber,
@@ -225,10 +250,11 @@ impl Replica {
             return;
         }
         self.hard_state.standing = Standing::Intact;
-        // It may have voted in this term before it forgot. The leader has the term anyway.
+        // The replica may have forgotten a vote in this term, so it must not grant another. Recording a vote for the
+        // leader is harmless, because the leader has already won the term.
         self.hard_state.voted_for.get_or_insert(from);
         self.memory.evidence = None;
-        // What the disk had at the start is no measure any more.
+        // From here on, compare what the members remember with the current state, not with the state at startup.
         if let Some(recall) = &mut self.memory.recall {
             recall.is_startup_check = false;
         }
@@ -237,7 +263,8 @@ impl Replica {
         effects.push(Effect::StandingChanged { standing });
     }
 
-    /// An append of the leader would replace the committed entry at `index`.
+    /// Marks this replica as split and notifies the leader. Called when an append contradicts the committed entry at
+    /// `index`.
     pub(crate) fn report_contradiction(
         &mut self,
         from: ReplicaNumber,
@@ -256,7 +283,8 @@ impl Replica {
         self.send(from, Message::Contradiction(contradiction), effects);
     }
 
-    /// A follower keeps a committed entry where this leader has another one.
+    /// Handles a follower's report that it has committed an entry which differs from the leader's entry at that index.
+    /// The leader becomes split if its own log confirms the difference and the follower is a voter.
     pub(crate) fn on_contradiction(
         &mut self,
         from: ReplicaNumber,
@@ -275,6 +303,8 @@ impl Replica {
         }
     }
 
+    /// Marks this replica as split, because it disagrees with the member `with` about the committed entry at
+    /// `committed`.
     pub(crate) fn split(
         &mut self,
         with: ReplicaNumber,
@@ -288,7 +318,8 @@ impl Replica {
         self.become_split(with, promises, effects);
     }
 
-    /// The entries up to `last` may be committed with a promise that `member` forgot, and the leader lacks them.
+    /// Marks this replica as split in order to preserve its entries up to `last`. The leader lacks these entries, but
+    /// they may have been committed with an acknowledgement that `member` has forgotten.
     pub(crate) fn split_to_keep_tail(
         &mut self,
         member: ReplicaNumber,

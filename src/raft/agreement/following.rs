@@ -1,22 +1,31 @@
-//! How a follower handles appends and heartbeats from its leader.
+//! Handles appends and heartbeats on a follower.
+//!
+//! A follower's log may end in entries of a former leader that were never committed. The follower checks each append
+//! against its log, truncates at the first conflict, and stores the new entries. In this example, `5@2` is the entry
+//! with index 5 and term 2:
 //!
 //! ```text
-//!   log here      1 1 2 2 2 | 3 3          commit = 4
-//!   append        previous = 5@2, entries 6@4 7@4
-//!                   │              │
-//!                   │              └─ first conflict: 6@3 is not 6@4. Truncate from 6, store 6..7.
-//!                   └─ agrees, so everything up to 5 does (log matching, thesis 3.5)
+//!   terms in the local log   1 1 2 2 2 3 3
+//!   append                   previous = 5@2, entries 6@4 7@4
+//!                              │              │
+//!                              │              └─ first conflict: 6@3 is not 6@4. Truncate from 6, store 6..7.
+//!                              └─ matches, so the logs match up to 5 (log matching, thesis 3.5)
 //! ```
 //!
+//! An entry is *proven* once the follower knows that it matches the log of the current leader. A *round* is a sequence
+//! number that the leader puts in its requests and the follower echoes, so that the leader knows how recent a response
+//! is. The log's *floor* is the position just before its first entry; the entries up to there were compacted away.
+//!
 //! Invariants:
-//! * A follower deletes entries only if they conflict with an entry from the leader of this term. A short or late
-//!   request deletes nothing.
-//! * Entries that are committed, or proven to agree with the leader of this term, are never deleted. Only a faulty
-//!   leader would ask for that.
-//! * An answer reports what its own request proved, and is sent when that is durable.
-//! * If there is no room for the entries of an append, the follower still answers at once and reports what it already
-//!   has durably. The leader needs to know that, especially when the follower accepts nothing more.
-//! * The commit index never exceeds the last entry that is proven to agree with the leader of this term.
+//! * An append deletes entries only from the first conflict with the current leader's entries on. A short or delayed
+//!   append deletes nothing.
+//! * An append never deletes committed or proven entries. Only a faulty leader would ask for that.
+//! * A successful append response acknowledges only the entries that its own request proved, and is sent once they are
+//!   durable.
+//! * A follower without space for new entries still responds without waiting for pending entry writes, and reports the
+//!   entries that are already durable. The leader needs that index, especially when the follower can accept nothing
+//!   more.
+//! * The commit index never exceeds the last proven entry.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::Effect;
@@ -30,29 +39,29 @@ use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Ticks};
 
-/// The round in an answer to a request of an earlier term. Its sender may lead the present term, too, and must not take
-/// the answer for one to a round of this term.
+/// The round in a response to a request from an earlier term. The request's round is not echoed, because its sender may
+/// also lead the current term, and would take the response as confirmation of a round of the current term.
 const NO_ROUND: Round = Round(0);
 
-/// How the entries of an append relate to this log.
+/// How the entries of an append relate to the local log.
 enum LogMatch {
-    /// Entries before this place in the list are here already; the rest continues the log.
+    /// There is no conflict. The log already has the append's entries before this offset, and the rest are new.
     Continues(usize),
-    /// The entry at this place of the list contradicts the one here.
+    /// The append's entry at this offset is the first that conflicts with the log.
     Conflicts(usize),
 }
 
-/// Whether new entries are stored.
+/// Whether a follower stores the new entries of an append.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum AppendMode {
-    /// They are stored.
+    /// The new entries are stored.
     Stores,
-    /// They are dropped, as a network may drop them.
+    /// The new entries are dropped for lack of space, as if the network had lost them.
     Drops,
 }
 
 impl Replica {
-    /// Handles an append with its entries. Like `step`, it never panics, whatever the input is.
+    /// Handles an append request and its entries. Like `step`, this never panics on malformed input.
     pub fn on_append(
         &mut self,
         from: ReplicaNumber,
@@ -63,8 +72,10 @@ impl Replica {
         self.process_append(from, append, (entries, AppendMode::Stores), effects);
     }
 
-    /// The same, when there is no room for entries: those that are here already are proven to agree, those that the
-    /// first new one contradicts go, and nothing is stored.
+    /// Handles an append request when there is no space for new entries.
+    ///
+    /// As in `on_append`, entries that the log already has are matched against the leader's, and conflicting entries
+    /// are truncated. New entries are not stored.
     pub fn on_append_without_room(
         &mut self,
         from: ReplicaNumber,
@@ -88,13 +99,14 @@ impl Replica {
         let last_before = self.log.last_index();
         self.learn_term(append.term, effects);
         if append.term < self.hard_state.term {
-            // The sender's reign is over; it learns so from the term.
+            // The sender is a deposed leader. The term in the response makes it step down.
             let round = NO_ROUND;
             self.refuse_append(from, &AppendEntries { round, ..*append }, effects);
         } else if self.follow(from, effects) {
             self.receive_entries(from, append, (entries, mode), effects);
             if matches!(&self.role, RoleState::Follower(it) if it.round < append.round) {
-                // The answer to an append has no place for this wish, and a full disk cannot wait.
+                // Only a heartbeat response can ask the leader for a checkpoint (a snapshot, which frees log space).
+                // Send one now, because a full disk cannot wait for the next heartbeat.
                 if self.wants_checkpoint {
                     self.answer_heartbeat(from, append.round, self.proven(), effects);
                 }
@@ -121,7 +133,7 @@ impl Replica {
             "term {term} of a heartbeat was not learnt, but {known}"
         );
         if term < known {
-            // The sender's reign is over; it learns so from the term.
+            // The sender is a deposed leader. The term in the response makes it step down.
             self.answer_heartbeat(from, NO_ROUND, Index::ZERO, effects);
         } else if self.follow(from, effects) {
             self.commit_up_to(heartbeat.commit_index, effects);
@@ -132,7 +144,9 @@ impl Replica {
         }
     }
 
-    /// The periodic work of a follower. Under load, rounds come with appends instead of heartbeats.
+    /// Does the follower's periodic work: requests the leader's lineage (the terms of its log) if needed, and saves
+    /// what this replica remembers of the other members. Called for each heartbeat, and for each append that starts a
+    /// new round, because appends replace most heartbeats under load.
     #[inline(never)]
     fn on_round(&mut self, leader: ReplicaNumber, round: Round, effects: &mut Vec<Effect>) {
         if let RoleState::Follower(follower) = &mut self.role {
@@ -142,7 +156,8 @@ impl Replica {
         self.write_memory_if_due(effects);
     }
 
-    /// Last entry that is proven to agree with this term's leader.
+    /// Returns the index of the last entry that is known to match the log of the current leader. That is the commit
+    /// index on a candidate or pre-candidate, and the last index on the leader.
     #[must_use]
     pub fn proven(&self) -> Index {
         let proven = match &self.role {
@@ -159,7 +174,8 @@ impl Replica {
         proven
     }
 
-    /// Commits what the leader says is committed, as far as the logs are proven to agree.
+    /// Advances the commit index to `index`, which the leader reported as committed, but not past the last proven
+    /// entry.
     pub(crate) fn commit_up_to(&mut self, index: Index, effects: &mut Vec<Effect>) {
         let proven = self.proven();
         let proven = if mutant::is(Mutant::CommitPastProof) {
@@ -173,8 +189,8 @@ impl Replica {
         }
     }
 
-    /// Accepts `from` as the leader of this term. Returns `false` if another leader of this term is known; a correct
-    /// peer never causes that.
+    /// Accepts `from` as the leader of the current term, and resets the election timer. Returns `false` if this term is
+    /// known to have a different leader, which a correct peer never causes.
     pub(crate) fn follow(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) -> bool {
         match &self.role {
             RoleState::Leader(_) => return false,
@@ -259,7 +275,8 @@ impl Replica {
         self.accept_append(from, append, (last, mode), effects);
     }
 
-    /// Acknowledges the entries up to `last`, as soon as they are durable.
+    /// Acknowledges the entries up to `last` once they are durable. In `Drops` mode, acknowledges only those that are
+    /// durable already.
     #[inline]
     fn accept_append(
         &mut self,
@@ -279,7 +296,7 @@ impl Replica {
             self.log.last_index()
         );
         let durable_index = self.durability.durable_index();
-        // Its leader must not wait for the disk to learn that nothing was taken.
+        // The leader should learn at once that no entries were accepted, so do not wait for the disk.
         let last = match mode {
             AppendMode::Stores => last,
             AppendMode::Drops => last.min(durable_index),
@@ -295,8 +312,8 @@ impl Replica {
         }
     }
 
-    /// Do the logs agree up to here? Entries below the floor are committed, so they agree with every leader that has
-    /// the same history.
+    /// Returns whether the local log matches the leader's log up to `previous`. Entries below the floor are committed,
+    /// so they are assumed to match unless a different term is on record for that index.
     fn matches_at(&self, previous: Position) -> bool {
         if mutant::is(Mutant::AppendWithoutCheck) && previous.index <= self.log.last_index() {
             return true;
@@ -331,7 +348,7 @@ impl Replica {
             first == own_last.next(),
             "{first} does not follow {own_last}"
         );
-        // The term before the entries of that term, in the same log.
+        // Write the hard state first, so that the disk never has entries of a term without that term.
         self.save_hard_state(effects);
         for entry in entries {
             let position = self.log.append(entry.position.term, entry.size_bytes);
@@ -354,7 +371,7 @@ impl Replica {
         }
     }
 
-    /// Deletes the entries from `from` on, with their configurations.
+    /// Deletes the entries from index `from` on, and rolls back any configurations among them.
     pub(crate) fn truncate(&mut self, from: Index, effects: &mut Vec<Effect>) {
         assert!(
             from > self.commit_index,
@@ -369,7 +386,8 @@ impl Replica {
         self.roll_back_configurations(from, effects);
     }
 
-    /// What no follower may do: an append of its leader's takes everything behind it away.
+    /// Injects a deliberate bug for mutation testing: if `Mutant::StaleAppendTruncates` is active, an append deletes
+    /// all uncommitted entries after its last one. Otherwise does nothing.
     fn truncate_after_if_mutant(&mut self, last: Index, effects: &mut Vec<Effect>) {
         let kept = last.max(self.commit_index);
         if !mutant::is(Mutant::StaleAppendTruncates) || kept >= self.log.last_index() {
@@ -381,7 +399,8 @@ impl Replica {
         }
     }
 
-    /// Entries that all members have are committed, even if the leader has not said so.
+    /// Adopts the leader's stable index (up to which all members but the passive ones have the log on disk), capped at
+    /// the local commit index.
     fn note_stable(&mut self, stable_index: Index) {
         self.stable_index = self.stable_index.max(stable_index.min(self.commit_index));
     }
@@ -438,15 +457,17 @@ impl Replica {
         }
     }
 
-    /// How long this replica elects no other leader after it heard from one.
+    /// Returns for how long the leader may rely on this replica not to vote for another candidate after hearing from
+    /// the leader (leader stickiness).
     fn sticky_ticks(&self) -> Ticks {
         let options = &self.options;
         options.election_ticks_min.min(options.sticky_ticks_max)
     }
 }
 
-/// Could a legal leader have sent this? Entries follow `previous` without gaps, terms never fall and never pass the
-/// leader's, and configurations can be read.
+/// Returns whether a correct leader could have sent this append. The entries must follow `previous` without gaps, and
+/// their count must fit the request. Their terms must not decrease or exceed the leader's term, and configurations must
+/// decode.
 fn is_well_formed(append: &AppendEntries, entries: &[EntryView<'_>]) -> bool {
     let previous = append.previous;
     let Some(announced) = append.last.number().checked_sub(previous.index.number()) else {

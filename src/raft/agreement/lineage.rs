@@ -1,23 +1,31 @@
-//! How a replica finds out that its leader has another history, where the entries themselves cannot show it.
+//! Detects that a replica's log has diverged from the leader's, in cases that Raft's consistency check cannot see.
 //!
-//! A member that forgot its promises, and one that was away, may elect a leader while the only member with a committed
-//! entry is down. When that one returns, it must give up nothing:
+//! Suppose that a member loses acknowledged entries in a disk rollback. Together with a member that was offline, it can
+//! elect a leader while the only replica that has a committed entry is down. When that replica returns, it must not let
+//! the new leader overwrite the entry.
 //!
-//! ```text
-//!   the leader                             what proves it
-//!   has released the entries there         its lineage has another term at that index
-//!   leads in a term that had a leader      its lineage has another mark for that term
-//!   deletes entries whose commit was       a member started with less than it had acknowledged to this one, and took
-//!     not known here, or not written yet     part in an election before this one could tell it
-//! ```
+//! To detect this, replicas compare *lineages*. A lineage lists the terms of a log with their index ranges, including
+//! entries that were compacted away. It also has each term's *mark*, a random number that the term's leader chose.
+//! There are three cases:
 //!
-//! A leader sends its [`Lineage`] before its first entries, and when a follower asks. No state is taken from a leader
-//! whose lineage was not compared. The first two cases split the group (see `fence`). In the third, nobody knows
-//! whether the entries were committed, so only this replica stands aside. Its proof may come late, so after a start it
-//! waits a little for all voters before it deletes anything. If the proof comes later still, the deletion is a possible
-//! loss that operators are told of.
+//! * The leader has compacted its log at the entry's index. Its lineage shows a different term at that index.
+//! * The leader was elected in a term that already had a leader, so different entries have the same index and term. Its
+//!   lineage shows a different mark for that term.
+//! * The leader wants to delete entries that may be committed, although this replica never learned of the commit or had
+//!   not saved it. The warning sign is a member that restarted with fewer entries than it had acknowledged to this
+//!   replica, and took part in an election before this replica could point out the loss.
 //!
-//! Nothing of this happens before the host, or a message of this kind, says that all members know these messages.
+//! In the first two cases, both replicas become *split*: they stop taking part until an operator decides (see `fence`).
+//! In the third case it is unknown whether the entries were committed, so only this replica becomes split. The member's
+//! report may arrive late, so a replica that has just started waits briefly for all voters before it deletes entries.
+//! If the report arrives after the deletion, the replica records a *possible loss* for the operator.
+//!
+//! A leader sends its [`Lineage`] before its first entries, on a new connection, and on request. A follower installs no
+//! snapshot from a leader until it has compared that leader's lineage.
+//!
+//! All of this is disabled until every member understands lineage messages. The replica learns that from a call of
+//! `enable_lineages`, or by receiving such a message. Lineages are saved in the replica's *memory*, the durable record
+//! of what it knows about the other members (see `recollection`).
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -29,12 +37,13 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// How long after its start a replica waits for all voters before it deletes entries, in longest election timeouts. A
-/// host that runs connects within that time.
+/// How long after startup a replica waits to hear from all voters before it deletes entries, in multiples of the
+/// maximum election timeout. A node that is running connects within that time.
 const VOTERS_WAIT_ELECTIONS: u32 = 2;
 
 impl Replica {
-    /// All members know how to compare lineages: they do from now on. A second call changes nothing.
+    /// Enables the comparison of lineages, and also calls `enable_healing`. Call this once all members understand
+    /// lineage messages. Further calls have no effect.
     pub fn enable_lineages(&mut self, effects: &mut Vec<Effect>) {
         self.enable_healing(effects);
         if self.memory.lineage_state.is_none() {
@@ -44,50 +53,56 @@ impl Replica {
         }
     }
 
-    /// Does it compare lineages? Then earlier versions cannot read its memory.
+    /// Returns whether this replica compares lineages. If it does, earlier versions of Margay cannot read the data that
+    /// it saves with `Effect::SaveMemory`.
     #[must_use]
     pub fn compares_lineages(&self) -> bool {
         self.memory.lineage_state.is_some()
     }
 
-    /// The terms of its whole log, also below the floor, as far as they are known.
+    /// Returns the known terms of the whole log, including compacted entries. Some terms are omitted if there are too
+    /// many.
     #[must_use]
     pub fn lineage(&self) -> Lineage {
         let known = self.known_terms().without_empty_terms();
         known.shortened(self.stable_index)
     }
 
-    /// The same up to the commit index.
+    /// Returns the known terms of the log up to the commit index, including compacted entries. Some terms are omitted
+    /// if there are too many.
     #[must_use]
     pub fn committed_lineage(&self) -> Lineage {
         let known = self.known_terms().without_empty_terms();
         known.up_to(self.commit_index).shortened(self.stable_index)
     }
 
-    /// What it gave up by itself since an operator last acknowledged that.
+    /// Returns the data that this replica may have lost or discarded since an operator last acknowledged such losses.
     #[must_use]
     pub fn possible_losses(&self) -> PossibleLosses {
         let state = self.memory.lineage_state.as_ref();
         state.map(|it| it.losses).unwrap_or_default()
     }
 
-    /// The state of the others is about to replace that of the machine, which stopped at `index`.
+    /// Records a possible loss: the local state machine stopped at `index`, and a snapshot from another member is about
+    /// to replace its state.
     pub fn note_state_replaced(&mut self, index: Index, effects: &mut Vec<Effect>) {
         self.update_losses(effects, |losses| losses.state_replaced = Some(index));
     }
 
-    /// The disk has gone back in time, and the replica goes on: entries after its last may have been answered.
+    /// Records a possible loss: the disk was rolled back, but this replica keeps its vote. Clients may have received
+    /// responses for entries after the current end of its log.
     pub fn note_tail_lost(&mut self, effects: &mut Vec<Effect>) {
         let from = self.log.last_index().next();
         self.update_losses(effects, |losses| losses.tail_deleted = Some(from));
     }
 
-    /// An operator knows of the possible losses.
+    /// Clears the possible losses, because an operator has acknowledged them.
     pub fn acknowledge_losses(&mut self, effects: &mut Vec<Effect>) {
         self.update_losses(effects, |losses| *losses = PossibleLosses::default());
     }
 
-    /// A message about lineages arrived. Like `step`, it never panics, whatever the input is.
+    /// Handles a lineage message, and enables lineages if they were disabled. Like `step`, this never panics on
+    /// malformed input.
     pub fn on_lineage(
         &mut self,
         from: ReplicaNumber,
@@ -120,7 +135,10 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// May the state of the leader of this term replace what is here?
+    /// Returns whether a snapshot from the current leader may be installed.
+    ///
+    /// With lineages enabled, the leader's lineage must have been compared first. If it conflicts with uncommitted
+    /// local entries, a replica that has just started also waits briefly to hear from all voters.
     #[must_use]
     pub fn may_install_state(&self) -> bool {
         self.memory.lineage_state.as_ref().is_none_or(|state| {
@@ -129,13 +147,14 @@ impl Replica {
         })
     }
 
-    /// A leader draws the mark of its term, and tells all members.
+    /// Chooses the random mark of the leader's term, saves it, and sends the lineage to the other members. Does nothing
+    /// unless this replica is the leader and compares lineages.
     pub(crate) fn mark_term(&mut self, effects: &mut Vec<Effect>) {
         let (term, is_leader) = (self.hard_state.term, self.is_leader());
         let Some(state) = self.memory.lineage_state.as_mut().filter(|_| is_leader) else {
             return;
         };
-        // From a copy, so that the timeouts of a seed stay what they are.
+        // Draw from a clone of the generator, so that marks do not change the election timeouts that a seed produces.
         let [a, b, c, d, ..] = self.random.clone().next_number().to_le_bytes();
         state
             .past_terms
@@ -147,14 +166,14 @@ impl Replica {
         }
     }
 
-    /// A leader sends its lineage.
+    /// Sends this replica's lineage to the member `to`, if this replica is the leader and compares lineages.
     pub(crate) fn send_own_lineage(&self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         if self.is_leader() && self.compares_lineages() {
             self.send_lineage(to, LineageBody::Leader(self.lineage()), effects);
         }
     }
 
-    /// A follower asks for the lineage of its leader, unless it has compared it.
+    /// Requests the leader's lineage, unless this follower has already compared it in the current term.
     pub(crate) fn ask_for_lineage(&self, leader: ReplicaNumber, effects: &mut Vec<Effect>) {
         let state = self.memory.lineage_state.as_ref();
         if state.is_some_and(|it| it.compared_term != self.hard_state.term) {
@@ -162,7 +181,10 @@ impl Replica {
         }
     }
 
-    /// Tells a member that could not be asked before an election what the disk had at the start.
+    /// Sends the term and the last index that this replica had at startup to the member `to`.
+    ///
+    /// This is needed if the replica has entered a later term before `to` reported what it remembers. The replica may
+    /// then have voted despite lost entries, and the message lets `to` detect that.
     pub(crate) fn send_start_position(&self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let Some(recall) = self.memory.recall.as_ref().filter(|it| it.is_startup_check) else {
             return;
@@ -175,8 +197,11 @@ impl Replica {
         }
     }
 
-    /// The leader wants the entries from `from` on deleted, which are not known to be committed. Returns whether they
-    /// go now.
+    /// Returns whether the entries from index `from` on may be deleted now, and records the deletion if so. These
+    /// entries conflict with the leader's log and are not known to be committed.
+    ///
+    /// Returns `false` while the replica waits for the voters after startup. Also returns `false`, and marks the
+    /// replica as split, if the entries may have been committed.
     pub(crate) fn try_approve_truncation(
         &mut self,
         from: Index,
@@ -192,20 +217,20 @@ impl Replica {
         true
     }
 
-    /// A state is about to replace the whole log.
+    /// Updates the lineage state before a snapshot replaces the whole log.
     pub(crate) fn prepare_replacement(&mut self) {
         self.keep_terms_up_to(self.commit_index);
         let Some(state) = &mut self.memory.lineage_state else {
             return;
         };
-        // The leader's next lineage has the terms between here and the state.
+        // Request the leader's lineage again, to learn the terms between the old commit index and the snapshot.
         state.compared_term = Term::ZERO;
         if let Some(from) = state.conflict {
             self.note_deletion(from);
         }
     }
 
-    /// The log is about to forget the terms of these committed entries.
+    /// Copies the terms of the committed entries up to `index` into the lineage, before the log discards these entries.
     pub(crate) fn keep_terms_up_to(&mut self, index: Index) {
         if index > self.log.floor().index && self.compares_lineages() {
             let past = self.known_terms().up_to(index).shortened(self.stable_index);
@@ -213,13 +238,17 @@ impl Replica {
         }
     }
 
-    /// What is to be written down with the memory.
+    /// Returns the committed lineage and the possible losses, which are saved as part of the memory. Returns `None` if
+    /// lineages are disabled.
     pub(crate) fn lineage_to_remember(&self) -> Option<(Lineage, PossibleLosses)> {
         let losses = self.memory.lineage_state.as_ref()?.losses;
         let committed = self.known_terms().up_to(self.commit_index);
         Some((committed.shortened(self.stable_index), losses))
     }
 
+    /// Compares the leader's lineage with the local one. If it contradicts a committed entry, this replica becomes
+    /// split and sends its committed lineage to the leader. Otherwise this replica records any conflict with
+    /// uncommitted entries, and adopts the leader's marks and its terms for compacted entries.
     fn compare_with_leader(
         &mut self,
         leader: ReplicaNumber,
@@ -241,7 +270,7 @@ impl Replica {
         let past = past.shortened(stable);
         if past != state.past_terms {
             state.past_terms = past;
-            // The mark of a term before its entries.
+            // Save the mark of a term before any entries of that term are written.
             self.write_memory(effects);
         }
         if let Some(from) = conflict {
@@ -249,7 +278,8 @@ impl Replica {
         }
     }
 
-    /// The process of a member was restarted: all that is remembered of it now is from before.
+    /// Keeps a copy of what `member` is known to have acknowledged, at the moment when its restart is noticed.
+    /// `on_started` compares this copy with the state that the member found on its disk.
     pub(crate) fn note_promises_before_restart(&mut self, member: ReplicaNumber) {
         let promises = self.memory.of(member);
         let members = &self.configurations;
@@ -262,7 +292,11 @@ impl Replica {
         }
     }
 
-    /// A member says what its disk had at its start. What it has said since may have arrived first, and proves nothing.
+    /// Handles a member's report of the term and last index that it had at startup, and checks whether the member has
+    /// lost entries that it acknowledged.
+    ///
+    /// The check uses the acknowledgements from before the member's restart, if a copy was kept. Newer acknowledgements
+    /// may have arrived before this report, and would wrongly suggest a loss.
     fn on_started(&mut self, member: ReplicaNumber, at_start: Position, effects: &mut Vec<Effect>) {
         let now = self.promises_of(member);
         let earlier = self
@@ -289,8 +323,8 @@ impl Replica {
         }
     }
 
-    /// Stands aside if the entries from `from` on may be committed with the help of a member that forgot them. Returns
-    /// whether it does.
+    /// Marks this replica as split if the entries from index `from` on may have been committed with the help of a
+    /// member that has since lost them. Returns whether that is the case.
     fn stand_aside_in_doubt(&mut self, from: Index, effects: &mut Vec<Effect>) -> bool {
         let doubt = self
             .lineage_state_mut()
@@ -302,7 +336,8 @@ impl Replica {
         doubt.is_some()
     }
 
-    /// May a voter that has not answered yet prove that entries here are more than an uncommitted tail?
+    /// Returns whether this replica started recently and has not heard from all voters yet. A missing voter might still
+    /// reveal that seemingly uncommitted local entries may be committed.
     fn awaits_voters(&self) -> bool {
         let wait_ticks = VOTERS_WAIT_ELECTIONS * self.options.election_ticks_max.number();
         self.age_ticks < wait_ticks && !self.has_heard_all_voters()
@@ -328,7 +363,7 @@ impl Replica {
         }
     }
 
-    /// All terms and marks that are known, without a limit.
+    /// Returns all known terms and marks, without the size limit of a lineage that is sent or saved.
     fn known_terms(&self) -> Lineage {
         let state = self.memory.lineage_state.as_ref();
         let mut known = state.map(|it| it.past_terms.clone()).unwrap_or_default();

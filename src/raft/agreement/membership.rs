@@ -1,20 +1,25 @@
-//! The configuration in force, and how a leader changes it (joint consensus, thesis 4.3).
+//! Tracks the group's configuration (its voters and learners), and lets the leader change it.
+//!
+//! If the voters were replaced in one step, the old and the new voters could each form a majority. A change therefore
+//! passes through a joint configuration, which needs a majority of both sets (joint consensus, thesis 4.3):
 //!
 //! ```text
-//!   change_members ──> joint entry ──committed by both halves──> final entry ──committed──> done
-//!                      (in force at append)                      (in force at append)        a leader that is
-//!                                                                                            no voter steps down
+//!   change_members ──> joint entry ──committed by old and new voters──> final entry ──committed──> done
 //! ```
 //!
-//! A change of learners needs no joint entry, because it affects no votes. Every new voter was a learner before, and
-//! has the entry that added it: until then it would not vote, and the group could be left without a quorum.
+//! A leader that is not a voter in the final configuration steps down once that is committed.
+//!
+//! A change that affects only learners needs no joint entry, because learners do not vote. A new voter must first be a
+//! learner, and must have the entry that added it. Without that entry it would not vote, and the group could be left
+//! without a quorum.
 //!
 //! Invariants:
-//! * A configuration is in force as soon as its entry is appended. If that entry is deleted, the previous one is in
-//!   force again.
-//! * There is one change at a time, and none before the first entry of the term is committed. Otherwise two leaders
-//!   could make changes that have no voter in common.
-//! * Each configuration knows the greatest number that a member ever had, so that the host gives none twice.
+//! * A configuration is in force as soon as its entry is appended. If that entry is deleted, the previous configuration
+//!   is in force again.
+//! * Only one change is in progress at a time, and a leader starts none before it has committed an entry of its own
+//!   term. Otherwise two leaders could create configurations whose quorums do not overlap.
+//! * Each configuration records the greatest replica number that the group has ever used, so that no number is assigned
+//!   twice.
 
 use crate::interface::configuration::{Configuration, ConfigurationError, Member};
 use crate::interface::effects::Effect;
@@ -30,21 +35,22 @@ use core::fmt;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Revision};
 
-/// The members as they shall be; each list sorted by number.
+/// The members that a group should have after a membership change. Each list is sorted by replica number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TargetMembers {
-    /// The new voters.
+    /// The voters after the change.
     pub voters: Vec<Member>,
-    /// The new members that receive entries but do not vote.
+    /// The learners after the change. A learner receives entries but does not vote.
     pub learners: Vec<Member>,
-    /// What the learners are there for.
+    /// The purpose of each learner that has an explicit one, such as staying a passive (permanently non-voting)
+    /// replica.
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
-    /// The version of the wishes that ask for it.
+    /// The revision of the desired membership that this change carries out. It is stored in the new configuration.
     pub wanted_at: Revision,
 }
 
 impl TargetMembers {
-    /// The members as they are, to be changed.
+    /// Returns the members of `configuration`, as the starting point for a change.
     #[must_use]
     pub fn of(configuration: &Configuration) -> Self {
         Self {
@@ -55,21 +61,21 @@ impl TargetMembers {
         }
     }
 
-    /// Takes a member out.
+    /// Removes the member with this number, whether it is a voter or a learner.
     pub fn remove(&mut self, number: ReplicaNumber) {
         self.voters.retain(|it| it.number != number);
         self.learners.retain(|it| it.number != number);
         self.intents.retain(|it| it.0 != number);
     }
 
-    /// Makes it a voter, whatever it was.
+    /// Adds `member` as a voter, replacing any voter or learner with the same number.
     pub fn set_voter(&mut self, member: Member) {
         self.remove(member.number);
         self.voters.push(member);
         self.voters.sort_unstable();
     }
 
-    /// Makes it a learner, whatever it was.
+    /// Adds `member` as a learner with the given intent, replacing any voter or learner with the same number.
     pub fn set_learner(&mut self, member: Member, intent: Option<LearnerIntent>) {
         self.remove(member.number);
         self.learners.push(member);
@@ -79,35 +85,37 @@ impl TargetMembers {
     }
 }
 
-/// Why a change of members did not start.
+/// The reason why a membership change did not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeError {
-    /// Ask the leader.
+    /// This replica is not the leader. Send the request to the leader.
     NotLeader {
         /// The leader, if it is known.
         leader: Option<ReplicaNumber>,
     },
-    /// The configuration is another one than the caller expected: look again.
+    /// The configuration in force is not the one that the caller expected. Read it again before retrying.
     Changed {
-        /// Index of the one in force.
+        /// The log index of the configuration in force.
         configuration: Index,
     },
-    /// Another change is not finished: wait.
+    /// Another membership change is still in progress. Retry later.
     UnderWay,
-    /// Nothing was committed in this term yet: wait.
+    /// The leader has not committed an entry of its own term yet. Retry later.
     TooEarly,
-    /// Leadership is being handed over; ask again soon.
+    /// A leadership transfer is in progress. Retry soon.
     Transferring,
-    /// Too many of the new voters forgot what they had promised: wait until they are whole again.
+    /// The new configuration would have no quorum, because too many voters are fenced (excluded from quorums after they
+    /// lost data). Retry when they have been readmitted.
     Fenced,
-    /// The members are so already.
+    /// The configuration in force already equals the target.
     Unchanged,
-    /// This new voter has not proven that it has the configuration in force: add it as a learner first, and wait.
+    /// A new voter has not acknowledged the entry of the configuration in force. Add it as a learner first, and wait
+    /// until it has caught up.
     Behind {
-        /// The replica that would vote.
+        /// The new voter that is behind.
         member: ReplicaNumber,
     },
-    /// These members are no configuration.
+    /// The target members do not form a valid configuration.
     Invalid(ConfigurationError),
 }
 
@@ -138,11 +146,14 @@ impl fmt::Display for ChangeError {
 impl core::error::Error for ChangeError {}
 
 impl Replica {
-    /// Starts a change of members. `expected` is the index of the configuration that the caller has seen. The leader
-    /// appends the final configuration itself, and the change is complete when that is committed.
+    /// Starts a membership change, and returns the configuration entry that was appended. `expected` is the log index
+    /// of the configuration on which the caller based `target`.
+    ///
+    /// If the voters change, this entry is a joint configuration, and the leader later appends the final configuration
+    /// by itself. The change is complete when the final configuration is committed.
     ///
     /// # Errors
-    /// If the change is not valid, or cannot start now. Nothing was appended.
+    /// Fails if the change is invalid or cannot start now. Nothing is appended in that case.
     pub fn change_members(
         &mut self,
         expected: Index,
@@ -189,7 +200,8 @@ impl Replica {
         Ok(proposed)
     }
 
-    /// Asks the learners that have never answered again, without the usual pause: their nodes are creating them.
+    /// Probes the learners that have never responded to this leader again, without waiting for the usual retry
+    /// interval. Their nodes are still creating these replicas, so earlier probes may have found no receiver.
     pub fn probe_new_learners(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -207,6 +219,7 @@ impl Replica {
         }
     }
 
+    /// Returns the next configuration on the path to `target`, which is a joint configuration if the voters change.
     fn configuration_towards(&self, target: TargetMembers) -> Result<Configuration, ChangeError> {
         let current = self.configuration();
         if target == TargetMembers::of(current) {
@@ -268,7 +281,7 @@ impl Replica {
         proposed
     }
 
-    /// A configuration entry was appended: it is in force.
+    /// Puts `configuration` in force. Called when its entry has been appended at `index`.
     pub(crate) fn enter_configuration(
         &mut self,
         index: Index,
@@ -292,7 +305,8 @@ impl Replica {
         effects.push(Effect::ConfigurationChanged { index });
     }
 
-    /// The entries from `from` on were deleted. The configuration before them is in force again.
+    /// Discards the configurations whose entries were truncated, from index `from` on. The newest remaining
+    /// configuration is then in force.
     pub(crate) fn roll_back_configurations(&mut self, from: Index, effects: &mut Vec<Effect>) {
         let kept = self
             .configurations
@@ -315,7 +329,7 @@ impl Replica {
         }
     }
 
-    /// Of the committed configurations only the newest is needed.
+    /// Discards all committed configurations except the newest, because no truncation can bring them back.
     pub(crate) fn forget_old_configurations(&mut self) {
         if self.all_vote {
             return;
@@ -336,16 +350,19 @@ impl Replica {
         );
     }
 
-    /// The configurations changed.
+    /// Recomputes the cached flags `alone` and `all_vote`. Must be called whenever `configurations` changes.
     pub(crate) fn update_voter_flags(&mut self) {
         (self.alone, self.all_vote) = self.voter_flags();
-        // Who is alone promises at once.
+        // A sole voter skips the startup check, in which a replica waits for the other members to confirm that its disk
+        // was not rolled back.
         if let Some(recall) = &mut self.memory.recall {
             recall.is_startup_check &= !self.alone;
         }
     }
 
-    /// Is this replica the only voter of the only configuration, and do all members vote there, this one too?
+    /// Returns the values of `(alone, all_vote)`. `alone` means that this replica is the only voter. `all_vote` means
+    /// that the configuration is not joint, has no learners, and has this replica as a voter. Both are false while an
+    /// uncommitted configuration could still be rolled back.
     pub(crate) fn voter_flags(&self) -> (bool, bool) {
         let is_only = self.configurations.len() == 1;
         let (own, configuration) = (self.number, self.configuration());
@@ -357,15 +374,19 @@ impl Replica {
         (alone, all_vote)
     }
 
-    /// Does this replica vote, or would it if the newest configurations went back? While the entry that removes it
-    /// is not committed, it may be the only one whose log can win; its own vote does not count (thesis 4.2.2).
+    /// Returns whether this replica is a voter in the configuration in force, or in an earlier one that a truncation
+    /// could bring back.
+    ///
+    /// Such a replica may campaign: until the entry that removes it is committed, it may be the only replica whose log
+    /// can win an election. Its own vote does not count in that election (thesis 4.2.2).
     pub(crate) fn may_be_voter(&self) -> bool {
         self.configurations
             .iter()
             .any(|(_, configuration)| configuration.is_voter(self.number))
     }
 
-    /// The next step of a change, when the last one is committed.
+    /// Takes the next step of a membership change once the configuration in force is committed. The leader appends the
+    /// final configuration after a joint one, or hands over leadership if it is no longer a voter.
     pub(crate) fn continue_change(&mut self, effects: &mut Vec<Effect>) {
         if self.all_vote {
             return;

@@ -1,13 +1,28 @@
-//! What a group agrees on under one leader: its entries, its members, and the index at which a read may be served.
+//! Log replication, membership changes and linearizable reads: the parts of Raft that run while a group has a leader.
 //!
 //! ```text
 //!   leader      replication ──appends, heartbeats──> following      follower
-//!                    ^    <────────answers──────────
-//!                    └── membership, reads: a quorum of the same answers decides them
+//!                    ^    <───────responses─────────
+//!                    └── membership, reads: both wait for a quorum of these responses
 //! ```
 //!
-//! All of this rests on what members promised. `recollection` finds out who forgot that, and `fence` keeps such a
-//! member from doing harm. `lineage` finds the harm that was done before anybody knew.
+//! `refill` installs a snapshot on a replica that cannot catch up from the log.
+//!
+//! Raft assumes that a member never forgets its *promises*: its term, its vote, and the entries that it acknowledged. A
+//! disk that was rolled back, for example to a VM snapshot, breaks this assumption. Three modules deal with that:
+//!
+//! * `recollection` detects that a member has forgotten promises.
+//! * `fence` keeps such a member out of all quorums until it has caught up.
+//! * `lineage` detects logs that diverged before the rollback was noticed.
+//!
+//! Invariants:
+//! * A follower acknowledges entries only when they are durable, and never truncates an entry that it knows to be
+//!   committed.
+//! * A follower commits only entries that are proven to match the leader's log.
+//! * At most one membership change is in progress, and a leader changes the voters only through a joint configuration.
+//! * A read index is returned only after a quorum has confirmed the leader, by answering messages that were sent after
+//!   the read arrived.
+//! * A member that is known to have forgotten promises counts towards no quorum until a leader readmits it.
 
 pub(crate) mod membership;
 pub(crate) mod refill;

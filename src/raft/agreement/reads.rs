@@ -1,15 +1,20 @@
-//! Linearizable reads without an entry in the log (ReadIndex, thesis 6.4).
+//! Serves linearizable reads without writing to the log (ReadIndex, thesis 6.4).
+//!
+//! A leader may have been deposed without knowing it, so its commit index may be stale. The leader therefore notes its
+//! commit index and starts a *round*: it sends heartbeats with a new sequence number, which the responses echo. Once a
+//! quorum has responded, the noted index is the *read index*, at which the read may be served. A follower asks the
+//! leader for the read index.
 //!
 //! ```text
-//!   reads arrive        round r starts: index = commit            a quorum answered r, or later
-//!   a b c ────────────> [a b c] under way ──────────────────────> serve at index
-//!        d e  wait for the next round ───────────────────────────> [d e] under way ...
+//!   reads a b c arrive ──> round r starts, index = commit ──> quorum responds to r or later ──> a b c are ready
+//!                            reads d e arrive, and wait ──────────────────────────────────────> next round starts
 //! ```
 //!
 //! Invariants:
-//! * The confirming round starts after the read arrived; reads that wait share one.
-//! * No round starts before an entry of the leader's own term is committed.
-//! * Only answers from the same term confirm a round, and the numbers of rounds and requests are never reused.
+//! * The round that confirms a read starts after the read arrived. All waiting reads share the next round.
+//! * No round for reads starts before the leader has committed an entry of its own term.
+//! * Only responses from the current term confirm a round. A leader never reuses a round number within its term, and a
+//!   follower never reuses a request number while its process runs.
 
 use crate::interface::effects::{Effect, ReadId, ReadRefusal};
 use crate::interface::message::{Message, ReadIndex, ReadIndexResponse, Round};
@@ -24,7 +29,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber};
 
 impl Replica {
-    /// Asks for the index at which a linearizable read may be served here. Answered by `ReadReady` or `ReadRefused`.
+    /// Requests the log index at which this replica may serve a linearizable read. The result is reported by
+    /// `Effect::ReadReady` or `Effect::ReadRefused`, either in this call or in a later one.
     pub fn read(&mut self, read: ReadId, effects: &mut Vec<Effect>) {
         if !self.is_intact() {
             return effects.push(refused(read, ReadRefusal::NoLeader));
@@ -106,7 +112,8 @@ impl Replica {
         }
     }
 
-    /// Reads that arrived get a round, unless one is under way: then they share the next.
+    /// Starts a round for the waiting reads. If a round for earlier reads is still in flight, or no entry of this term
+    /// is committed yet, the reads keep waiting.
     pub(crate) fn start_read_round(&mut self, effects: &mut Vec<Effect>) {
         let has_committed = self.has_committed_in_term();
         let has_committed = has_committed || mutant::is(Mutant::ReadBeforeOwnTerm);
@@ -131,7 +138,8 @@ impl Replica {
         self.confirm_reads(effects);
     }
 
-    /// Serves the reads whose round, or a later one, a quorum answered.
+    /// Reports the read index for the reads of the round in flight, if a quorum has responded to that round or a later
+    /// one.
     pub(crate) fn confirm_reads(&mut self, effects: &mut Vec<Effect>) {
         let Self {
             role: RoleState::Leader(leader),
@@ -179,7 +187,8 @@ impl Replica {
         }
     }
 
-    /// Questions whose answer was lost do not wait for ever.
+    /// Refuses the reads that this follower forwarded to the leader and that got no response within the maximum
+    /// election timeout. The request or the response may have been lost.
     pub(crate) fn expire_forwarded_reads(&mut self, effects: &mut Vec<Effect>) {
         let timeout_ticks = self.options.election_ticks_max.number();
         let RoleState::Follower(follower) = &mut self.role else {
@@ -191,7 +200,7 @@ impl Replica {
             effects.push(refused(forwarded.read, ReadRefusal::LeadershipLost));
         }
         if expired > 0 {
-            // One that waits for the disk yet need not leave any more.
+            // Drop the expired requests that have not been sent yet because they are waiting for a disk write.
             let is_expired = |it: &HeldMessage| {
                 matches!(it.message, Message::ReadIndex(it)
                     if it.request <= expired)
@@ -205,7 +214,7 @@ impl Replica {
         );
     }
 
-    /// Refuses all waiting reads, because leadership has ended.
+    /// Refuses all reads that were waiting on this replica as leader. Called after it has stepped down.
     pub(crate) fn refuse_leader_reads(&mut self, reads: LeaderReads, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader refuses what it could confirm");
         for requester in reads.into_requesters() {

@@ -1,33 +1,38 @@
-//! What members remember of each other, and how one whose disk went back in time learns that from them.
+//! Detects that a replica's disk was rolled back, using what the other members remember about the replica.
 //!
-//! A replica that lost acknowledged entries, votes or terms (an older copy of its disk, a tail that was not there after
-//! a crash) looks whole to itself. With its vote, a leader could win that lacks committed entries. Others know better:
+//! A replica can lose *promises*: its term, its vote, or entries that it acknowledged. For example, an older copy of
+//! its disk is restored, or the end of its log is missing after a crash. The replica cannot notice that by itself, and
+//! its vote could elect a leader that lacks committed entries. So each replica keeps a durable record of the other
+//! members' promises, called its *memory*:
 //!
 //! ```text
-//!   remembered of each member            proof that it forgot, when its disk
-//!     last committed entry that it         lacks that entry, by index and term
-//!       acknowledged
-//!     last entry that it acknowledged      ends before that entry, in that very term: nothing could delete it since
-//!       to the leader of a term
-//!     greatest term of its promises        knows only earlier terms
+//!   remembered about a member                   the member has forgotten promises if
+//!   ──────────────────────────────────────────  ──────────────────────────────────────────────────────────
+//!   last committed entry that it acknowledged   its log has no entry with that index and term
+//!   last entry that it acknowledged, and the    it is still in that term, but its log ends before that
+//!     term of the leader that received this       entry (only a later leader could have truncated the log)
+//!   greatest term in which it made a promise    its current term is lower
 //! ```
 //!
-//! A longer log that somebody saw there earlier is no proof: a later leader may have truncated it. Nor is a granted
-//! pre-vote, which leaves no trace on disk.
+//! A log that has become shorter is not proof in itself, because a later leader may have truncated it. A granted
+//! pre-vote proves nothing either, because it is not written to disk.
 //!
-//! * **Remembering.** What a leader knows of its followers is in its [`Progress`] anyway, and joins this memory when
-//!   the leader steps down or a follower connects again. Leaders tell their own share. At most every
-//!   `memory_write_ticks`, with a heartbeat, what changed is written down, together with the commit index. Groups at
-//!   rest have no heartbeats, so they write nothing.
-//! * **Asking.** After its start, a replica asks all members what they remember. It holds its acknowledgements back
-//!   until all have answered, or half of the silent start is over. A leader that needs them can wait for that long.
-//!   Until then, the answers can only be about earlier lives, so they are compared with the disk as it was found. Later
-//!   answers are compared with the present state. Votes wait for the whole silent start anyway.
-//! * **Reminding.** A virtual machine that goes back to a snapshot with its memory has no start, and asks nobody. But
-//!   it loses its connections, so each connection begins with what its members remember of each other.
+//! * **Remembering.** A leader already tracks its followers' acknowledgements in [`Progress`]. It copies them into its
+//!   memory when it steps down, when a follower reconnects, and when it saves the memory. It also reports its own
+//!   progress to the followers. A changed memory is saved together with the commit index, at most once every
+//!   `memory_write_ticks`. The save is triggered by a *round* (a heartbeat, or an append that replaces one), so an idle
+//!   group that has stopped its heartbeats writes nothing.
+//! * **Asking.** After startup, a replica asks the other members what they remember about it. This is the *recall*. The
+//!   replica sends no acknowledgements until all have responded, or until half of the *silent start* has passed (the
+//!   first election timeout after startup, in which it does not vote). A leader can wait that long. During this wait,
+//!   the responses can only describe earlier runs of the process, so they are compared with the state that was found on
+//!   disk. Later responses are compared with the current state.
+//! * **Reminding.** A virtual machine that is reverted to a snapshot, including its RAM, does not go through startup,
+//!   so it asks no member. It does lose its connections, however. Each new connection therefore begins with both sides
+//!   sending what they remember about each other.
 //!
-//! Nothing of this happens before the host says that all members know these messages (`enable_healing`). What follows
-//! from a proof is in `fence`.
+//! All of this is disabled until `enable_healing` declares that all members understand these messages. A replica that
+//! receives proof of a loss becomes *fenced*: it counts towards no quorum until a leader readmits it (see `fence`).
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -41,13 +46,15 @@ use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
-    /// This process created the replica. It promises at once: others know its number already only if an older copy of
-    /// the disk was put back.
+    /// Records that this process created the replica, so that the replica acknowledges entries without first asking the
+    /// other members what they remember about it. They can know its replica number already only if an older copy of the
+    /// disk was restored.
     pub fn note_created(&mut self) {
         self.memory.is_newly_created = true;
     }
 
-    /// All members know how to tell what they remember: they do from now on. A second call changes nothing.
+    /// Enables the detection of disk rollbacks, and asks the other members what they remember about this replica. Call
+    /// this once all members understand the messages involved. Further calls have no effect.
     pub fn enable_healing(&mut self, effects: &mut Vec<Effect>) {
         if self.memory.healing_enabled {
             return;
@@ -63,7 +70,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// There is a new connection to a member, so it can be asked, and told the lineage of a leader.
+    /// Sends the messages that were waiting for a connection to `member`. A leader sends its lineage (the terms of its
+    /// log). A replica that still needs to know what `member` remembers about it asks again.
     pub fn on_connected(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.send_own_lineage(member, effects);
         let recall = self.memory.recall.as_ref();
@@ -73,8 +81,11 @@ impl Replica {
         }
     }
 
-    /// Others on the same disk have not asked yet, and may learn that it is older: the silent start lasts for another
-    /// election timeout.
+    /// Extends the silent start (the period after startup in which this replica does not vote) to at least one minimum
+    /// election timeout from now. Does nothing if the period is over.
+    ///
+    /// Call this while other replicas on the same disk have yet to contact their groups, because they may discover that
+    /// the disk was rolled back.
     pub fn extend_silent_start(&mut self) {
         if self.is_in_silent_start() {
             let until_ticks = self.age_ticks + self.options.election_ticks_min.number();
@@ -82,8 +93,11 @@ impl Replica {
         }
     }
 
-    /// There is a new connection to a member. Either side may have gone back in time without a restart, so the member
-    /// must prove again what it has. Returns a reminder, which must leave before any other message.
+    /// Handles a new connection to `member`. Either side may have been rolled back without a restart, so a leader
+    /// discards the member's match index, and the member must acknowledge its entries again.
+    ///
+    /// Returns a message with what this replica remembers about the member, or `None` before `enable_healing`. The
+    /// caller must send it before any other message.
     #[must_use]
     pub fn on_new_connection(&mut self, member: ReplicaNumber) -> Option<Message> {
         self.record_promises(member);
@@ -98,7 +112,8 @@ impl Replica {
             .then(|| self.recollection_of(member))
     }
 
-    /// Begins to ask all members what they remember of this replica.
+    /// Starts a recall, and notes the current term and last index for comparison with the responses. The requests are
+    /// sent separately.
     pub(crate) fn begin_recall(&mut self) {
         self.memory.recall = Some(Box::new(RecallState {
             is_startup_check: !self.is_alone(),
@@ -111,13 +126,15 @@ impl Replica {
         self.try_finish_recall();
     }
 
-    /// Did all members say what they remember of this replica?
+    /// Returns whether this replica has finished asking the other members what they remember about it. Also returns
+    /// `true` if it has not had to ask.
     #[must_use]
     pub fn is_recall_complete(&self) -> bool {
         self.memory.recall.is_none()
     }
 
-    /// Must promises wait, because somebody may still know that this replica forgot earlier ones?
+    /// Returns whether this replica must not send promises yet, because it has just started and a member may still
+    /// prove that it has forgotten earlier promises.
     pub(crate) fn withholds_promises(&self) -> bool {
         let recall = self.memory.recall.as_ref();
         recall.is_some_and(|recall| recall.is_startup_check)
@@ -126,7 +143,8 @@ impl Replica {
             && self.age_ticks < self.silent_start_ticks / 2
     }
 
-    /// A message came: a good moment to repeat questions that were not answered.
+    /// Repeats the unanswered recall requests if the retry interval has passed. Called after each message that `step`
+    /// handles during a recall.
     pub(crate) fn retry_recall(&mut self, effects: &mut Vec<Effect>) {
         let is_urgent = self.is_in_silent_start() || self.hard_state.standing == Standing::Fenced;
         let pause_ticks = match is_urgent {
@@ -154,7 +172,8 @@ impl Replica {
         self.send(member, Message::Recall(Recall { term }), effects);
     }
 
-    /// The other members that did not say yet what they remember. Nobody waits for a passive one.
+    /// Returns the other members that have not responded to the recall yet. Passive members (permanent non-voters) are
+    /// left out, because the recall does not wait for them.
     fn recall_pending_members(&self) -> Vec<ReplicaNumber> {
         let Some(recall) = &self.memory.recall else {
             return Vec::new();
@@ -166,7 +185,8 @@ impl Replica {
             .collect()
     }
 
-    /// Did every other voter, of each configuration that may be in force, say its term since this replica started?
+    /// Returns whether every other voter has responded to the recall, and has thereby reported its term. This covers
+    /// each configuration that a truncation could put in force. Returns `true` if no recall is in progress.
     pub(crate) fn has_heard_all_voters(&self) -> bool {
         let Some(recall) = &self.memory.recall else {
             return true;
@@ -176,8 +196,8 @@ impl Replica {
         voters.all(|voter| voter.number == self.number || recall.responders.contains(&voter.number))
     }
 
-    /// Nothing is left to ask when all have answered. A fenced replica may need to ask members that it does not know
-    /// yet.
+    /// Ends the recall if this replica is intact and no response is pending. A fenced replica keeps the recall open,
+    /// because it may need to ask members that it does not know of yet.
     pub(crate) fn try_finish_recall(&mut self) {
         if self.hard_state.standing == Standing::Intact && self.recall_pending_members().is_empty()
         {
@@ -221,7 +241,8 @@ impl Replica {
         }
     }
 
-    /// Is this proof? See the header of this file.
+    /// Returns whether `promises`, which another member remembers about this replica, prove that this replica has
+    /// forgotten something. The table in the file header lists the rules.
     fn has_forgotten(&self, promises: &MemberPromises) -> bool {
         let (term, last) = match &self.memory.recall {
             Some(recall) if self.withholds_promises() => (recall.term, recall.last),
@@ -236,7 +257,9 @@ impl Replica {
             true => self.matches_released_entry(it),
             false => it.index <= last && self.log.term_at(it.index) == Some(it.term),
         };
-        // Only this process can have told the member of that commit. It may have used the index again since.
+        // The member remembers a commit from the term that this process led, beyond the local commit index. Only this
+        // process can have reported that commit, so it was rolled back. Checking the log is not enough, because the
+        // process may since have appended another entry with the same index and term.
         let has_lost_commit = self.memory.own_term_start.is_some_and(|it| {
             [answered, committed.term] == [it.term; 2] && committed.index > self.commit_index
         });
@@ -246,16 +269,19 @@ impl Replica {
             || (matched.term == term && matched.index > last)
     }
 
-    /// Was this the entry at an index that the log has released? Yes, unless another term is known there.
+    /// Returns whether `entry` matches the local log at an index that was compacted away. It is assumed to match unless
+    /// a different term is on record for that index.
     pub(crate) fn matches_released_entry(&self, entry: Position) -> bool {
         let known = self.memory.past_term_at(entry.index);
         known.is_none_or(|term| term == entry.term)
     }
 
-    /// What a member is told that asks what is remembered of it.
+    /// Returns the promises to report to `member` in a `Recollection` message.
     fn promises_to_report(&self, member: ReplicaNumber) -> MemberPromises {
         if self.was_removed(member) {
-            // Otherwise it could form a quorum with others that do not know either that it has left.
+            // Report the latest committed entry as if the removed member had acknowledged it, so that the member fences
+            // itself if it lacks the entry. Otherwise it could form a quorum with other members that also missed its
+            // removal.
             return MemberPromises {
                 committed: self.committed_and_durable(),
                 ..MemberPromises::default()
@@ -264,20 +290,24 @@ impl Replica {
         self.promises_of(member)
     }
 
-    /// What is known now of the promises of a member.
+    /// Returns all known promises of `member`: those in the memory, merged with those made to this leader in the
+    /// current term.
     pub(crate) fn promises_of(&self, member: ReplicaNumber) -> MemberPromises {
         let known = self.memory.of(member);
         self.promises_in_term(member)
             .map_or(known, |promised| known.merge(promised))
     }
 
-    /// Was this replica removed? New ones have greater numbers than all before them.
+    /// Returns whether `replica` was removed from the group. A replica that is yet to be added is not mistaken for a
+    /// removed one, because its number is greater than all numbers used so far.
     fn was_removed(&self, replica: ReplicaNumber) -> bool {
         let all = || self.configurations.iter().map(|(_, it)| it);
         all().all(|it| !it.is_member(replica)) && all().any(|it| it.greatest_number() >= replica)
     }
 
-    /// What a member promised to this leader in its term. Nothing depends on what a passive one says.
+    /// Returns what `member` has promised to this leader in the current term. Returns `None` if this replica is not the
+    /// leader, if the member has confirmed nothing, or if the member is passive, because no quorum depends on a passive
+    /// member.
     fn promises_in_term(&self, member: ReplicaNumber) -> Option<MemberPromises> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
@@ -298,7 +328,8 @@ impl Replica {
         })
     }
 
-    /// What a leader knows of a member's promises is about to be dropped.
+    /// Copies the promises of `member` from the leader's `Progress` into the memory, so that they survive when the
+    /// `Progress` is reset or dropped.
     pub(crate) fn record_promises(&mut self, member: ReplicaNumber) {
         if self.memory.healing_enabled
             && let Some(promised) = self.promises_in_term(member)
@@ -307,7 +338,7 @@ impl Replica {
         }
     }
 
-    /// The same, of all members.
+    /// Copies the promises of all members from the leader's `Progress` into the memory.
     pub(crate) fn record_all_promises(&mut self) {
         if !self.memory.healing_enabled || !self.is_leader() {
             return;
@@ -318,23 +349,28 @@ impl Replica {
         }
     }
 
-    /// A member is whole again: what it promised before it forgot that is over.
+    /// Replaces the remembered promises of `member` with those of the current term. Called when a fenced member is
+    /// intact again, because the promises that it forgot must not fence it a second time.
     pub(crate) fn forget_earlier_promises(&mut self, member: ReplicaNumber) {
         let promised = self.promises_in_term(member);
         self.memory.replace(member, promised.unwrap_or_default());
     }
 
-    /// What was committed just now is needed after a start: it is written down in the next round.
+    /// Makes the next heartbeat round save the commit index and the remembered promises if they have changed, without
+    /// waiting for `memory_write_ticks`. Call this when an entry that was just committed must be known as committed
+    /// after a restart.
     pub fn write_memory_soon(&mut self) {
         self.memory.since_write_ticks = u32::MAX;
     }
 
-    /// The host had no room for the last memory. It is written again.
+    /// Reports that the last `Effect::SaveMemory` could not be carried out, for example for lack of disk space. The
+    /// replica emits the effect again later.
     pub fn on_memory_dropped(&mut self) {
         self.memory.is_changed = true;
     }
 
-    /// Writes down what changed, if the last time is long enough ago. Called in every round.
+    /// Saves the memory if it has changed and `memory_write_ticks` have passed since the last periodic save. A leader
+    /// then also reports its own progress to the other members. Called in every round.
     pub(crate) fn write_memory_if_due(&mut self, effects: &mut Vec<Effect>) {
         let is_due = self.memory.since_write_ticks >= self.options.memory_write_ticks.number();
         if !self.memory.healing_enabled || !is_due || !self.has_unsaved_memory() {
@@ -345,7 +381,7 @@ impl Replica {
         self.broadcast_leader_progress(effects);
     }
 
-    /// Writes down all that is remembered, now.
+    /// Emits `Effect::SaveMemory` with the current memory, whether or not a save is due.
     pub(crate) fn write_memory(&mut self, effects: &mut Vec<Effect>) {
         self.record_all_promises();
         let (committed, lineage) = (self.committed_and_durable(), self.lineage_to_remember());
@@ -361,7 +397,7 @@ impl Replica {
         effects.push(Effect::SaveMemory { memory });
     }
 
-    /// Does this replica know more than it wrote down?
+    /// Returns whether this replica knows of promises or commits that it has not saved yet.
     pub(crate) fn has_unsaved_memory(&self) -> bool {
         let has_new_promises = |member: ReplicaNumber| {
             let known = self.memory.of(member);
@@ -382,8 +418,11 @@ impl Replica {
         self.log.position_at(index).unwrap_or(self.log.floor())
     }
 
-    /// Nobody acknowledges anything to itself, so a leader tells the others what its own disk has. A member that has
-    /// not said yet what it remembers is told when it has: until then, all that it remembers is of earlier lives.
+    /// Sends the leader's last committed and durable entry to the other members. A leader sends no acknowledgements, so
+    /// they would otherwise not know what its disk contained.
+    ///
+    /// With lineages enabled (see `lineage`), a member that has not responded to the recall is skipped, and gets the
+    /// message after it responds. Until then, its memory must describe only earlier runs of this process.
     fn broadcast_leader_progress(&mut self, effects: &mut Vec<Effect>) {
         let waiting = match self.compares_lineages() {
             true => self.recall_pending_members(),

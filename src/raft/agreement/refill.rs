@@ -1,14 +1,19 @@
-//! A refill: the state of the group at one index replaces what a replica lacks.
+//! Installs a snapshot on a replica (Raft's InstallSnapshot), which the code calls a *refill*.
+//!
+//! A replica needs a snapshot when it cannot catch up from the log, for example because the leader has compacted the
+//! entries that it lacks. In this file, a *state* is such a snapshot: the group's state at one log position. The effect
+//! on the local log depends on whether the log has the entry at that position:
 //!
 //! ```text
-//!   log here, and the state at 90     1 .. 40                   its entries go: the log goes on from 90
-//!                                     1 .. 40, 41 of a lost leader .. 95        likewise
-//!                                     1 .......................... 95           they stay; the machine needs the state
+//!   local log, for a snapshot at index 90              result
+//!   1 .. 40                                            the log is replaced, and continues after 90
+//!   1 .. 40, then 41 .. 95 from a deposed leader       the log is replaced, and continues after 90
+//!   1 .. 95, matching at 90                            91 .. 95 stay; only the state machine needs the snapshot
 //! ```
 //!
-//! The host has checked that a leader committed the state, and writes it as one record with the write that
-//! [`Replica::install`] returns. Until that record is durable, a restart finds the old log. So nothing behind the state
-//! is acknowledged before.
+//! The caller checks that a leader has committed the snapshot. It then writes the snapshot as one record, under the
+//! write id that [`Replica::install`] returns. Until that record is durable, a restart finds the old log, so no entry
+//! after the snapshot is acknowledged before then.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::{Effect, WriteId};
@@ -20,37 +25,49 @@ use alloc::vec;
 use alloc::vec::Vec;
 use margay_types::Index;
 
-/// What a state at an index means for the log of a replica.
+/// The effect that installing a snapshot has on a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefillMode {
-    /// The log has the entry at that index. What follows it stays, and is applied to the state.
+    /// The log has the entry at the snapshot's position. The later entries stay, and are applied on top of the
+    /// snapshot.
     KeepsLog,
-    /// The log ends before, or went another way. The state replaces all of it.
+    /// The log ends before the snapshot's position, or has a conflicting entry there. The snapshot replaces the whole
+    /// log.
     ReplacesLog,
 }
 
 impl Replica {
-    /// The log of this group begins behind a state from outside, which counts as committed. Until this replica has a
-    /// state, it votes and does not campaign: as a leader it would begin another log.
+    /// Declares that the group's log begins after an initial snapshot, such as a restored backup, which counts as
+    /// committed.
+    ///
+    /// Until this replica has a snapshot, it votes but does not campaign, because as leader it would start a different
+    /// log.
     pub fn begin_with_state(&mut self) {
         self.begins_with_state = true;
     }
 
-    /// Does it wait for such a state, or for a later one?
+    /// Returns whether the group begins with a snapshot (see `begin_with_state`), and this replica has installed
+    /// neither that snapshot nor a later one.
     #[must_use]
     pub fn lacks_first_state(&self) -> bool {
         self.begins_with_state && self.log.last_index() == Index::ZERO
     }
 
-    /// That first state is about to come from outside. No leader has told its term.
+    /// Prepares for installing the group's initial snapshot, whose position is `at`, by adopting the snapshot's term.
+    /// That snapshot comes from outside the group, so no leader has announced the term.
     pub fn expect_first_state(&mut self, at: Position, effects: &mut Vec<Effect>) {
         self.learn_term(at.term, effects);
         self.finish_input(effects);
     }
 
-    /// What the committed state at `at` would mean for the log here. `None` if it cannot be used: this replica leads,
-    /// its log begins later, or it has another committed entry there. Nor does a state replace a log of a split group:
-    /// an operator decides which side is kept.
+    /// Returns the effect that installing a committed snapshot at position `at` would have on the log.
+    ///
+    /// Returns `None` if the snapshot cannot be installed:
+    /// * This replica is the leader.
+    /// * This replica is split (its log has diverged from another member's), so an operator must decide which log to
+    ///   keep.
+    /// * The log is already compacted beyond `at`, or has a different committed entry there.
+    /// * The snapshot's term is greater than this replica's current term.
     #[must_use]
     pub fn refill_mode_at(&self, at: Position) -> Option<RefillMode> {
         let is_known_term = at.term <= self.hard_state.term;
@@ -64,8 +81,11 @@ impl Replica {
         (at.index > self.commit_index).then_some(RefillMode::ReplacesLog)
     }
 
-    /// The leader offers its state at `at`. If the log has that entry, it agrees with the leader's up to there, and
-    /// answers to heartbeats say so. Otherwise a leader that missed an acknowledgement would offer the state for ever.
+    /// Handles the leader's offer of a snapshot at position `at`.
+    ///
+    /// If this follower has that entry or has compacted beyond it, its log matches the leader's up to `at`, and its
+    /// heartbeat responses report that from now on. Otherwise a leader that missed an acknowledgement would offer the
+    /// snapshot forever.
     pub fn on_state_offered(&mut self, at: Position) {
         let is_held =
             at.index < self.log.floor().index || self.log.term_at(at.index) == Some(at.term);
@@ -77,11 +97,13 @@ impl Replica {
         }
     }
 
-    /// The host has the state at `at`, with the configuration that was in force there. Everything up to `at` is
-    /// committed from now on.
+    /// Installs the snapshot at position `at`. `configuration` is the configuration that was in force there, with its
+    /// log index. All entries up to `at` count as committed afterwards.
+    ///
+    /// Returns the effect on the log, and the id of the write with which the caller must store the snapshot.
     ///
     /// # Panics
-    /// If [`Self::refill_mode_at`] says that the state cannot be used, or this replica does not follow.
+    /// Panics if [`Self::refill_mode_at`] returns `None` for `at`, or if this replica is not a follower.
     pub fn install(
         &mut self,
         at: Position,
@@ -90,7 +112,7 @@ impl Replica {
     ) -> (RefillMode, WriteId) {
         let refill = self.refill_mode_at(at);
         let refill = refill.unwrap_or_else(|| panic!("the state at {at:?} cannot be used here"));
-        // The term before the state of that term, in the same log.
+        // Write the hard state first, so that the disk never has a snapshot of a term without that term.
         self.save_hard_state(effects);
         let write = match refill {
             RefillMode::KeepsLog => {

@@ -1,23 +1,32 @@
-//! What a leader sends to its followers, and what it concludes from their answers.
+//! Replicates the leader's log to the other members, and advances the commit index from their responses.
+//!
+//! The leader does not wait for its own disk before it sends entries. It also pipelines appends to each member, up to a
+//! *window* (a limit on unanswered requests and bytes).
 //!
 //! ```text
-//!   propose ──> log ──> flush: appends to each member, up to its window      (may leave before the own write)
-//!                │                              │
-//!                └─> on_written: own share      └─> AppendResponse: proof of the member's share
+//!   propose ──> log ──> flush: sends appends to each member
+//!                │                                  │
+//!                └─> on_written: durable locally    └─> AppendResponse: durable on that member
 //!                              └────────┬───────────────┘
 //!                                       v
-//!             a quorum has an entry of this term ──> commit ──> heartbeats and appends tell
+//!             a quorum has an entry of this term ──> commit ──> announced in heartbeats and appends
 //! ```
 //!
+//! A *round* is a sequence number that the leader puts in its requests and the members echo, so that the leader knows
+//! how recent a response is. A *probe* is a single append that searches for the point where a member's log matches the
+//! leader's.
+//!
 //! Invariants:
-//! * A leader counts copies only for entries of its own term; earlier entries are committed together with them (thesis
-//!   3.6.2). An earlier entry is also committed once every member has it, because any next leader has it, too. This
-//!   matters if followers have no room for an entry of the new term: otherwise they would never learn what is committed
-//!   and may be deleted. It does not apply after a change of members, because a former member might still win an
-//!   election.
-//! * The disk of the leader counts like that of any other voter. So followers may commit first, and a leader that is no
-//!   longer a voter does not count.
-//! * Entries up to `stable_index` are on the disks of all members but the passive ones. It never decreases.
+//! * A quorum commits only entries of the leader's own term. Earlier entries are committed together with them (thesis
+//!   3.6.2).
+//! * As an exception, an earlier entry is also committed once all members have it, because then every future leader has
+//!   it too. This matters if the followers have no space for an entry of the new term: they would otherwise never learn
+//!   which entries are committed and can be compacted. The exception ends with the group's first membership change,
+//!   because a former member might still win an election.
+//! * The leader's disk counts like that of any other voter. So a quorum of followers can commit an entry before it is
+//!   durable on the leader, and a leader that is no longer a voter does not count.
+//! * The entries up to `stable_index` have reached the disks of all members except the passive ones (permanent
+//!   non-voters). `stable_index` never decreases.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{EntryKind, Position};
@@ -34,14 +43,15 @@ use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// Size of the header that a record adds to its payload, on the wire and on disk.
+/// The size of the header that precedes the payload of a log record, both on the wire and on disk.
 const RECORD_HEADER_BYTES: u32 = 32;
 
-/// If a member answers heartbeats but not a request for this many heartbeat intervals, the request is considered lost.
+/// How long a member may answer heartbeats but not an append before the append is considered lost, in multiples of
+/// `Options::round_trip_ticks`.
 const LOSS_HEARTBEATS: u32 = 2;
 
 impl Replica {
-    /// Would `flush` send anything? It may be called when not; it need not be.
+    /// Returns whether `flush` has anything to send. Calling `flush` when this is false is harmless.
     #[must_use]
     pub fn needs_flush(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -56,8 +66,12 @@ impl Replica {
         leader.reads.wants_round() || leader.members.iter().any(|(_, member)| can_send_to(member))
     }
 
-    /// May `flush` wait, to send more at once? It may while the last append is neither answered nor durable here.
-    /// Either is an input, so the wait needs no timer, and neither a slow disk nor a slow member alone makes it long.
+    /// Returns whether the caller may postpone `flush` in order to send a larger batch later.
+    ///
+    /// That is allowed if no read is waiting for heartbeats to be sent, and each member either cannot be sent more now,
+    /// or has an unanswered append whose entries are not yet durable on the leader either. The response or the
+    /// completed local write ends the wait. So no timer is needed, and neither a slow disk nor a slow member alone can
+    /// make the wait long.
     #[must_use]
     pub fn may_defer_flush(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -71,7 +85,7 @@ impl Replica {
         leader.members.iter().all(|(_, member)| may_wait(member)) && !leader.reads.wants_round()
     }
 
-    /// To every member what its window lets through.
+    /// Sends each member as many appends as its window allows.
     pub(crate) fn send_appends(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -111,8 +125,9 @@ impl Replica {
         }
     }
 
-    /// The member that answers, with the log and the newest round. `None` if this is no leader, or asked nothing like
-    /// that in its term.
+    /// Returns the `Progress` of the member that sent a response, together with the log and the leader's latest round.
+    /// Returns `None` if this replica is not the leader, the sender is not a member, or the response is for another
+    /// term or for a round that has not started.
     fn responder_progress(
         &mut self,
         from: ReplicaNumber,
@@ -220,7 +235,8 @@ impl Replica {
         }
     }
 
-    /// Somebody's share of the log grew: more may be committed, and reads confirmed.
+    /// Advances the commit and stable indexes, confirms waiting reads, and continues a membership change. Called on the
+    /// leader after each valid append response and each durable local write.
     pub(crate) fn on_progress(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &self.role else {
             return;
@@ -240,7 +256,7 @@ impl Replica {
                 self.advance_commit(committed, effects);
             }
         }
-        // An entry may be everywhere before its commit is known; what is called stable is committed too.
+        // All members may have an entry before it is committed, but the stable index must not exceed the commit index.
         let stable_index = on_all_members.min(self.commit_index);
         self.stable_index = self.stable_index.max(stable_index);
         let (stable, commit) = (self.stable_index, self.commit_index);
@@ -252,8 +268,8 @@ impl Replica {
         self.continue_change(effects);
     }
 
-    /// The last entry that a quorum has, or that every member has, and that is committed for that reason. See the
-    /// header of this file.
+    /// Returns the highest index that the commit rules in the file header allow the leader to commit, or zero if no
+    /// rule applies. `on_all_members` is the index up to which all members except the passive ones have the log.
     fn committable_index(&self, leader: &Leader, on_all_members: Index) -> Index {
         let own = self.durability.durable_index();
         let reached = if self.all_vote {
@@ -282,7 +298,7 @@ impl Replica {
         }
     }
 
-    /// An entry that the core makes itself.
+    /// Appends an entry that Raft creates itself (a no-op or a configuration), and emits the effect that stores it.
     pub(crate) fn append_own(
         &mut self,
         kind: EntryKind,
@@ -310,7 +326,8 @@ impl Replica {
         proposed
     }
 
-    /// The own term's first entry is committed, so the commit index is up to date (thesis 6.4).
+    /// Returns whether this replica is the leader and has committed the first entry of its term. Only then is its
+    /// commit index known to be up to date (thesis 6.4).
     #[must_use]
     pub fn has_committed_in_term(&self) -> bool {
         match &self.role {
@@ -320,14 +337,15 @@ impl Replica {
     }
 }
 
-/// The entries of one request.
+/// The range of entries in one append request.
 struct EntryRange {
     previous: Position,
     last: Index,
     may_shorten: bool,
 }
 
-/// The next request to a member, if one may leave; then it counts as under way.
+/// Returns the range of the next append to a member, and records it as in flight. Returns `None` if nothing can be sent
+/// now. If the member needs entries that were compacted away, this switches it to waiting for a snapshot.
 fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<EntryRange> {
     if !progress.can_send(options.window) {
         return None;
@@ -349,7 +367,8 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<E
         progress.become_stream(log.floor().index.next());
         return None;
     };
-    // A member that does not answer is asked whether it is there, not sent the same bytes again and again.
+    // A member that has been silent, or has not responded on a new connection yet, gets empty probes. That avoids
+    // sending the same entries again and again.
     let is_absent = is_probe
         && (progress.awaits_first_response
             || progress.silent_ticks() >= options.election_ticks_min.number());
@@ -370,7 +389,8 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<E
             may_shorten: false,
         });
     }
-    // Sizes are not known: one request, and its answer says how far it went.
+    // The sizes of these older entries are no longer in memory. Send one request at a time, and let the response show
+    // how many entries it carried.
     if !progress.is_idle() {
         return None;
     }
@@ -387,8 +407,11 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<E
     })
 }
 
-/// The last entry up to which the logs may agree, according to the hint of a member. Below the floor, only the hint
-/// itself is known. A member that conflicts even with the floor needs a checkpoint.
+/// Returns the highest index up to which a member's log may match the leader's, given the hint in the member's refusal.
+///
+/// If the hint lies below the log's floor (the last entry that was compacted away), the leader cannot check it and
+/// returns the hint's index. If the member conflicts with the floor itself, the result lies below the floor, so the
+/// member needs a snapshot.
 fn possible_match_index(log: &Log, hint: Position) -> Index {
     let highest = log.last_possible_match(hint);
     let possible_match = if hint.index < log.floor().index {

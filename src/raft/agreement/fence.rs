@@ -31,10 +31,10 @@
 //! with the vote of a fenced replica therefore steps down, and campaigns again in a new term.
 //!
 //! **Split.** If a leader's log contradicts an entry that this replica has committed, promises were forgotten before
-//! the loss was detected. Clients may have seen both entries succeed, so neither side may delete its entry. Both
-//! replicas become split, and each records the other in its evidence. `lineage` detects more cases of divergence, by
-//! comparing the terms of the two logs. Once that comparison is enabled, a split replica neither stores nor deletes
-//! entries.
+//! the loss was detected. Clients may have seen both entries succeed, so neither side may delete its entry. This
+//! replica becomes split, and so does the leader if this replica is a voter. Each records the other in its evidence.
+//! `lineage` detects more cases of divergence, by comparing the terms of the two logs. Once that comparison is enabled,
+//! a split replica neither stores nor deletes entries.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -135,8 +135,8 @@ impl Replica {
         self.drop_own_tail(effects);
     }
 
-    /// Deletes the uncommitted entries that this fenced replica appended as leader, unless it has followed another
-    /// leader since.
+    /// Deletes the uncommitted entries that this fenced replica appended in its latest term as leader. Does nothing if
+    /// it has restarted or followed another leader since.
     ///
     /// A leader that was rolled back may have appended new entries with the same indexes and term as the entries that
     /// it forgot. No later leader could distinguish the two versions.

@@ -15,7 +15,9 @@
 //!   not saved it. The warning sign is a member that restarted with fewer entries than it had acknowledged to this
 //!   replica, and took part in an election before this replica could point out the loss.
 //!
-//! In the first two cases, both replicas become *split*: they stop taking part until an operator decides (see `fence`).
+//! In the first two cases, this replica becomes *split*, and so does the leader if this replica is a voter. A split
+//! replica stops taking part until an operator decides (see `fence`).
+//!
 //! In the third case it is unknown whether the entries were committed, so only this replica becomes split. The member's
 //! report may arrive late, so a replica that has just started waits briefly for all voters before it deletes entries.
 //! If the report arrives after the deletion, the replica records a *possible loss* for the operator.
@@ -89,8 +91,8 @@ impl Replica {
         self.update_losses(effects, |losses| losses.state_replaced = Some(index));
     }
 
-    /// Records a possible loss: the disk was rolled back, but this replica keeps its vote. Clients may have received
-    /// responses for entries after the current end of its log.
+    /// Records a possible loss: the disk was rolled back, but this replica could not be fenced and still counts towards
+    /// quorums. Clients may have received responses for entries after the current end of its log.
     pub fn note_tail_lost(&mut self, effects: &mut Vec<Effect>) {
         let from = self.log.last_index().next();
         self.update_losses(effects, |losses| losses.tail_deleted = Some(from));

@@ -42,8 +42,8 @@ pub struct TargetMembers {
     pub voters: Vec<Member>,
     /// The learners after the change. A learner receives entries but does not vote.
     pub learners: Vec<Member>,
-    /// The purpose of each learner that has an explicit one, such as staying a passive (permanently non-voting)
-    /// replica.
+    /// The purpose of each learner that has an explicit one, such as becoming a voter, or staying passive (a non-voter
+    /// that the group never waits for).
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
     /// The revision of the desired membership that this change carries out. It is stored in the new configuration.
     pub wanted_at: Revision,
@@ -377,8 +377,8 @@ impl Replica {
     /// Returns whether this replica is a voter in the configuration in force, or in an earlier one that a truncation
     /// could bring back.
     ///
-    /// Such a replica may campaign: until the entry that removes it is committed, it may be the only replica whose log
-    /// can win an election. Its own vote does not count in that election (thesis 4.2.2).
+    /// A voter that is being removed may still campaign: until the entry that removes it is committed, it may be the
+    /// only replica whose log can win an election. Its own vote does not count in that election (thesis 4.2.2).
     pub(crate) fn may_be_voter(&self) -> bool {
         self.configurations
             .iter()

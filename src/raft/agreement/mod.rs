@@ -22,7 +22,8 @@
 //! * At most one membership change is in progress, and a leader changes the voters only through a joint configuration.
 //! * A read index is returned only after a quorum has confirmed the leader, by answering messages that were sent after
 //!   the read arrived.
-//! * A member that is known to have forgotten promises counts towards no quorum until a leader readmits it.
+//! * A member that is known to have forgotten promises counts towards no quorum until a leader readmits it, or an
+//!   operator forces a recovery.
 
 pub(crate) mod membership;
 pub(crate) mod refill;

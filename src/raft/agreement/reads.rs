@@ -14,7 +14,7 @@
 //! * The round that confirms a read starts after the read arrived. All waiting reads share the next round.
 //! * No round for reads starts before the leader has committed an entry of its own term.
 //! * Only responses from the current term confirm a round. A leader never reuses a round number within its term, and a
-//!   follower never reuses a request number while its process runs.
+//!   `Replica` value never reuses the number of a request that it forwarded to a leader.
 
 use crate::interface::effects::{Effect, ReadId, ReadRefusal};
 use crate::interface::message::{Message, ReadIndex, ReadIndexResponse, Round};

@@ -19,7 +19,7 @@
 //!
 //! * **Remembering.** A leader already tracks its followers' acknowledgements in [`Progress`]. It copies them into its
 //!   memory when it steps down, when a follower reconnects, and when it saves the memory. It also reports its own
-//!   progress to the followers. A changed memory is saved together with the commit index, at most once every
+//!   progress to the followers. A changed memory is saved together with the commit index, normally at most once every
 //!   `memory_write_ticks`. The save is triggered by a *round* (a heartbeat, or an append that replaces one), so an idle
 //!   group that has stopped its heartbeats writes nothing.
 //! * **Asking.** After startup, a replica asks the other members what they remember about it. This is the *recall*. The
@@ -70,8 +70,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Sends the messages that were waiting for a connection to `member`. A leader sends its lineage (the terms of its
-    /// log). A replica that still needs to know what `member` remembers about it asks again.
+    /// Contacts `member` after a connection to it was established. A leader sends its lineage (the terms of its log). A
+    /// replica that still needs to know what `member` remembers about it asks again.
     pub fn on_connected(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.send_own_lineage(member, effects);
         let recall = self.memory.recall.as_ref();
@@ -172,8 +172,8 @@ impl Replica {
         self.send(member, Message::Recall(Recall { term }), effects);
     }
 
-    /// Returns the other members that have not responded to the recall yet. Passive members (permanent non-voters) are
-    /// left out, because the recall does not wait for them.
+    /// Returns the other members that have not responded to the recall yet. Passive members (non-voters that the group
+    /// never waits for) are left out.
     fn recall_pending_members(&self) -> Vec<ReplicaNumber> {
         let Some(recall) = &self.memory.recall else {
             return Vec::new();

@@ -84,8 +84,9 @@ impl Replica {
     /// Handles the leader's offer of a snapshot at position `at`.
     ///
     /// If this follower has that entry or has compacted beyond it, its log matches the leader's up to `at`, and its
-    /// heartbeat responses report that from now on. Otherwise a leader that missed an acknowledgement would offer the
-    /// snapshot forever.
+    /// heartbeat responses report that from now on. Without this report, a leader that missed an acknowledgement would
+    /// offer the snapshot forever. A split replica (one whose log has diverged from another member's) ignores the
+    /// offer.
     pub fn on_state_offered(&mut self, at: Position) {
         let is_held =
             at.index < self.log.floor().index || self.log.term_at(at.index) == Some(at.term);

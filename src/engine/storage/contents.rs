@@ -1,6 +1,11 @@
-//! The result of recovery: everything that a [`super::log::Log`] needs to continue where an earlier process life ended.
+//! Describes what recovery found on disk: everything that a [`super::log::Log`] needs to continue after a restart.
 //!
-//! At this point the restart batch is already durable. It is the last batch of `segments`.
+//! A shard has one log for all its Raft groups. The log is a series of *batches*, each written by one durable write and
+//! numbered by its *sequence*. The batches are stored in files of a fixed size, the *segments*. A segment's file can be
+//! reused, and its *generation* counts the uses.
+//!
+//! Recovery ends by writing the *restart batch*, which records where the log of the earlier process runs ends. That
+//! batch is already durable when these contents are handed to the log. It is the last batch in `LogContents::segments`.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::SegmentEntry;
@@ -17,58 +22,62 @@ use std::path::PathBuf;
 /// A segment that holds batches.
 #[derive(Clone, Debug)]
 pub struct LiveSegment<F> {
-    /// Number of the file, and its generation.
+    /// The number of the segment's file, and its generation.
     pub name: SegmentName,
     /// The open file.
     pub file: F,
-    /// Sequence of the first batch.
+    /// The sequence of the first batch in the segment.
     pub first_sequence: u64,
-    /// Sequence of the last batch that counts.
+    /// The sequence of the last batch in the segment that is part of the log.
     pub last_sequence: u64,
-    /// Hash of that batch's header.
+    /// The hash of the header of the batch `last_sequence`.
     pub last_hash: HeaderHash,
-    /// The segment has records of a damaged group that does not serve. Neither this segment nor any later one is freed
-    /// in this process life.
+    /// Whether a damaged replica may need records in this segment for its repair. While this is set, neither this
+    /// segment nor any later one is freed. `Log::release_held_segments` clears it.
     pub is_held: bool,
-    /// A record in this segment cancels records in older segments, so this one is freed only after them.
+    /// Whether a record in this segment, such as a truncation, cancels records in older segments. If so, this segment
+    /// is freed only after the older ones, because the cancelled records would otherwise reappear at the next recovery.
     pub has_cancellations: bool,
 }
 
-/// A spare segment. The manifest lists it, and it holds no batches.
+/// A spare segment: a preallocated file that the log's manifest lists, but that holds no batches of the log.
 #[derive(Clone, Debug)]
 pub struct SpareSegment<F> {
-    /// Number of the file, and the generation in which it would be used.
+    /// The number of the file, and the generation that the file will have when the log writes to it.
     pub name: SegmentName,
     /// The open file.
     pub file: F,
 }
 
-/// The place of one record in a segment.
+/// The location of one record on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordAddress {
-    /// Number of the segment.
+    /// The number of the segment that holds the record.
     pub segment: u32,
-    /// Offset of the record in the segment.
+    /// The offset of the record in the segment, in bytes.
     pub offset: u32,
-    /// Bytes of the record, including padding.
+    /// The size of the record in bytes, including padding.
     pub length: u32,
-    /// Sequence of the batch that contains the record.
+    /// The sequence of the batch that contains the record.
     pub sequence: u64,
 }
 
-/// The newest checkpoint of a replica.
+/// The location of a replica's newest checkpoint (snapshot) in the log.
+///
+/// A checkpoint is stored as *chunk* records with the data, followed by a *pointer* record that completes it. Until a
+/// replica has such a checkpoint, its `created` record, which describes the initial state, serves as its checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredCheckpoint {
-    /// Content of the checkpoint's pointer. `None` while the `created` record is the checkpoint.
+    /// The content of the pointer record. `None` while the `created` record is the checkpoint.
     pub pointer: Option<CheckpointPointer>,
-    /// Place of the pointer, or of the `created` record.
+    /// The location of the pointer record, or of the `created` record if there is no pointer.
     pub address: RecordAddress,
-    /// Places of the chunks, by chunk number.
+    /// The locations of the chunk records, indexed by chunk number.
     pub chunks: Vec<RecordAddress>,
 }
 
 impl StoredCheckpoint {
-    /// Bytes of all records of the checkpoint.
+    /// Returns the total size of the checkpoint's records, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let addresses = self.chunks.iter().chain([&self.address]);
         addresses.map(|address| u64::from(address.length)).sum()
@@ -78,65 +87,73 @@ impl StoredCheckpoint {
 /// The identity of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaIdentity {
-    /// The data directory of the replica.
+    /// The identity of the data directory in which the replica was created.
     pub incarnation: Incarnation,
-    /// Number of the replica in its group.
+    /// The number of the replica in its group.
     pub replica: ReplicaNumber,
-    /// How many forced recoveries the group has had.
+    /// A number that changes when an operator forces the group to continue without its quorum. It is 0 before the first
+    /// such forced recovery.
     pub recovery_number: u32,
 }
 
-/// A replica as recovery found it.
+/// The stored state of one replica, as recovery found it.
 #[derive(Clone, Debug)]
 pub struct GroupContents {
-    /// Id of the replica's group.
+    /// The id of the replica's group.
     pub group: GroupId,
-    /// Data directory, number and recovery number of the replica.
+    /// The identity of the replica.
     pub identity: ReplicaIdentity,
-    /// Term and vote of the group.
+    /// The replica's persistent Raft state, such as its term and vote.
     pub hard_state: HardState,
-    /// What the replica remembers of the other members.
+    /// The terms and entries that the other members are known to have acknowledged, encoded by the `raft` crate.
     pub recollections: Vec<u8>,
-    /// Position of the last entry, or of the checkpoint if there are no entries after it.
+    /// The term and index of the last entry, or of the checkpoint if there are no entries after it.
     pub last: Position,
-    /// The last released position. Its term is known, and all entries after it are in the log.
+    /// The term and index of the last entry that the log has discarded because a checkpoint covers it. All later
+    /// entries are in the log.
     pub floor: Position,
-    /// Indexes of the configurations in the log, in order. The first is the one in force at the checkpoint.
+    /// The indexes of the replica's membership configurations, in ascending order. The first is the configuration that
+    /// is in force at the checkpoint.
     pub configurations: Vec<Index>,
     /// The newest checkpoint of the replica.
     pub checkpoint: StoredCheckpoint,
-    /// The places of the entries, without a gap.
+    /// The locations of the consecutive entries that end at `last`.
     pub(crate) tail: TailIndex,
-    /// The places of all entries that may be kept.
+    /// The locations of all entries that the state machine may keep as part of its state. Such *kept entries* can
+    /// outlive the checkpoint that covers them.
     pub(crate) kept: KeptAddresses,
 }
 
-/// Everything that a log has on its disk.
+/// The recovered contents of one log: its files, and the replicas that they hold.
 #[derive(Debug)]
 pub struct LogContents<D: Disk> {
-    /// Id of the log.
+    /// The random id that the log writes into its headers.
     pub log_id: u32,
-    /// Directory of the log.
+    /// The directory with the log's files.
     pub directory: PathBuf,
-    /// Size of each segment.
+    /// The size of each segment, in bytes.
     pub segment_bytes: u64,
-    /// The open manifest of the log.
+    /// The files of the log's manifest, which lists the segments.
     pub manifest: ManifestFiles<D>,
-    /// Recovery epoch of this process life.
+    /// The recovery epoch for the batches of this process run. It is greater than the epoch of every batch that
+    /// recovery found.
     pub recovery_epoch: u64,
-    /// The restart batch, in the form in which a witness describes it.
+    /// The description of the restart batch, for the next *witness*. A witness is a record by which a later batch
+    /// confirms that earlier batches became durable.
     pub restart: WitnessItem,
-    /// The last covered batch. The witness of the restart batch covers everything before it.
+    /// The sequence of the last *covered* batch, which means that a later durable batch names it as durable. The
+    /// restart batch covers all batches before it.
     pub covered_sequence: u64,
-    /// Segments in order of use. The restart batch is the last batch of the last segment.
+    /// The segments that hold batches, oldest first. The restart batch is the last batch of the last segment.
     pub segments: Vec<LiveSegment<D::File>>,
-    /// Segments that can be used next.
+    /// The spare segments, in which the log can continue.
     pub spares: Vec<SpareSegment<D::File>>,
-    /// Segments that lost all their batches. The manifest keeps listing them as they are. They are neither freed nor
-    /// reused in this process life.
+    /// The segments that are missing or unreadable, or whose batches are all lost. They are not reused, and the
+    /// manifest keeps listing them until `Log::release_held_segments` is called.
     pub held: Vec<SegmentEntry>,
-    /// Something in the log is damaged or lost, so segments are freed oldest first.
+    /// Whether a segment was lost and nothing shows which batches it held. If so, segments are freed oldest first,
+    /// because the next recovery could mistake a freed segment for a lost one.
     pub is_damaged: bool,
-    /// The replicas in this log, by group.
+    /// The replicas in this log, sorted by group. Damaged replicas are left out.
     pub groups: Vec<GroupContents>,
 }

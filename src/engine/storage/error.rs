@@ -1,4 +1,8 @@
-//! The errors of storage. Each variant says what the caller can conclude and what helps.
+//! Defines the errors of storage. Each variant says what the caller can conclude, and what the remedy is.
+//!
+//! The errors locate a problem in the log. A log is a series of *batches*, each written by one durable write and
+//! numbered by its *sequence*. The batches contain records, and are stored in numbered files, the *segments*. A
+//! *manifest* is a small metadata file that is stored in two copies.
 
 use crate::storage::format::manifest_header::ManifestError;
 use crate::storage::format::record::RecordError;
@@ -8,11 +12,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Why storage did not do what was requested.
+/// The reason why a storage operation failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StorageError {
     /// A durable write failed or was short. Its data may or may not be on the disk. Nothing more is written to this log
-    /// in this process life, and the shard stops. Restart the node when the device works again.
+    /// until the process restarts, and the shard stops. Restart the node when the device works again.
     #[error(
         "write of batch {sequence} to segment {segment} at offset {offset_bytes} failed: {cause}"
     )]
@@ -26,8 +30,8 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// An operation of cold work failed and had no effect. The log continues, unless the operation was a sync or a
-    /// change of a manifest.
+    /// A file operation of background work or of the startup failed. A running log continues as if the operation had
+    /// not been attempted, unless the operation was a sync or a change of a manifest.
     #[error("cannot {action} {}: {cause}", path.display())]
     Io {
         /// The operation that failed.
@@ -37,11 +41,12 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// There is no memory or no segment left for a write that cannot wait. The caller ignored
-    /// [`super::log::Log::make_room`]. The shard stops before it promises anything. Free disk space and restart.
+    /// There is no buffer or no spare segment left for a write that cannot be postponed. The caller should have checked
+    /// with [`super::log::Log::make_space`] first. The shard stops without acknowledging the write. Free disk space and
+    /// restart.
     #[error("no space left for a write that cannot be postponed")]
     OutOfSpace,
-    /// Both copies of a manifest are bad, or one is of a newer version. Nothing was changed. Run the newer version. If
+    /// A manifest cannot be used, and was left unchanged. If a newer version of Margay wrote it, run that version. If
     /// both copies are damaged, keep the directory and leave the node down.
     #[error("manifest of {}: {cause}", directory.display())]
     Manifest {
@@ -50,8 +55,8 @@ pub enum StorageError {
         /// Why the manifest cannot be used.
         cause: ManifestError,
     },
-    /// The header of a segment is bad, or of a newer version. If it is bad, repair the segment's data from other
-    /// members. If it is newer, run that version.
+    /// The header of a segment cannot be used. If the header is damaged, the segment's data must be repaired from other
+    /// members. If a newer version of Margay wrote it, run that version.
     #[error("segment {segment}: {cause}")]
     Segment {
         /// Number of the segment.
@@ -59,8 +64,8 @@ pub enum StorageError {
         /// Why the header cannot be used.
         cause: SegmentError,
     },
-    /// A durable record is damaged. The entry must be repaired from other members. Until then, the replica neither
-    /// applies nor serves anything after it.
+    /// The durable record of an entry is damaged. The entry must be repaired from other members. Until then, the
+    /// replica neither applies nor serves anything after that entry.
     #[error(
         "entry {index} of group {group} in segment {segment} at offset {offset_bytes}: {cause}"
     )]
@@ -86,7 +91,7 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// The index of the log points to a place with another record. Treat this as damage.
+    /// The log's in-memory index points to a location that holds a different record. Treat this as damage.
     #[error("entry {index} of group {group} is not in segment {segment} at offset {offset_bytes}")]
     Misplaced {
         /// The group of the entry.
@@ -98,7 +103,8 @@ pub enum StorageError {
         /// Offset in the segment at which the read began.
         offset_bytes: u64,
     },
-    /// The log does not have these entries any more, or never had them. Request a stream.
+    /// The log no longer has the requested entries, or never had them. A member that needs them must be sent a
+    /// checkpoint instead.
     #[error("this log has no entry {index} of group {group}")]
     Absent {
         /// The group of the entries.
@@ -109,7 +115,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Wraps the error of an operation on a file.
+    /// Creates an `Io` error for the operation `action` on the file or directory `path`.
     #[must_use]
     pub fn io(action: &'static str, path: &Path, cause: io::Error) -> Self {
         Self::Io {
@@ -119,7 +125,8 @@ impl StorageError {
         }
     }
 
-    /// The segment whose data are not as they were written, if that is the reason.
+    /// Returns the number of the damaged segment, if this error means that a segment's data cannot be read back as it
+    /// was written.
     #[must_use]
     pub fn damaged_segment(&self) -> Option<u32> {
         match self {
@@ -135,7 +142,8 @@ impl StorageError {
         }
     }
 
-    /// Is this only the result of the node's shutdown, after which its disk starts no more operations?
+    /// Returns whether the operation failed only because the node is shutting down, and so starts no more disk
+    /// operations.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         match self {

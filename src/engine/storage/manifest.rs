@@ -1,4 +1,9 @@
-//! A manifest is a small file with the few numbers that are needed to find everything else. It has two copies.
+//! Reads and writes manifests, the small files that are needed to find everything else in a data directory. A node has
+//! a manifest, and so does each of its logs. The table of the cluster's nodes is stored in the same way.
+//!
+//! A manifest must survive a crash during an update. It must also be writable on a full disk, because a log updates its
+//! manifest to free space. So each manifest is stored in two files, its *copies*, which are overwritten in place. The
+//! files of a node's or a log's manifest have their largest size from the start.
 //!
 //! ```text
 //!  0             8        12       14       16               24       28      32
@@ -8,13 +13,13 @@
 //!  └─────────────┴────────┴────────┴────────┴────────────────┴────────┴───────┴──────┴──────┘
 //! ```
 //!
-//! A change is written to one copy and synced, then to the other and synced. Only after that may anything depend on the
-//! change. Of the copies with a good checksum, the one with the greater counter is valid. The files have their largest
-//! size from the start and are rewritten in place, so that segments can be freed even on a full disk. The frame drawn
-//! above is the same in every format. So an older version recognises a newer file and can refuse it with a clear error.
+//! A change is written to one copy and synced, and then to the other copy and synced. Only after that may anything
+//! depend on the change. Of the copies with a correct checksum, the one with the greater counter is valid. The checksum
+//! covers the bytes from `format` to the end of the body, and the bytes after the body are ignored.
 //!
-//! The format also covers the records in the logs. It is raised just before the first record of a new kind is written.
-//! Until then, an older version can still open the directory.
+//! The header is the same in every format, so an older version of Margay recognises a newer file, and refuses it with a
+//! clear error. The format number also stands for the kinds of records in the logs. It is raised just before the first
+//! record of a new kind is written. Until then, an older version can still open the directory.
 
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, OpenMode};
@@ -28,7 +33,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// File names of the two copies in the directory of a node or of a log.
 pub const FILE_NAMES: [&str; 2] = ["manifest.a", "manifest.b"];
 
-/// File names of the two copies of the table of nodes, in the directory of a node.
+/// File names of the two copies of the table of the cluster's nodes, in the directory of a node.
 pub const NODES_FILE_NAMES: [&str; 2] = ["nodes.a", "nodes.b"];
 /// The greatest size of a copy of the table of nodes.
 const NODES_FILE_BYTES_MAX: usize = 2 << 20;
@@ -47,12 +52,13 @@ pub enum ManifestKind {
     Node = 1,
     /// The manifest of a log; see [`super::log_manifest`].
     Log = 2,
-    /// The table of nodes. Its body is the shard's, and its files are only as large as that needs.
+    /// The table of the cluster's nodes. The shard encodes its body, and its files grow with that body.
     Nodes = 3,
 }
 
 impl ManifestKind {
-    /// Size of a copy; a multiple of the write unit.
+    /// Returns the greatest size in bytes of a file of this kind, which is aligned for direct I/O. The files of a
+    /// node's or a log's manifest always have this size.
     #[must_use]
     pub const fn file_bytes(self) -> usize {
         match self {
@@ -62,7 +68,8 @@ impl ManifestKind {
         }
     }
 
-    /// The newest format that this version reads. A manifest keeps the format in which it was found until it is raised.
+    /// Returns the newest format that this version of Margay reads. An existing manifest keeps its format until
+    /// `ManifestFiles::raise_format` is called.
     #[must_use]
     pub const fn format(self) -> u16 {
         match self {
@@ -73,7 +80,7 @@ impl ManifestKind {
     }
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of a manifest's header, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -86,20 +93,20 @@ struct Layout {
     zero: U32,
 }
 
-/// One copy of a manifest. Its header is checked, its body is not.
+/// The content of one of a manifest's two files. The body has not been parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestCopy {
-    /// Number of changes so far.
+    /// The number of times that the manifest had been written, including the write of this copy.
     pub counter: u64,
-    /// The content, in the layout of its kind.
+    /// The encoded body, whose layout depends on the `ManifestKind`.
     pub body: Vec<u8>,
 }
 
 impl ManifestCopy {
-    /// Encodes the whole file in the first format.
+    /// Encodes the whole file, in format 1.
     ///
     /// # Panics
-    /// If the body does not fit into the file.
+    /// Panics if the body does not fit into the file.
     #[must_use]
     pub fn encode(&self, kind: ManifestKind) -> Vec<u8> {
         self.encode_as(kind, FORMAT_FIRST)
@@ -132,10 +139,10 @@ impl ManifestCopy {
         bytes
     }
 
-    /// Reads a copy from the bytes of its file.
+    /// Parses the bytes of a manifest's file, and verifies the checksum.
     ///
     /// # Errors
-    /// If it is damaged, of a newer format, or of another kind.
+    /// Fails if the copy is damaged, has a newer format, or is not of the given `kind`.
     pub fn parse(kind: ManifestKind, bytes: &[u8]) -> Result<Self, ManifestError> {
         let (layout, behind) = Layout::ref_from_prefix(bytes).map_err(|_| ManifestError::Absent)?;
         if layout.magic != MAGIC {
@@ -168,21 +175,21 @@ impl ManifestCopy {
     }
 }
 
-/// The valid one of two copies.
+/// The result of choosing the valid copy among a manifest's two copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChosenCopy {
-    /// The copy with the greater counter.
+    /// The intact copy. If both are intact, the copy with the greater counter.
     pub copy: ManifestCopy,
-    /// Are both copies the same? If not, write this one to both files before anything depends on it.
+    /// Whether both copies are intact and equal. If not, write `copy` to both files before anything depends on it.
     pub copies_agree: bool,
 }
 
-/// A copy as it was found in its file.
+/// The result of reading one of a manifest's two files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundCopy {
     /// Path of the file.
     pub path: PathBuf,
-    /// The format of the copy. `None` if the copy is damaged.
+    /// The format of the copy. `None` if the copy is missing or damaged.
     pub format: Option<u16>,
     /// The copy, or why it cannot be used.
     pub copy: Result<ManifestCopy, ManifestError>,
@@ -191,7 +198,7 @@ pub struct FoundCopy {
 /// Reads both copies of the manifest in `directory`, without changing them.
 ///
 /// # Errors
-/// If a copy exists but cannot be opened. That does not mean that the copy is bad.
+/// Fails if a file exists but cannot be opened. Such a failure does not mean that the copy is damaged.
 pub async fn read_copies<D: Disk>(
     disk: &D,
     directory: &Path,
@@ -224,7 +231,8 @@ async fn read_copy<D: Disk>(
     Ok(FoundCopy { path, format, copy })
 }
 
-/// The content of a file. `None` if the file does not exist or cannot be read.
+/// Returns up to `bytes_max` bytes from the start of a file, or `None` if the file does not exist or the read fails.
+/// Fails if the file exists but cannot be opened.
 pub(super) async fn read_file<D: Disk>(
     disk: &D,
     path: &Path,
@@ -241,7 +249,7 @@ pub(super) async fn read_file<D: Disk>(
     Ok(read.map(<[u8]>::to_vec))
 }
 
-/// Paths of the two copies in `directory`.
+/// Returns the paths of the two copies in `directory`.
 pub(super) fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
     let names = match kind {
         ManifestKind::Node | ManifestKind::Log => FILE_NAMES,
@@ -250,10 +258,10 @@ pub(super) fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
     names.map(|name| directory.join(name))
 }
 
-/// Chooses the valid copy.
+/// Chooses the valid copy of a manifest: of the intact copies, the one with the greater counter.
 ///
 /// # Errors
-/// If a copy has a newer format, or neither is usable. In the second case, returns the error of the first copy.
+/// Fails if either copy has a newer format. Otherwise returns the error of the first copy if neither is usable.
 pub fn choose(
     first: Result<ManifestCopy, ManifestError>,
     second: Result<ManifestCopy, ManifestError>,
@@ -281,7 +289,7 @@ pub fn choose(
     }
 }
 
-/// The two files of a manifest.
+/// A handle for updating the two files of a manifest in a crash-safe order.
 #[derive(Clone, Debug)]
 pub struct ManifestFiles<D: Disk> {
     disk: D,
@@ -289,15 +297,17 @@ pub struct ManifestFiles<D: Disk> {
     kind: ManifestKind,
     format: u16,
     counter: u64,
-    /// Both files were written in their whole size, so the next change of a log need only write what it uses.
+    /// Whether this is a log's manifest whose files have both been written at their full size. If so, an update writes
+    /// only the part of each file that is in use.
     has_full_size: bool,
 }
 
 impl<D: Disk> ManifestFiles<D> {
-    /// Creates the files of a new manifest with their largest size, and makes their names durable.
+    /// Creates both files of a new manifest with the given body, and makes them durable. Blank files that an
+    /// interrupted creation has left are reused.
     ///
     /// # Errors
-    /// If a manifest already exists, or the disk fails or is full. Blank files from an interrupted creation are reused.
+    /// Fails if a manifest already exists, or the disk fails or is full.
     pub async fn create(
         disk: D,
         directory: &Path,
@@ -328,10 +338,11 @@ impl<D: Disk> ManifestFiles<D> {
         Ok(files)
     }
 
-    /// Reads both copies. If they differ, writes the valid one to both files.
+    /// Opens an existing manifest, and returns the handle and the body of the valid copy. If the copies differ, first
+    /// writes the valid copy to both files.
     ///
     /// # Errors
-    /// If neither copy is usable, one has a newer format, or the disk fails.
+    /// Fails if neither copy is usable, a copy has a newer format, or the disk fails.
     pub async fn open(
         disk: D,
         directory: &Path,
@@ -354,7 +365,8 @@ impl<D: Disk> ManifestFiles<D> {
         files.counter = chosen.copy.counter;
         if !chosen.copies_agree {
             files.create_missing_files().await?;
-            // The bad one is written first: the good one may be the only one.
+            // Overwrite the damaged or outdated copy first. A crash during that write then leaves the valid copy
+            // intact.
             let mut paths = paths(directory, kind);
             if before == Ok(chosen.copy.clone()) {
                 paths.reverse();
@@ -365,10 +377,11 @@ impl<D: Disk> ManifestFiles<D> {
         Ok((files, chosen.copy.body))
     }
 
-    /// Reads a manifest that need not exist, and changes nothing. `None` if neither copy is usable.
+    /// Reads a manifest that need not exist, without changing any file. Returns the handle and the valid copy, which is
+    /// `None` if neither copy is usable.
     ///
     /// # Errors
-    /// If a copy has a newer format, or the disk fails.
+    /// Fails if a copy has a newer format, or a file exists but cannot be opened.
     pub async fn find(
         disk: D,
         directory: &Path,
@@ -393,15 +406,16 @@ impl<D: Disk> ManifestFiles<D> {
         Ok((files, chosen))
     }
 
-    /// Like [`Self::replace`], for files that may be missing or torn. It may be repeated after a failure.
+    /// Replaces the body in both copies like [`Self::replace`], but also works if the files are missing or torn. The
+    /// call may be repeated after a failure.
     ///
     /// # Errors
-    /// If the disk fails or is full. Then the files have the old content or the new one.
+    /// Fails if the disk fails or is full. The manifest then has either the old body or the new one.
     pub async fn rewrite(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
         self.has_full_size = false;
         self.create_missing_files().await?;
         let mut copies = read_copies(&self.disk, &self.directory, self.kind).await?;
-        // The best one is written last: it may be the only one.
+        // Overwrite the newest intact copy last, because it may be the only intact copy.
         copies.sort_by_key(|found| found.copy.as_ref().ok().map(|copy| copy.counter));
         self.replace_in(&copies.map(|found| found.path), body)
             .await?;
@@ -426,10 +440,11 @@ impl<D: Disk> ManifestFiles<D> {
         synced.map_err(|error| StorageError::io("sync", &self.directory, error))
     }
 
-    /// Replaces the content in both copies. The first copy is durable before the second is touched.
+    /// Replaces the body in both copies. The first copy is durable before the second is touched.
     ///
     /// # Errors
-    /// If the disk fails. Then nothing may depend on the change, nor on its absence.
+    /// Fails if the disk fails. The change may or may not be durable then, so the caller must not rely on either
+    /// outcome.
     pub async fn replace(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
         let paths = paths(&self.directory, self.kind);
         self.replace_in(&paths, body).await
@@ -455,19 +470,20 @@ impl<D: Disk> ManifestFiles<D> {
         Ok(())
     }
 
-    /// The format in which the manifest is written.
+    /// Returns the format in which the manifest is written.
     #[must_use]
     pub fn format(&self) -> u16 {
         self.format
     }
 
-    /// Uses this format from the next change on, if it is newer. After that, older versions refuse the directory.
+    /// Raises the format in which the next updates are written, if `format` is newer than the current format. After
+    /// such an update, versions of Margay that do not know the format refuse the directory.
     pub fn raise_format(&mut self, format: u16) {
         assert!(format <= self.kind.format(), "format {format} is unknown");
         self.format = self.format.max(format);
     }
 
-    /// Number of changes so far.
+    /// Returns the counter of the manifest, which rises with each update.
     #[must_use]
     pub fn counter(&self) -> u64 {
         self.counter

@@ -1,4 +1,8 @@
-//! Sizes and limits of a log. The defaults are those of the product; tests use small ones.
+//! Defines the sizes and limits of a log. The defaults are the production values; tests use smaller ones.
+//!
+//! A log is written in *batches*, each of which is one durable write, into files of a fixed size, the *segments*.
+//! Besides its records, a batch has a *directory*, which lists the records in *runs* of adjacent ones. It may also have
+//! a *witness*, a record that confirms that earlier batches became durable and holds copies of their directories.
 
 use crate::limits;
 use crate::storage::batches::open_batch::OpenBatch;
@@ -8,36 +12,40 @@ use crate::storage::format::witness::ITEM_HEADER_BYTES;
 use margay_raft::WriteId;
 use std::time::Duration;
 
-/// The largest batch is this many times as large as its directory may be.
+/// A directory may take at most `1 / DIRECTORY_SHARE` of the largest batch size.
 const DIRECTORY_SHARE: usize = 64;
 const _: () = assert!(limits::BATCH_BYTES_MAX / DIRECTORY_SHARE == limits::DIRECTORY_BYTES_MAX);
 
 /// Settings of one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Size of new segments. An existing log keeps its own.
+    /// The size of each segment of a new log. An existing log keeps the size with which it was created.
     pub segment_bytes: u64,
     /// Size of the largest batch.
     pub batch_bytes_max: usize,
     /// Size of the largest payload of a record.
     pub record_bytes_max: usize,
-    /// Memory for all batches, open or written.
+    /// The size of the buffer pool for all batches in memory, including written batches that are still cached.
     pub pool_bytes: usize,
-    /// Memory that written batches may keep.
+    /// How many bytes of written batches may stay cached in memory.
     pub retained_bytes: usize,
     /// How many durable writes may be in progress at once.
     pub writes_in_flight: usize,
-    /// The least time between the beginnings of two of them, unless a batch is full.
+    /// The minimum time between the starts of two durable writes. It does not apply if a batch is full.
     pub write_interval_ns: u64,
-    /// Number of spare segments to keep ready, without the reserve.
+    /// The number of preallocated (spare) segments to keep ready. This excludes the *reserve*, a further spare that is
+    /// set aside for votes and checkpoints on a full disk.
     pub spares: usize,
-    /// Whether the log also keeps spares for the next checkpoints, and refuses commands instead of using them up.
+    /// Whether the log also keeps enough spares for the next checkpoints of its groups. If so, commands are refused
+    /// before they would use up those spares.
     pub reserves_checkpoints: bool,
     /// The most segments that the log may have, including spares and the reserve.
     pub segments_max: usize,
-    /// How long the shard must be idle before a batch with only a witness is written.
+    /// How long the shard must be idle before the log writes a batch that holds only a witness, to confirm its last
+    /// batches.
     pub witness_idle: Duration,
-    /// Pause after each write while a spare is filled. The pace of removals derives from it.
+    /// The pause after each write while a spare segment is filled with zeros. The pauses during the removal of surplus
+    /// segments are derived from it.
     pub fill_pause: Duration,
 }
 
@@ -61,7 +69,7 @@ impl Default for LogOptions {
 }
 
 impl LogOptions {
-    /// Small sizes for tests and simulations: segments of 256 KiB, batches of 64 KiB, records of 16 KiB.
+    /// Returns options for tests and simulations: segments of 256 KiB, batches of 64 KiB, and records of 16 KiB.
     #[must_use]
     pub fn small() -> Self {
         Self {
@@ -74,14 +82,14 @@ impl LogOptions {
         }
     }
 
-    /// Size of one block of the pool: the largest batch with a segment header before it.
+    /// Returns the size of one buffer in the pool, which fits a segment header followed by the largest batch.
     #[must_use]
     pub fn block_bytes(&self) -> usize {
         self.batch_bytes_max + limits::SEGMENT_HEADER_BYTES
     }
 
-    /// Adapts the options to a log with another segment size: batches and records shrink until they fit. The shard
-    /// refuses larger records before they reach the log.
+    /// Returns these options adapted to a log whose segments have `segment_bytes`. The limits for batches and records
+    /// are lowered as far as needed to fit into a segment. The shard refuses larger records before they reach the log.
     #[must_use]
     pub fn fitted_to(self, segment_bytes: u64) -> Self {
         let space = usize::try_from(segment_bytes).unwrap_or(usize::MAX);
@@ -100,26 +108,28 @@ impl LogOptions {
         }
     }
 
-    /// The most runs in one directory. A full directory closes its batch. It takes at most 1/64 of the largest batch.
+    /// Returns the greatest number of runs in one directory, which limits the directory to 1/64 of the largest batch. A
+    /// batch is closed when its directory is full.
     #[must_use]
     pub fn runs_max(&self) -> usize {
         let bytes = (self.batch_bytes_max / DIRECTORY_SHARE).min(limits::DIRECTORY_BYTES_MAX);
         (bytes - DIRECTORY_HEADER_BYTES) / RUN_BYTES
     }
 
-    /// Bytes of the largest possible witness: as many batches as it may describe, each with a full directory.
+    /// Returns the size in bytes of the largest possible witness, which describes `WITNESSED_BATCHES_MAX` batches that
+    /// each have a full directory.
     #[must_use]
     pub fn witness_bytes_max(&self) -> usize {
         let item = ITEM_HEADER_BYTES + directory_bytes(self.runs_max());
         record_bytes(limits::WITNESSED_BATCHES_MAX * item)
     }
 
-    /// Number of segments in a log that is almost empty and has all its spares.
+    /// Returns the number of segments in an almost empty log: one in use, the spares, and the reserve.
     fn segments_ready(&self) -> usize {
         self.spares + limits::RESERVE_SEGMENTS + 1
     }
 
-    /// Size of a log that is almost empty and has all its spares.
+    /// Returns the disk space that an almost empty log takes once all its spare segments exist.
     #[must_use]
     pub fn ready_bytes(&self) -> u64 {
         self.segments_ready() as u64 * self.segment_bytes
@@ -128,7 +138,7 @@ impl LogOptions {
     /// Checks that the options are consistent.
     ///
     /// # Panics
-    /// If they are not. The program sets these options, not its users.
+    /// Panics if they are not. The program sets these options, so an inconsistency is a bug and not a user's mistake.
     pub fn check(&self) {
         let segment = limits::SEGMENT_BYTES_MIN..=limits::SEGMENT_BYTES_MAX;
         assert!(
@@ -186,16 +196,17 @@ impl LogOptions {
     }
 }
 
-/// Sequence of a batch. "Durable up to a sequence" includes all batches before it.
+/// The sequence number of a batch in its log. If a log is "durable up to" a sequence, that batch and all earlier
+/// batches are durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sequence(pub u64);
 
-/// Who is notified when a record is durable.
+/// Says whether the log reports it when a record becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
-    /// The core of the group, which receives this write's id.
+    /// The log reports the write to the Raft core of the record's group, under this id.
     Core(WriteId),
-    /// Nobody. The caller may still ask for the durable sequence.
+    /// The log reports nothing. The caller can still poll the sequence up to which the log is durable.
     Nobody,
 }
 

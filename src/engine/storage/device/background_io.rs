@@ -1,61 +1,68 @@
-//! Lets the shards of a node share the pace of background work, because they share the disk.
+//! Limits the rate of background I/O across all shards of a node.
 //!
-//! Paced work pauses after each piece. The pauses of one chore are booked one behind the other, whichever shard takes
-//! them. So all shards together are about as fast as one, and a shard that works alone has the whole pace. Urgent work
-//! books nothing.
+//! Background work pauses after each piece, so that it leaves the disk to the log. But the shards (one per core) share
+//! one disk. If each shard paused independently, 32 shards would do 32 times as much background I/O as one.
+//!
+//! So each kind of background I/O has one timeline for the whole node. A shard *books* each pause on that timeline,
+//! after all pauses that were booked before, and waits until its pause has passed. All shards together are then about
+//! as fast as one, and a shard that works alone gets the full rate. Urgent work books no pauses.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Background work that has a pace.
+/// A kind of background disk work whose rate is limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BackgroundIo {
-    /// Filling spare segments.
+    /// Writing zeros to new log files (spare segments) before the log uses them.
     Filling,
-    /// Giving back the room of surplus segments.
+    /// Freeing the disk space of log files (segments) that are no longer needed.
     Removal,
     /// Writing large checkpoints.
     Checkpoint,
-    /// Copying kept entries.
+    /// Copying entries that a state machine still needs out of a log file, so that the file can be freed.
     Relocation,
     /// Sending old entries and checkpoints to other members.
     CatchUp,
-    /// Reading segments again.
+    /// Rereading log files to detect damage early.
     Scrub,
 }
 
 const BACKGROUND_IO_KINDS: usize = BackgroundIo::Scrub as usize + 1;
 
-/// Spans of time that are booked one behind the other, by any thread.
+/// A queue of consecutive time spans, to which any thread can append. Only the end of the last span is stored, in
+/// nanoseconds.
 #[derive(Debug, Default)]
 pub(super) struct Timeline(AtomicU64);
 
 impl Timeline {
-    /// Books a span. Returns the time until it begins.
+    /// Appends a span of `span_ns`, which begins at `now_ns` at the earliest. Returns the nanoseconds until the span
+    /// begins.
     pub(super) fn book(&self, span_ns: u64, now_ns: u64) -> u64 {
-        // Time that nobody has used is not saved up for a burst.
+        // Skip past idle time, so that it cannot be spent on a burst later.
         self.0.fetch_max(now_ns, Ordering::Relaxed);
         self.0
             .fetch_add(span_ns, Ordering::Relaxed)
             .saturating_sub(now_ns)
     }
 
-    /// The time until all spans have ended.
+    /// Returns the nanoseconds from `now_ns` until the last span ends, or 0 if it has ended.
     pub(super) fn ahead_ns(&self, now_ns: u64) -> u64 {
         self.0.load(Ordering::Relaxed).saturating_sub(now_ns)
     }
 
+    /// Discards the booked time after `end_ns`.
     pub(super) fn truncate_at(&self, end_ns: u64) {
         self.0.fetch_min(end_ns, Ordering::Relaxed);
     }
 }
 
-/// The pauses of each chore.
+/// One timeline of booked pauses for each kind of background I/O, shared by the shards of a node.
 #[derive(Debug, Default)]
 pub struct BackgroundIoBudgets([Timeline; BACKGROUND_IO_KINDS]);
 
 impl BackgroundIoBudgets {
-    /// Books a pause. Returns the time until it begins.
+    /// Books a pause of `pause_ns` after all earlier pauses of the same kind of I/O. Returns the nanoseconds until the
+    /// pause begins.
     pub fn book(&self, io_kind: BackgroundIo, pause_ns: u64, now_ns: u64) -> u64 {
         self.0[io_kind as usize].book(pause_ns, now_ns)
     }

@@ -1,20 +1,23 @@
-//! Aligned memory that is written once from front to back. Parts of it can be lent while it still grows.
+//! Provides append-only buffers that are aligned for direct I/O, and whose written parts can be shared while they grow.
 //!
-//! A payload is copied once, from the socket into a block. The disk, the followers and the machine then read the same
-//! bytes. So earlier parts of a block are already lent as [`Slice`]s while later parts are being written:
+//! To avoid copies, a payload is copied once, from the socket into a [`Block`]. The disk write, the messages to
+//! followers and the state machine then read the same bytes. So the earlier parts of a block are *lent* to readers, as
+//! reference-counted [`Slice`]s, while later parts are still being written. A block can also reserve one *hole*, which
+//! is filled later, for example with a header that depends on the bytes after it:
 //!
 //! ```text
 //!  0         reserved            written                capacity
 //!  ├─ lent ──┼─ hole ──┼─ lent ──┼──── not yet written ──────┤
 //! ```
 //!
-//! Invariants that make this sound:
-//! * Each part of the memory has one [`Block`], and only that one writes to it: after `written`, or into the hole.
+//! These invariants make the sharing sound:
+//! * Each part of the memory belongs to one `Block`, and only that block writes to it. While slices exist, the block
+//!   writes only after `written`, or into the hole.
 //! * A slice ends at or before `written` and never overlaps the hole. Once the hole is filled, it is ordinary written
 //!   memory.
-//! * Memory is zeroed when it is allocated, so every byte may always be read.
+//! * Memory is zeroed when it is allocated, so every byte is initialised.
 //!
-//! A block of a [`Pool`] returns to it when the block and all its slices are dropped.
+//! Memory from a [`Pool`] returns to the pool when all blocks and slices that refer to it are dropped.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
@@ -24,14 +27,15 @@ use std::ops::{Deref, Range};
 use std::ptr::NonNull;
 use std::rc::Rc;
 
-/// Are all bytes zero? They are compared eight at a time, because most of a segment may be blank.
+/// Returns whether all bytes are zero. Compares eight bytes at a time, because recovery may have to check most of a log
+/// file.
 #[must_use]
 pub fn is_blank(bytes: &[u8]) -> bool {
     let (before, words, behind) = bytemuck::pod_align_to::<u8, u64>(bytes);
     words.iter().all(|word| *word == 0) && before.iter().chain(behind).all(|byte| *byte == 0)
 }
 
-/// Aligned memory.
+/// An owned allocation that is aligned for direct I/O.
 struct Region {
     pointer: NonNull<u8>,
     capacity: usize,
@@ -55,12 +59,12 @@ impl Region {
 
 impl Drop for Region {
     fn drop(&mut self) {
-        // SAFETY: the pointer came from `alloc_zeroed` with this very layout and is freed only here.
+        // SAFETY: the pointer came from `alloc_zeroed` with the same layout, and is freed only here.
         unsafe { dealloc(self.pointer.as_ptr(), Self::layout(self.capacity)) }
     }
 }
 
-/// A region, and the pool to which it returns.
+/// The allocation that blocks and slices share. When dropped, it returns its region to the pool, if it came from one.
 struct Memory {
     region: Option<Region>,
     pool: Option<Rc<PoolState>>,
@@ -80,20 +84,21 @@ impl Drop for Memory {
     }
 }
 
-/// Memory that is written from front to back; see the module.
+/// An append-only buffer that is aligned for direct I/O. Its written parts can be lent to readers as slices while more
+/// bytes are appended.
 pub struct Block {
     memory: Rc<Memory>,
-    /// The part of the memory that belongs to this block: all of it, unless the block was split.
+    /// The range of the memory that belongs to this block. It is the whole memory, unless the block was split.
     part: Range<usize>,
     written: usize,
     hole: Option<Range<usize>>,
 }
 
 impl Block {
-    /// Creates an empty block outside any pool.
+    /// Creates an empty block outside any pool. The capacity is rounded up to a multiple of `WRITE_UNIT_BYTES`.
     ///
     /// # Panics
-    /// If `capacity` is 0.
+    /// Panics if `capacity` is 0.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         let region = Region::new(capacity.next_multiple_of(WRITE_UNIT_BYTES));
@@ -103,7 +108,7 @@ impl Block {
         })
     }
 
-    /// Creates a block for a read of `bytes` bytes. It counts as written from the start.
+    /// Creates a zeroed block as the buffer for a disk read of `bytes` bytes. These bytes count as already written.
     #[must_use]
     pub fn for_reading(bytes: usize) -> Self {
         let mut block = Self::with_capacity(bytes);
@@ -128,29 +133,31 @@ impl Block {
         }
     }
 
-    /// Offset of the block's end in its memory. This is its capacity, unless it was split off another block.
+    /// Returns the offset at which the block ends in its memory. This equals the block's capacity, unless the block was
+    /// split off another block.
     #[must_use]
     pub fn capacity_bytes(&self) -> usize {
         self.part.end
     }
 
-    /// Offset of the end of the written part, including the hole. It counts from the start of the memory, even in a
-    /// block that was split off.
+    /// Returns the offset at which the written part ends. A hole counts as written. The offset is relative to the start
+    /// of the memory, even in a block that was split off another block.
     #[must_use]
     pub fn written_bytes(&self) -> usize {
         self.written
     }
 
-    /// Number of bytes that can still be written.
+    /// Returns the number of bytes that can still be appended.
     #[must_use]
     pub fn space_bytes(&self) -> usize {
         self.capacity_bytes() - self.written
     }
 
-    /// Splits the block at `end`. The part after `end` becomes a separate block, and keeps its offsets.
+    /// Shortens the block so that it ends at offset `end`, and returns the remainder as a separate block. Offsets in
+    /// the new block are still relative to the start of the shared memory.
     ///
     /// # Panics
-    /// If the block is already written beyond `end`, or ends before it.
+    /// Panics if the block is already written beyond `end`, or ends before `end`.
     #[must_use]
     pub fn split_off(&mut self, end: usize) -> Self {
         assert!(
@@ -172,7 +179,7 @@ impl Block {
     /// Appends `bytes`, and returns their offset.
     ///
     /// # Panics
-    /// If there is no room.
+    /// Panics if the bytes do not fit into the block.
     pub fn append(&mut self, bytes: &[u8]) -> usize {
         let start = self.grow(bytes.len());
         self.copy_to(start, bytes);
@@ -182,10 +189,10 @@ impl Block {
     /// Appends `count` zeros, and returns their offset.
     ///
     /// # Panics
-    /// If there is no room.
+    /// Panics if the zeros do not fit into the block.
     pub fn append_zeros(&mut self, count: usize) -> usize {
         let start = self.grow(count);
-        // SAFETY: `grow` asserted that `start + count` lies in the region; nothing after `written` is lent.
+        // SAFETY: `grow` asserted that `start + count` lies in the region. No slice covers the newly grown part.
         unsafe {
             self.memory
                 .region()
@@ -196,10 +203,10 @@ impl Block {
         start
     }
 
-    /// Reserves a hole of `count` bytes, to be filled later. Returns its offset.
+    /// Appends a hole of `count` bytes, which `fill_hole` fills later. Returns the offset of the hole.
     ///
     /// # Panics
-    /// If there is no room, or there is already a hole.
+    /// Panics if the hole does not fit into the block, or the block already has a hole.
     pub fn reserve_hole(&mut self, count: usize) -> usize {
         assert!(self.hole.is_none(), "a block has one hole at a time");
         let start = self.grow(count);
@@ -207,10 +214,10 @@ impl Block {
         start
     }
 
-    /// Fills the hole. From now on, it can be lent.
+    /// Copies `bytes` into the hole. Afterwards, slices may include these bytes.
     ///
     /// # Panics
-    /// If there is no hole, or its size differs.
+    /// Panics if there is no hole, or its size differs from that of `bytes`.
     pub fn fill_hole(&mut self, bytes: &[u8]) {
         let hole = self.hole.take().expect("a hole was reserved");
         assert!(
@@ -222,10 +229,10 @@ impl Block {
         self.copy_to(hole.start, bytes);
     }
 
-    /// Lends the bytes in `range`.
+    /// Returns a slice that shares the bytes in `range`, without copying them.
     ///
     /// # Panics
-    /// If part of the range is not written, or overlaps the hole.
+    /// Panics if the range is not within the block's written part, or overlaps the hole.
     #[must_use]
     pub fn slice(&self, range: Range<usize>) -> Slice {
         assert!(
@@ -243,16 +250,16 @@ impl Block {
         }
     }
 
-    /// Lends everything that is written.
+    /// Returns a slice that shares all written bytes of the block. The block must not have an unfilled hole.
     #[must_use]
     pub fn as_slice(&self) -> Slice {
         self.slice(self.part.start..self.written)
     }
 
-    /// The written bytes.
+    /// Returns the written bytes.
     ///
     /// # Panics
-    /// If the block was split off another one, which may still write to the memory before it.
+    /// Panics if the block was split off another block, because that block may still write to the start of the memory.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         assert!(self.part.start == 0, "slices show a part of a block");
@@ -261,21 +268,22 @@ impl Block {
         unsafe { std::slice::from_raw_parts(region.pointer.as_ptr(), self.written) }
     }
 
-    /// The written bytes, for changing them or reading into them.
+    /// Returns the written bytes mutably, for example as the target of a disk read.
     ///
     /// # Panics
-    /// If a part of the block is lent.
+    /// Panics if a slice or another block shares the memory.
     pub fn bytes_mut(&mut self) -> &mut [u8] {
         assert!(
             Rc::strong_count(&self.memory) == 1,
             "a lent block cannot be changed"
         );
         let region = self.memory.region();
-        // SAFETY: as for `bytes`; no slice exists, as asserted, and none can be made while `self` is borrowed.
+        // SAFETY: `written` never exceeds the capacity, and every byte is initialised. No slice exists, as asserted,
+        // and none can be made while `self` is borrowed.
         unsafe { std::slice::from_raw_parts_mut(region.pointer.as_ptr(), self.written) }
     }
 
-    /// Is any part of the block lent?
+    /// Returns whether a slice or another block shares this block's memory.
     #[must_use]
     pub fn is_lent(&self) -> bool {
         Rc::strong_count(&self.memory) > 1
@@ -318,7 +326,7 @@ impl fmt::Debug for Block {
     }
 }
 
-/// A part of a block that will not change any more. Cloning it does not copy bytes.
+/// An immutable, reference-counted view of a part of a block. Cloning a slice does not copy the bytes.
 #[derive(Clone)]
 pub struct Slice {
     memory: Rc<Memory>,
@@ -327,10 +335,10 @@ pub struct Slice {
 }
 
 impl Slice {
-    /// Returns a part of the slice.
+    /// Returns a slice of the bytes in `range`, which is relative to the start of this slice.
     ///
     /// # Panics
-    /// If the range goes beyond the slice.
+    /// Panics if the range goes beyond the slice.
     #[must_use]
     pub fn part(&self, range: Range<usize>) -> Self {
         assert!(
@@ -350,8 +358,8 @@ impl Deref for Slice {
 
     fn deref(&self) -> &[u8] {
         let region = self.memory.region();
-        // SAFETY: a slice is made within what was written and outside the hole; the block never writes there
-        // again, and the region lives as long as `memory`.
+        // SAFETY: a slice lies within the written part and outside the hole. The block does not write there while the
+        // slice exists, and the region lives as long as `memory`.
         unsafe {
             let pointer = region.pointer.as_ptr().add(self.start);
             std::slice::from_raw_parts(pointer, self.length)
@@ -365,7 +373,7 @@ impl fmt::Debug for Slice {
     }
 }
 
-/// A limited number of blocks of the same size.
+/// A pool that allocates and reuses a limited number of blocks of the same size. Clones share the same pool.
 #[derive(Clone)]
 pub struct Pool {
     state: Rc<PoolState>,
@@ -384,7 +392,7 @@ impl Pool {
     /// needed.
     ///
     /// # Panics
-    /// If `bytes_max` is less than one block.
+    /// Panics if `bytes_max` is less than one block.
     #[must_use]
     pub fn new(block_bytes: usize, bytes_max: usize) -> Self {
         let blocks_max = bytes_max / block_bytes.max(1);
@@ -403,7 +411,7 @@ impl Pool {
         }
     }
 
-    /// Takes an empty block, if one is free or can still be allocated.
+    /// Takes an empty block from the pool. Returns `None` if no block is free and the pool has reached its limit.
     #[must_use]
     pub fn try_take(&self) -> Option<Block> {
         let free = self.state.free.borrow_mut().pop();
@@ -421,19 +429,19 @@ impl Pool {
         }))
     }
 
-    /// Number of blocks that can be taken now.
+    /// Returns the number of blocks that can be taken, including those that are not allocated yet.
     #[must_use]
     pub fn available(&self) -> usize {
         self.state.blocks_max - self.state.allocated.get() + self.state.free.borrow().len()
     }
 
-    /// Size of each block.
+    /// Returns the size of each block, in bytes.
     #[must_use]
     pub fn block_bytes(&self) -> usize {
         self.state.block_bytes
     }
 
-    /// The memory of all its blocks, free or not.
+    /// Returns the total size of the allocated blocks, whether they are free or in use.
     pub(crate) fn bytes(&self) -> usize {
         self.state.allocated.get() * self.state.block_bytes
     }

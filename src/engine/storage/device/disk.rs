@@ -1,14 +1,18 @@
-//! The interface between storage and a disk. `runtime` implements it on Linux, and the simulator with a virtual
-//! disk that can crash.
+//! Defines the interface through which storage accesses a disk.
 //!
-//! It has two kinds of operations:
+//! The same storage code must run on Linux and in the simulator. The node's `runtime` implements the interface with
+//! real files, and the simulator with a virtual disk that can crash. Each shard (one core of a node, with its own log)
+//! has its own handle.
 //!
-//! * **Hot**: `write_durable` starts the write of a batch and returns at once. The shard receives the completion as an
-//!   event and passes it to `Log::on_written`. Until then, the [`Slice`] keeps the bytes in memory.
-//! * **Cold**: plain `async fn`, for recovery, filling spares, checkpoints and reads for slow followers. The driver of
-//!   the shard polls these futures when their operations complete.
+//! There are two kinds of operations:
 //!
-//! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are multiples of the write unit.
+//! * **Hot**: `write_durable` starts the write of a batch of log records, and returns at once. The shard receives the
+//!   completion as an event and passes it to `Log::on_written`. Until then, the [`Slice`] keeps the bytes in memory.
+//! * **Cold**: the other I/O operations are plain `async fn`. They are used off the hot path: for recovery, for
+//!   preparing new log files, for checkpoints, and for reading old entries for slow followers. The shard's event loop
+//!   polls these futures when their operations complete.
+//!
+//! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are aligned to `WRITE_UNIT_BYTES`.
 
 use crate::limits::{MEMORY_EXHAUSTED_PERCENT, MemoryUse};
 use crate::storage::device::background_io::BackgroundIo;
@@ -22,7 +26,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Identifies a write in progress by the sequence of its batch.
+/// Identifies a durable write that is in flight, by the sequence number of the batch that it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteToken(pub u64);
 
@@ -35,47 +39,49 @@ pub enum OpenMode {
     New,
 }
 
-/// The way between a process and its files.
+/// Whether reads and writes go through the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileAccess {
-    /// Past the page cache. A sync makes all that can be read durable.
+    /// Direct I/O, which bypasses the page cache. After a sync, all data that can be read is durable.
     Direct,
-    /// Through a cache that outlives the process. After a failed sync it may show bytes that the disk lacks, and that
-    /// no later sync writes.
+    /// Buffered I/O through the page cache, which outlives the process. After a failed sync, reads may return cached
+    /// bytes that are not on the disk, and that no later sync will write.
     Buffered,
 }
 
-/// A background task that storage gives to the driver of the shard.
+/// A background task that the shard's event loop polls.
 pub type ColdTask = Pin<Box<dyn Future<Output = ()>>>;
 
-/// A long computation. It may have to wait until its output is taken.
+/// A long computation for `Disk::spawn_blocking`. If it runs on its own thread, it may block until its output is
+/// consumed.
 pub type BlockingJob = Box<dyn FnOnce() + Send>;
 
-/// The operations that storage needs. Handles are cheap to clone, and belong to one shard's thread.
+/// The file operations that storage needs, with hooks for timers, background tasks and memory accounting. Handles are
+/// cheap to clone, and belong to one shard's thread.
 pub trait Disk: Clone + 'static {
     /// Handle of an open file.
     type File: Clone + 'static;
 
-    /// How all files are opened.
+    /// Returns whether this disk opens its files for direct or for buffered I/O.
     fn access(&self) -> FileAccess {
         FileAccess::Direct
     }
 
-    /// Starts one durable write at `offset_bytes`. It is flushed before it completes. The driver
-    /// then delivers `token` with the number of bytes written, or the error.
+    /// Starts a write of `bytes` at `offset_bytes` that completes only when the data is durable. The event loop then
+    /// delivers `token` to the shard, with the number of bytes written or the error.
     fn write_durable(&self, file: &Self::File, offset_bytes: u64, bytes: Slice, token: WriteToken);
 
     /// Opens a file for reads and writes.
     fn open(&self, path: &Path, mode: OpenMode) -> impl Future<Output = io::Result<Self::File>>;
 
-    /// Length of an open file.
+    /// Returns the length of an open file, in bytes.
     fn size_bytes(&self, file: &Self::File) -> impl Future<Output = io::Result<u64>>;
 
-    /// Allocates room for a file, without changing what is already written. Some file systems answer
-    /// `Unsupported`.
+    /// Allocates disk space for the first `size_bytes` of a file, without changing the data that is already written.
+    /// Fails with `Unsupported` on some file systems.
     fn allocate(&self, file: &Self::File, size_bytes: u64) -> impl Future<Output = io::Result<()>>;
 
-    /// Gives back the room of a part of a file that is no longer needed.
+    /// Frees the disk space of a range of a file whose data is no longer needed.
     fn punch_hole(
         &self,
         file: &Self::File,
@@ -83,8 +89,8 @@ pub trait Disk: Clone + 'static {
         size_bytes: u64,
     ) -> impl Future<Output = io::Result<()>>;
 
-    /// Reads into `buffer` from `offset_bytes` on. Returns the buffer and the number of bytes read, which is smaller
-    /// than the buffer only at the end of the file.
+    /// Reads into `buffer`, starting at `offset_bytes`. Returns the number of bytes read, and the buffer. Fewer bytes
+    /// than the buffer holds are read only at the end of the file.
     fn read(
         &self,
         file: &Self::File,
@@ -109,61 +115,69 @@ pub trait Disk: Clone + 'static {
     /// Creates a directory. It is not an error if the directory exists.
     fn create_directory(&self, path: &Path) -> impl Future<Output = io::Result<()>>;
 
-    /// Names of the files in a directory, sorted.
+    /// Returns the names of the files in a directory, sorted.
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<String>>>;
 
     /// Removes a file.
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>>;
 
-    /// Free bytes in the file system of `path`.
+    /// Returns the number of free bytes in the file system that contains `path`.
     fn free_bytes(&self, path: &Path) -> impl Future<Output = io::Result<u64>>;
 
-    /// The memory of the process right now. It must be cheap. With `None`, nothing is refused.
+    /// Returns the current memory use of the process, and its limit. The call must be cheap. If it returns `None`, the
+    /// shard refuses nothing for lack of memory.
     fn memory(&self) -> Option<MemoryUse> {
         None
     }
 
-    /// Lets other threads use the holes in the memory of this shard.
+    /// Lets other threads reuse the free gaps in the heap pages that this shard's thread has allocated.
     fn share_free_pages(&self) {}
 
-    /// Changes this shard's part of the memory that the process keeps free. Returns the sum of all shards.
+    /// Changes the amount of memory that the process keeps free on behalf of this shard, from `before_bytes` to
+    /// `bytes`. Returns the total amount for all shards.
     fn reserve_memory(&self, _before_bytes: u64, bytes: u64) -> u64 {
         bytes
     }
 
-    /// Waits, so that cold work leaves the disk to the foreground.
+    /// Sleeps for `duration`. Background tasks use this to leave the disk to the log's own writes.
     ///
     /// # Errors
-    /// If the shard stops. The caller must then end, and not try again.
+    /// Fails if the shard is stopping. The calling task must then end, and must not retry.
     fn pause(&self, duration: Duration) -> impl Future<Output = io::Result<()>>;
 
-    /// The limits of the device, if the node was told any.
+    /// Returns the node's shared budget of IOPS and bandwidth, or `None` if no limit is configured.
     fn budget(&self) -> Option<Arc<DiskBudget>> {
         None
     }
 
-    /// The pause after a piece of a chore: what those limits leave, or else the usual one.
+    /// Returns how long background work should pause after an I/O of `bytes`. The pause is computed from the disk
+    /// budget if there is one, and is `usual` otherwise.
     fn background_io_pause(&self, bytes: usize, usual: Duration) -> Duration {
         self.budget()
             .map_or(usual, |it| it.background_io_pause(bytes as u64, usual))
     }
 
-    /// Books a pause of a chore in the budget of the node. Returns how much longer it must last, because earlier ones
-    /// have not ended. That is zero if no other shard uses this disk.
+    /// Books a pause of background work on a timeline that all shards of the node share, so that their combined rate
+    /// stays limited. Returns how much longer than `pause` the caller must wait, because pauses that were booked
+    /// earlier have not ended.
+    ///
+    /// The default returns zero, which suits a disk that no other shard uses.
     fn book(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
         Duration::ZERO
     }
 
-    /// Pauses after a piece of a chore, so that all shards together keep to its pace.
+    /// Books a pause of background work, and sleeps until that pause has ended.
     ///
     /// # Errors
-    /// As [`Self::pause`].
+    /// Fails if the shard is stopping, like [`Self::pause`].
     fn pace(&self, io_kind: BackgroundIo, pause: Duration) -> impl Future<Output = io::Result<()>> {
         self.pause(pause + self.book(io_kind, pause))
     }
 
-    /// Books a pause, and waits until it begins. With many shards that takes long, so the wait ends within one `pause`
-    /// when the caller's work `is_urgent`.
+    /// Books a pause of background work, and sleeps until that pause begins. The caller then takes the pause itself.
+    ///
+    /// With many shards, the wait can be long. So `is_urgent` is checked at intervals of `pause`, and the wait ends
+    /// early if it returns `true`. Nothing is booked if the work is urgent from the start.
     fn wait_for_turn(
         &self,
         io_kind: BackgroundIo,
@@ -185,19 +199,20 @@ pub trait Disk: Clone + 'static {
     /// Starts a background task. It runs until it ends or the shard stops.
     fn spawn(&self, task: ColdTask);
 
-    /// Does [`Self::spawn_blocking`] use threads? Without them, a computation must not wait for its reader, because
-    /// that would never end.
+    /// Whether [`Self::spawn_blocking`] runs its job on another thread. If not, a job must not wait for the shard to
+    /// consume its output, because that would deadlock.
     const HAS_THREADS: bool = false;
 
-    /// Runs a long computation on a separate thread, so that the shard can continue. Runs it directly if there are no
-    /// threads.
+    /// Runs a long computation on a separate thread, so that the shard can continue. The default implementation has no
+    /// threads, and runs the computation before it returns.
     fn spawn_blocking(&self, work: BlockingJob) -> impl Future<Output = io::Result<()>> {
         work();
         std::future::ready(Ok(()))
     }
 }
 
-/// How much more of a state may be read into memory right now.
+/// Returns how many more bytes of memory may be used to load the state of `group`, before the process counts as out of
+/// memory. There is no limit for group 0, which holds the cluster's metadata, or if the memory use is unknown.
 pub(crate) fn memory_left_for_states(disk: &impl Disk, group: GroupId) -> u64 {
     let usage = disk.memory().filter(|_| group != GroupId::SYSTEM);
     usage.map_or(u64::MAX, |it| it.bytes_below(MEMORY_EXHAUSTED_PERCENT))

@@ -1,42 +1,49 @@
-//! What the disk of a node can do in a second, shared by its shards without a lock.
+//! Keeps a node's disk I/O within the configured limits for IOPS and bandwidth.
 //!
-//! A volume that is asked for more serves a burst and then stalls. So each operation books its time here:
+//! A volume that is driven beyond its limits serves a burst and then stalls. To avoid that, each operation is converted
+//! into the time that it costs at those limits, and that time is *booked* on timelines that all shards of the node
+//! share without a lock. An operation waits if the timelines are booked ahead of the clock. Time that is booked but has
+//! not passed yet is called *debt*.
 //!
-//! | who | gets |
-//! | --- | --- |
-//! | the logs | all, in the order in which they ask. A log that waits has a larger batch |
-//! | other reads and writes | two thirds, or all beside idle logs; piece by piece, so a log never waits behind many |
-//! | of those, chores that can wait | half of the bytes and a quarter of the operations; less if the logs need it |
+//! The budget is divided as follows:
+//!
+//! * **Log writes** may use all of it, in the order in which the logs book them. A log that has to wait collects a
+//!   larger batch of records meanwhile.
+//! * **Other reads and writes** may use two thirds, or all of it while the logs are idle. They are booked in small
+//!   pieces, so that a log write does not wait behind the whole of a large read.
+//! * **Background I/O**, which is the part of those other operations that is not urgent, gets half of the bandwidth and
+//!   a quarter of the IOPS. It gets less while the bandwidth is booked ahead.
 
 use super::background_io::Timeline;
 use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// However busy the logs are, chores are slowed only by this factor.
+/// The greatest factor by which a busy disk lengthens the pauses of background I/O.
 const BACKGROUND_SLOWDOWN_MAX: u64 = 5;
 
-/// A replay has the whole disk if no log has written for this long.
+/// If no log has booked a write for this long, other I/O, such as the reads of a log replay, may use the whole budget.
 const IDLE_NS: u64 = 20_000_000;
 
-/// The limits of a disk, and what is booked of them.
+/// The IOPS and bandwidth limits of a node's disk, and the time that is booked against them.
 #[derive(Debug, Default)]
 pub struct DiskBudget {
-    /// The time of one operation, and of one MiB. Zero without that limit.
+    /// The time that one operation costs, and in `mebibyte_ns` the time that one MiB costs. Each is zero if its limit
+    /// is not set.
     operation_ns: u64,
     mebibyte_ns: u64,
     operations: Timeline,
     bytes: Timeline,
     cold: Timeline,
     background_io: Timeline,
-    /// How far the bytes were booked ahead at the last operation.
+    /// How far ahead of the clock the `bytes` timeline was booked when the last operation began.
     backlog_ns: AtomicU64,
-    /// When the logs count as idle, unless one writes again.
+    /// The time from which the logs count as idle, unless a log books another write before then.
     idle_from_ns: AtomicU64,
 }
 
 impl DiskBudget {
-    /// `None` without any limit.
+    /// Creates a budget that uses `DISK_BUDGET_PERCENT` of the given limits. Returns `None` if neither limit is given.
     #[must_use]
     pub fn new(iops: Option<u64>, bytes_per_second: Option<u64>) -> Option<Self> {
         let second_ns = 100_000_000_000 / DISK_BUDGET_PERCENT;
@@ -55,12 +62,13 @@ impl DiskBudget {
         (bytes * self.mebibyte_ns) >> 20
     }
 
-    /// The time that an operation of this size takes of the tighter limit.
+    /// Returns the time that an operation of `bytes` costs, under whichever of the two limits makes it cost more.
     pub(crate) fn cost_ns(&self, bytes: u64) -> u64 {
         self.operations_ns(bytes).max(self.bytes_ns(bytes))
     }
 
-    /// Books the next write of a log, whose size is not known yet. Returns the time until it may begin.
+    /// Books one operation for the next write of a log, whose size is not known yet. Returns the nanoseconds until the
+    /// write may begin.
     pub(crate) fn book_write(&self, now_ns: u64) -> u64 {
         self.idle_from_ns.store(now_ns + IDLE_NS, Relaxed);
         let bytes_ns = self.bytes.ahead_ns(now_ns + DISK_BURST_NS);
@@ -69,7 +77,8 @@ impl DiskBudget {
             .max(bytes_ns)
     }
 
-    /// Counts an operation that begins now.
+    /// Books the cost of an operation of `bytes` that begins now. `is_booked` says that `book_write` has already booked
+    /// one operation for it. The debt is capped at `DISK_DEBT_NS_MAX`.
     pub(crate) fn charge(&self, bytes: u64, is_booked: bool, now_ns: u64) {
         let booked_ns = u64::from(is_booked) * self.operation_ns;
         self.operations
@@ -80,15 +89,18 @@ impl DiskBudget {
         self.bytes.truncate_at(now_ns + DISK_DEBT_NS_MAX);
     }
 
-    /// The time until all that is booked is paid for.
+    /// Returns the nanoseconds until all time that is booked for operations and for bytes has passed.
     pub(crate) fn debt_ns(&self, now_ns: u64) -> u64 {
         self.operations
             .ahead_ns(now_ns)
             .max(self.bytes.ahead_ns(now_ns))
     }
 
-    /// The time until a batch of this size is paid for, as far as fewer commands would shorten it. A small batch is one
-    /// operation, however many commands it has.
+    /// Returns how long the disk needs for its debt plus a log write of `bytes`. Leaders refuse commands if this is too
+    /// long.
+    ///
+    /// For a small write, only the bandwidth limit is considered. Such a write is one operation however many commands
+    /// it holds, so refusing commands would not save any IOPS.
     pub(crate) fn load_ns(&self, bytes: u64, now_ns: u64) -> u64 {
         match bytes > DISK_OPERATION_BYTES {
             true => self.debt_ns(now_ns) + self.cost_ns(bytes),
@@ -96,7 +108,8 @@ impl DiskBudget {
         }
     }
 
-    /// Waits until a read or write beside the log may begin, and counts it.
+    /// Waits until the budget allows a read or write of `bytes` that is not a log write, and books its cost. The
+    /// function reads the clock with `now_ns`, and sleeps with `pause`.
     pub async fn admit(&self, bytes: u64, now_ns: impl Fn() -> u64, pause: impl AsyncFn(Duration)) {
         let mut left = bytes;
         while left > 0 {
@@ -119,12 +132,13 @@ impl DiskBudget {
         }
     }
 
-    /// The pause after a piece of work that must hurry.
+    /// Returns the pause after an urgent I/O of `bytes`. The pause limits such work to two thirds of the budget.
     pub(crate) fn urgent_pause_ns(&self, bytes: u64) -> u64 {
         self.cost_ns(bytes) * 3 / 2
     }
 
-    /// The pause after a piece of a chore. It is shorter than the usual one only if both limits are known.
+    /// Returns the pause after a background I/O of `bytes`. `usual` is the pause without a budget. The result can be
+    /// shorter than `usual` only if both limits are set.
     pub(crate) fn background_io_pause(&self, bytes: u64, usual: Duration) -> Duration {
         let share_ns = (4 * self.operations_ns(bytes)).max(2 * self.bytes_ns(bytes));
         let yielded_ns = BACKGROUND_SLOWDOWN_MAX * self.backlog_ns.load(Relaxed);
@@ -137,12 +151,14 @@ impl DiskBudget {
         }
     }
 
-    /// Only then do chores share what is left, in place of their usual paces.
+    /// Returns whether both the IOPS limit and the bandwidth limit are set. Only then does the budget replace the fixed
+    /// rates of background I/O.
     pub const fn has_both_limits(&self) -> bool {
         self.operation_ns > 0 && self.mebibyte_ns > 0
     }
 
-    /// Books such a pause behind those of all chores and shards. Returns the time until it begins.
+    /// Books a pause of background I/O on the single timeline that all shards and all kinds of background I/O share.
+    /// Returns the nanoseconds until the pause begins.
     pub fn book_background_io(&self, pause_ns: u64, now_ns: u64) -> u64 {
         self.background_io.book(pause_ns, now_ns)
     }

@@ -1,4 +1,4 @@
-//! The disk as a trait, and the aligned memory for reads and writes.
+//! Connects storage to a disk: the `Disk` trait, aligned buffers for reads and writes, and the rate limits for I/O.
 
 pub(crate) mod background_io;
 pub mod block;

@@ -1,5 +1,7 @@
-//! A disk in memory for unit tests. Cold operations succeed at once. Hot writes wait until the test completes them.
-//! Crashes are tested with the simulator's disk.
+//! Implements `Disk` in memory, for unit tests.
+//!
+//! The `async` file operations complete at once. Durable writes of the log (*hot* writes) wait in a queue until the
+//! test performs them with `take_write`. This disk cannot crash; crashes are tested with the simulator's disk.
 
 use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::block::{Block, Slice};
@@ -18,7 +20,7 @@ use std::time::Duration;
 
 type Bytes = Rc<RefCell<Vec<u8>>>;
 
-/// A durable write that has not returned.
+/// A durable write that was started but has not completed.
 #[derive(Clone, Debug)]
 pub(crate) struct HotWrite {
     pub(crate) token: WriteToken,
@@ -36,24 +38,24 @@ pub(crate) struct TestDisk {
     hot: Rc<RefCell<VecDeque<HotWrite>>>,
     tasks: Rc<RefCell<Vec<ColdTask>>>,
     pub(crate) free: Rc<Cell<u64>>,
-    /// Allocation fails although the disk has room.
+    /// If set, `allocate` fails with `QuotaExceeded`, even if the disk has free space.
     pub(crate) quota_is_used_up: Rc<Cell<bool>>,
-    /// Number of bytes that were given back from files.
+    /// The total number of bytes that were passed to `punch_hole`.
     pub(crate) punched: Rc<Cell<u64>>,
-    /// No file can be removed.
+    /// If set, `remove` fails.
     pub(crate) refuses_removals: Rc<Cell<bool>>,
-    /// The sum of all pauses.
+    /// The total duration of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
-    /// A chore that 31 more shards are busy with.
+    /// A kind of background I/O for which `book` behaves as if 31 other shards were doing the same work.
     pub(crate) shared: Rc<Cell<Option<BackgroundIo>>>,
-    /// Number of pauses that were booked for that chore.
+    /// The number of pauses that were booked for the kind of I/O in `shared`.
     pub(crate) bookings: Rc<Cell<usize>>,
-    /// Computations get a thread, and each pause returns to the test that polls.
+    /// If set, `spawn_blocking` starts a real thread, and each `pause` returns `Pending` once.
     pub(crate) is_concurrent: bool,
     pub(crate) budget: Option<Arc<DiskBudget>>,
-    /// Number of cold reads so far.
+    /// The number of calls of `read` so far.
     pub(crate) reads: Rc<Cell<usize>>,
-    /// In every file, the byte at this offset cannot be read.
+    /// If set, a read that includes this offset fails, in every file.
     pub(crate) unreadable: Rc<Cell<Option<u64>>>,
 }
 
@@ -64,7 +66,7 @@ impl TestDisk {
         disk
     }
 
-    /// Performs the oldest hot write, and returns it.
+    /// Performs the oldest queued durable write, and returns it.
     pub(crate) fn take_write(&self) -> Option<HotWrite> {
         let write = self.hot.borrow_mut().pop_front()?;
         put(&write.file.0, write.offset, &write.bytes);
@@ -75,7 +77,7 @@ impl TestDisk {
         self.hot.borrow().len()
     }
 
-    /// Runs all cold tasks until they end.
+    /// Runs all spawned background tasks to completion.
     pub(crate) fn run_tasks(&self) {
         loop {
             let Some(task) = self.tasks.borrow_mut().pop() else {
@@ -85,7 +87,7 @@ impl TestDisk {
         }
     }
 
-    /// Paths of all segments.
+    /// Returns the paths of all segment files.
     pub(crate) fn names(&self) -> Vec<PathBuf> {
         let files = self.files.borrow();
         let is_segment = |path: &&PathBuf| path.extension().is_some_and(|it| it == "segment");
@@ -100,7 +102,8 @@ impl TestDisk {
     }
 }
 
-/// Runs a future to its end. All operations of this disk are ready at once, so one poll is enough.
+/// Runs a future to completion by polling it once, which is enough because the file operations of this disk are ready
+/// at once. Panics if the future is pending.
 pub(crate) fn run<F: Future>(future: F) -> F::Output {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,

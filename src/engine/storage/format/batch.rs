@@ -1,4 +1,9 @@
-//! A batch is what one write makes durable, completely or not at all.
+//! Encodes and parses batches. A batch is the unit in which the log is written: one durable write that holds records of
+//! any of the shard's Raft groups.
+//!
+//! Batches are stored one after another in the log's files, the *segments*. A crash can tear a write, and a reused
+//! segment still contains old batches. So the header lets recovery check that a batch is complete and belongs to the
+//! log. A torn batch is discarded as a whole.
 //!
 //! ```text
 //!  0        96                                                              multiple of the write unit
@@ -14,14 +19,17 @@
 //!  80 hash of the header before, 16 bytes
 //! ```
 //!
-//! * The checksum is CRC-32C over all header bytes after it. Each batch contains the hash of the header before it. A
-//!   batch that does not chain in this way is not part of the log.
-//! * Sequences grow by one inside a log. `durable sequence` is the newest batch that the log knew to be durable, with
-//!   all batches before it, when this batch was written. This batch *covers* all batches up to there.
-//! * Offsets count from the start of the batch, except for the offset in the segment. The witness is a record of its
-//!   own kind. In a batch without one, its offset, length and checksum are 0.
-//! * The header repeats the checksums of the directory and the witness. After a torn write, those of an older batch may
-//!   still be at the same place, and must not be taken for this batch's.
+//! * The *directory* lists the records of the batch, so that a damaged record can still be identified.
+//! * The *witness* is a record that describes earlier batches which have become durable. In a batch without a witness,
+//!   the witness's offset, length and checksum are 0.
+//! * The checksum is CRC-32C over all header bytes after it. Each header also contains the hash of the previous batch's
+//!   header. A batch that does not continue this hash chain is not part of the log.
+//! * The *sequence* numbers the batches of a log consecutively. When a batch is written, the log knows that all batches
+//!   up to some sequence are durable. The header stores that as the *durable sequence*, and the batch is said to
+//!   *cover* those batches.
+//! * Offsets are relative to the start of the batch, except for the offset in the segment.
+//! * The header repeats the checksums of the directory and the witness. After a torn write, an intact directory or
+//!   witness of an older batch may still be at the same offset, and must not be accepted for this batch.
 
 pub use crate::storage::format::names::{BATCH_HEADER_BYTES, HeaderHash, SegmentName};
 
@@ -43,37 +51,38 @@ const _: () = assert!(BATCH_HEADER_BYTES.is_multiple_of(RECORD_ALIGNMENT));
 /// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Id of the log that the batch belongs to.
+    /// The random id of the log that the batch belongs to.
     pub log_id: u32,
-    /// Greater than the epoch of every batch of an earlier process life.
+    /// A number that rises with each restart. It is greater than the epoch of every batch that recovery found when this
+    /// process run started.
     pub recovery_epoch: u64,
-    /// Number of the batch in its log.
+    /// The number of the batch in its log.
     pub sequence: u64,
-    /// The segment that it was written to.
+    /// The segment that the batch was written to.
     pub segment: SegmentName,
     /// Offset of the batch in the segment.
     pub offset: u32,
-    /// Bytes of the whole batch, including padding.
+    /// The size of the whole batch in bytes, including padding.
     pub length: u32,
     /// Offset of the directory, which is also the end of the records.
     pub directory_offset: u32,
-    /// Bytes of the directory.
+    /// The size of the directory, in bytes.
     pub directory_length: u32,
     /// Offset of the witness; 0 if there is none.
     pub witness_offset: u32,
-    /// Bytes of the witness record; 0 if there is none.
+    /// The size of the witness record in bytes; 0 if there is none.
     pub witness_length: u32,
-    /// The newest batch that was known to be durable, with all before it, when this one was written.
+    /// The sequence up to which all batches were known to be durable when this batch was written.
     pub durable_sequence: u64,
     /// Checksum of the directory.
     pub directory_checksum: u32,
     /// Checksum of the witness record; 0 if there is none.
     pub witness_checksum: u32,
-    /// Hash of the header before this one.
+    /// The hash of the previous batch's header.
     pub previous: HeaderHash,
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of a batch header, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -98,14 +107,14 @@ struct Layout {
     previous: [u8; 16],
 }
 
-/// Why bytes are not a batch.
+/// The reason why bytes could not be parsed as a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// All zeros: not written since the segment was filled. This is the normal end of a log, unless a batch here is
-    /// covered.
+    /// The header is all zeros, so nothing was written here since the segment was zeroed. This is the normal end of a
+    /// log, unless another batch shows that a durable batch should be here.
     #[error("blank")]
     Blank,
-    /// The bytes end before the header does.
+    /// The input, whose length is given, ends before the header or the batch does.
     #[error("{0} bytes are too short for a header")]
     Short(usize),
     /// The magic number is wrong.
@@ -119,7 +128,7 @@ pub enum BatchError {
         /// The checksum computed from the bytes.
         computed: u32,
     },
-    /// Written by a newer version. Run that version.
+    /// A newer version of Margay wrote the batch. Run that version.
     #[error("batch format {found}, this version reads up to {BATCH_FORMAT}")]
     Newer {
         /// The format in the header.
@@ -165,10 +174,10 @@ impl BatchHeader {
         bytes
     }
 
-    /// Reads the header at the start of `bytes`, and returns it with its hash.
+    /// Parses the header at the start of `bytes`, and returns it with its hash.
     ///
     /// # Errors
-    /// If there is no intact header of a known format.
+    /// Fails if there is no intact header of a known format.
     pub fn parse(bytes: &[u8]) -> Result<(Self, HeaderHash), BatchError> {
         let bytes: &[u8; BATCH_HEADER_BYTES] =
             bytes.first_chunk().ok_or(BatchError::Short(bytes.len()))?;
@@ -219,7 +228,8 @@ impl BatchHeader {
         }
     }
 
-    /// Are header, records, directory, witness and end in this order, aligned, and within the size limits?
+    /// Returns whether header, records, directory and witness are in this order, aligned, and within the size limits.
+    /// Also checks that the durable sequence is lower than the batch's own sequence.
     fn has_valid_offsets(&self) -> bool {
         let directory_end = u64::from(self.directory_offset) + u64::from(self.directory_length);
         let witness_end = u64::from(self.witness_offset) + u64::from(self.witness_length);
@@ -238,7 +248,7 @@ impl BatchHeader {
     }
 }
 
-/// A batch with a good header, borrowed from bytes that hold all of it.
+/// A borrowed view of a complete batch whose header has been validated.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchView<'a> {
     header: BatchHeader,
@@ -247,11 +257,11 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// Reads the batch at the start of `bytes`. Only the header is checked here. Records, directory and witness are
-    /// checked one by one when they are read, because each can be damaged alone.
+    /// Parses the batch at the start of `bytes`. Only the header is checked here. The records, the directory and the
+    /// witness are checked when they are read, because each can be damaged independently.
     ///
     /// # Errors
-    /// If the header is bad, or `bytes` do not hold the whole batch.
+    /// Fails if the header is invalid, or `bytes` does not hold the whole batch.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let (header, hash) = BatchHeader::parse(bytes)?;
         let whole = bytes
@@ -264,35 +274,35 @@ impl<'a> BatchView<'a> {
         })
     }
 
-    /// The header of the batch.
+    /// Returns the header of the batch.
     #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// Hash of the header, which the next batch repeats.
+    /// Returns the hash of the header, which the next batch stores in its own header.
     #[must_use]
     pub fn hash(&self) -> HeaderHash {
         self.hash
     }
 
-    /// The bytes between the header and the directory.
+    /// Returns the encoded records, which are the bytes between the header and the directory.
     #[must_use]
     pub fn record_bytes(&self) -> &'a [u8] {
         let end = self.header.directory_offset as usize;
         self.bytes.get(BATCH_HEADER_BYTES..end).unwrap_or_default()
     }
 
-    /// The whole batch, from the first byte of its header.
+    /// Returns the bytes of the whole batch, including its header.
     #[must_use]
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Reads the directory.
+    /// Parses the directory, which lists the records of the batch.
     ///
     /// # Errors
-    /// If it is damaged. The witness of a later batch may have a copy.
+    /// Fails if the directory is damaged or belongs to another batch. The witness of a later batch may have a copy.
     pub fn directory(&self) -> Result<Directory, DirectoryError> {
         let start = self.header.directory_offset as usize;
         let end = start + self.header.directory_length as usize;
@@ -307,10 +317,10 @@ impl<'a> BatchView<'a> {
         }
     }
 
-    /// Reads the witness, if the batch has one.
+    /// Parses the witness, which describes earlier durable batches. Returns `None` if the batch has no witness.
     ///
     /// # Errors
-    /// If it is damaged.
+    /// Fails if the witness is damaged or belongs to another batch.
     pub fn witness(&self) -> Result<Option<Witness>, WitnessError> {
         if self.header.witness_length == 0 {
             return Ok(None);

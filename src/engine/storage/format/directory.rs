@@ -1,7 +1,11 @@
-//! A directory lists the records of a batch in a few bytes, so that a damaged record can still be identified.
+//! Encodes and parses the *directory* of a batch, a compact list of the batch's records. A batch is one durable write
+//! of the log, and is numbered by its *sequence*.
 //!
-//! The directory comes after the records, because these are already being sent while the batch fills. Each run
-//! describes records that are next to each other. The witness of a later batch contains a copy of the whole directory.
+//! The header of a damaged record cannot be trusted. The directory lets recovery still identify the group, term and
+//! index of such a record. It consists of *runs*, each of which describes adjacent records.
+//!
+//! The directory is placed after the records, because the records are already being sent to followers while the batch
+//! fills. In case the directory is damaged too, a later batch stores a copy of it in its *witness* record.
 //!
 //! ```text
 //!  0        4        8                16
@@ -17,12 +21,12 @@
 //!  └────────┴────────┴────────────────┴────────┴────────┴────────┴────────┘
 //! ```
 //!
-//! * The `offset` of a run's first record counts from the start of the batch. Runs follow each other without a gap,
+//! * The `offset` of a run's first record is relative to the start of the batch. Runs follow each other without a gap,
 //!   from the end of the batch's header to the directory.
-//! * A run of entries has consecutive indexes of the same group, term and class. Every other record has its own run,
-//!   with the term and index of its header.
-//! * The checksum covers everything after it. The batch's header repeats the checksum, so that a directory from an
-//!   earlier generation of the segment cannot be taken for this one.
+//! * A run of Raft entries has consecutive indexes, and one group, term and class. Every other record has its own run,
+//!   with the term and index from the record's header.
+//! * The checksum covers everything after it. The batch's header repeats the checksum. Log files are reused, so a
+//!   directory that is left from an earlier use of the file could otherwise be mistaken for this one.
 
 use crate::limits;
 use crate::storage::format::record::{RECORD_ALIGNMENT, RecordFields, RecordKind};
@@ -31,40 +35,44 @@ use margay_types::{GroupId, Index, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Bytes of a directory before its runs.
+/// The size in bytes of a directory's header, which precedes the runs.
 pub const DIRECTORY_HEADER_BYTES: usize = 16;
-/// Bytes of one run.
+/// The size of one encoded run, in bytes.
 pub const RUN_BYTES: usize = 32;
-/// Number of runs in a full directory.
+/// The greatest number of runs in a directory.
 pub const RUNS_MAX: usize = (limits::DIRECTORY_BYTES_MAX - DIRECTORY_HEADER_BYTES) / RUN_BYTES;
 
 const _: () = assert!(size_of::<RunLayout>() == RUN_BYTES);
 const _: () = assert!(size_of::<HeaderLayout>() == DIRECTORY_HEADER_BYTES);
 
-/// What the loss of a record in the run means. This decides what the group may still do after damage.
+/// Classifies the records of a run by the consequence of losing them. Recovery uses the class of a damaged record to
+/// decide what the record's group may still do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum RunClass {
     /// Entries that are not needed once they are applied.
     Plain = 0,
-    /// A configuration. Without it, the quorum is unknown.
+    /// Entries that change the group's membership. If such an entry is lost, the quorum is unknown.
     Configuration = 1,
-    /// Commands whose entries may stay alive.
+    /// Commands whose entries the state machine may keep as part of its state after applying them.
     Keeping = 2,
-    /// A hard state, also as part of a `created` or a head record. Without it, a vote or a term may be forgotten.
+    /// A record with a replica's term and vote: a hard state, a `created` record, or a head record (a periodic summary
+    /// of the replica). If it is lost, the replica may forget a vote or a term.
     HardState = 3,
-    /// A truncation or a removal. Without it, removed entries come back.
+    /// The truncation of a group's log, or the removal of a replica. If it is lost, removed entries reappear.
     Truncation = 4,
-    /// Any other record of storage's own.
+    /// Any other record that is not an entry, such as a part of a checkpoint.
     Other = 5,
-    /// What is remembered of other members. Without it, an older memory counts, which says less.
+    /// A record of what the other members have acknowledged. If it is lost, an older record with less information is
+    /// used.
     Recollections = 6,
-    /// Copies of kept entries. The live set of a checkpoint shows whether one is missed.
+    /// Copies of entries that the state machine keeps. Each checkpoint lists the kept entries, which shows whether a
+    /// lost copy is needed.
     Relocated = 7,
 }
 
 impl RunClass {
-    /// The class of records of a kind.
+    /// Returns the class of the records of `kind`.
     #[must_use]
     pub const fn of(kind: RecordKind) -> Self {
         match kind {
@@ -98,7 +106,7 @@ impl RunClass {
         }
     }
 
-    /// Does the run consist of entries?
+    /// Returns whether the records of this class are Raft log entries.
     #[must_use]
     pub const fn is_entries(self) -> bool {
         match self {
@@ -111,7 +119,7 @@ impl RunClass {
         }
     }
 
-    /// A short name for people and for programs.
+    /// Returns a short name of the class, for both human-readable and machine-readable output.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -126,13 +134,13 @@ impl RunClass {
         }
     }
 
-    /// The number in an encoded run.
+    /// Returns the number that represents the class on disk.
     #[must_use]
     pub const fn number(self) -> u32 {
         self as u32
     }
 
-    /// The class with this number, if there is one.
+    /// Returns the class that `number` represents on disk, or `None` if the number is unknown.
     #[must_use]
     pub const fn from_number(number: u32) -> Option<Self> {
         Some(match number {
@@ -149,7 +157,7 @@ impl RunClass {
     }
 }
 
-/// Records of one group that are next to each other in a batch.
+/// An item of a directory. It describes adjacent records of one group in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
     /// The group that the records belong to.
@@ -162,14 +170,14 @@ pub struct Run {
     pub count: u32,
     /// Offset of the first record from the start of the batch.
     pub offset: u32,
-    /// Bytes of all the records together.
+    /// The total size of the records, in bytes.
     pub bytes: u32,
-    /// What the loss of one of the records means.
+    /// The class of the records, which says what the consequence of losing them is.
     pub class: RunClass,
 }
 
 impl Run {
-    /// A run of one record, which starts at `offset`.
+    /// Creates a run for a single record that starts at `offset` in its batch and has a size of `bytes`.
     #[must_use]
     pub fn of(fields: &RecordFields, offset: u32, bytes: u32) -> Self {
         Self {
@@ -183,19 +191,20 @@ impl Run {
         }
     }
 
-    /// Index of the last record.
+    /// Returns the index of the last record.
     #[must_use]
     pub const fn last(&self) -> Index {
         self.first.plus(self.count as u64 - 1)
     }
 
-    /// Offset of the end of the last record, from the start of the batch.
+    /// Returns the offset at which the last record ends, relative to the start of the batch.
     #[must_use]
     pub const fn end(&self) -> u64 {
         self.offset as u64 + self.bytes as u64
     }
 
-    /// Adds the run `next` if it continues this one. Returns whether it did.
+    /// Merges `next` into this run if both consist of entries and `next` directly continues this run. Returns whether
+    /// the runs were merged.
     pub fn extend(&mut self, next: &Run) -> bool {
         let follows = self.class.is_entries()
             && self.class == next.class
@@ -211,7 +220,7 @@ impl Run {
     }
 }
 
-/// Byte layout of a run, as drawn above.
+/// The on-disk layout of a run, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct RunLayout {
@@ -224,7 +233,7 @@ struct RunLayout {
     class: U32,
 }
 
-/// Byte layout of the directory's header, as drawn above.
+/// The on-disk layout of a directory's header, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct HeaderLayout {
@@ -241,10 +250,10 @@ pub enum DirectoryError {
     Length {
         /// Number of runs in the header.
         runs: u32,
-        /// Bytes that were given.
+        /// The length of the input, in bytes.
         given: usize,
     },
-    /// The directory is damaged. Use the copy in a later witness.
+    /// The directory is damaged. Use the copy in the witness record of a later batch.
     #[error("directory checksum mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Checksum {
         /// The checksum in the directory.
@@ -255,24 +264,25 @@ pub enum DirectoryError {
     /// The directory is intact, but belongs to another batch.
     #[error("the directory belongs to batch {found}")]
     Sequence {
-        /// Sequence of the batch that it belongs to.
+        /// The sequence of the batch that the directory belongs to.
         found: u64,
     },
-    /// The directory is intact, but a run has impossible values. A newer version wrote it, or there is a bug.
+    /// The checksum is correct, but the run with this number has invalid values. A newer version of Margay wrote it, or
+    /// there is a bug.
     #[error("run {0} of the directory is invalid")]
     Run(usize),
 }
 
-/// Bytes of a directory with `runs` runs.
+/// Returns the size in bytes of a directory with `runs` runs.
 #[must_use]
 pub const fn directory_bytes(runs: usize) -> usize {
     DIRECTORY_HEADER_BYTES + runs * RUN_BYTES
 }
 
-/// Appends the directory of batch `sequence` to `out`, and returns its checksum.
+/// Appends the encoded directory of batch `sequence` to `out`, and returns the directory's checksum.
 ///
 /// # Panics
-/// If there are more runs than a directory may have.
+/// Panics if there are more than `RUNS_MAX` runs.
 pub fn encode(sequence: u64, runs: &[Run], out: &mut Vec<u8>) -> u32 {
     assert!(
         runs.len() <= RUNS_MAX,
@@ -304,10 +314,10 @@ pub fn encode(sequence: u64, runs: &[Run], out: &mut Vec<u8>) -> u32 {
     checksum
 }
 
-/// A checked directory.
+/// The parsed and validated list of the records in one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
-    /// Sequence of the batch that it belongs to.
+    /// The sequence of the batch that the directory belongs to.
     pub sequence: u64,
     /// Checksum of the directory. The batch's header repeats it.
     pub checksum: u32,
@@ -316,10 +326,10 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Reads the directory of batch `sequence` at the start of `bytes`.
+    /// Parses the directory of batch `sequence` at the start of `bytes`.
     ///
     /// # Errors
-    /// If it is damaged, belongs to another batch, or is not a directory.
+    /// Fails if the bytes are not an intact directory, or the directory belongs to another batch.
     pub fn parse(bytes: &[u8], sequence: u64) -> Result<Self, DirectoryError> {
         let length = |runs| DirectoryError::Length {
             runs,
@@ -351,7 +361,8 @@ impl Directory {
         })
     }
 
-    /// Offset of the end of the last record, from the start of the batch.
+    /// Returns the offset at which the last record ends, relative to the start of the batch. Returns `None` if the
+    /// batch has no records.
     #[must_use]
     pub fn records_end(&self) -> Option<u64> {
         self.runs.last().map(Run::end)

@@ -1,4 +1,9 @@
-//! The manifest of a log: its segments, in use or spare.
+//! Encodes and parses the body of a log's manifest, which lists the log's files.
+//!
+//! A log is a series of *batches*, each written by one durable write and numbered by its *sequence*. The batches are
+//! stored in files of a fixed size, the *segments*. The manifest lists the segments that are in use and the
+//! preallocated *spares*, so that recovery knows which files must exist. It is stored in two files, called its
+//! *copies*.
 //!
 //! ```text
 //!  0        4         8                16              24
@@ -9,12 +14,13 @@
 //!  entry: number u32 · generation u32 · first sequence u64 · last sequence u64 · hash of the last header 16 B
 //! ```
 //!
-//! Everything that the log writes contains the log's id. The id is drawn at random when the log is created, and is
-//! never sent to anyone. Recovery searches the end of a log among bytes that clients wrote, and no client may be able
-//! to forge a batch there.
+//! The header of every batch and segment contains the log's id. The id is chosen at random when the log is created, and
+//! is never sent over the network. This matters because recovery searches for the end of the log among bytes that
+//! clients wrote. A client that knew the id could write a value that looks like a batch.
 //!
-//! Spares are listed before they are used, so a switch of segments does not write the manifest. Until the sequences and
-//! the hash are known, they are zero. The next write of the manifest fills them in for full segments.
+//! Spares are listed before they are used, so the log can switch to the next segment without writing the manifest. The
+//! sequences and the hash in a segment's entry are zero at first. Once the segment is full, the next write of the
+//! manifest fills them in.
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
@@ -22,13 +28,13 @@ use crate::storage::format::names::{HeaderHash, SegmentName};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// A log's directory is named with this prefix and the log's id.
+/// The start of the name of a log's directory. The number of the log on its node follows.
 pub const LOG_DIRECTORY_PREFIX: &str = "log-";
 
-/// The newest format. Its layout is the same as that of format 1. It means that the log may contain records of rules
-/// version 2.
+/// The newest format of a log's manifest. Its layout is the same as that of format 1. The higher number signals that
+/// the log may contain records that need cluster version (`Rules`) 2.
 pub const FORMAT: u16 = 2;
-/// Size of a copy.
+/// The size of each of the manifest's two files, in bytes.
 pub const FILE_BYTES: usize =
     (MANIFEST_HEADER_BYTES + size_of::<HeaderLayout>() + limits::SEGMENTS_MAX * ENTRY_BYTES)
         .next_multiple_of(limits::WRITE_UNIT_BYTES);
@@ -36,28 +42,28 @@ pub const FILE_BYTES: usize =
 const ENTRY_BYTES: usize = 40;
 const _: () = assert!(size_of::<EntryLayout>() == ENTRY_BYTES);
 
-/// A segment that belongs to the log.
+/// The entry for one segment in a log's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentEntry {
-    /// Number of the file, and its generation.
+    /// The number of the segment's file, and its generation, which counts the uses of that file.
     pub name: SegmentName,
-    /// Known if the segment was full when the manifest was written.
+    /// The range of batches in the segment. `None` unless the segment was full when the manifest was written.
     pub full: Option<FullSegment>,
 }
 
-/// The batches of a full segment.
+/// The range of batches in a full segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FullSegment {
-    /// Sequence of its first batch; never 0.
+    /// The sequence of the segment's first batch; never 0.
     pub first_sequence: u64,
-    /// Sequence of its last batch.
+    /// The sequence of the segment's last batch.
     pub last_sequence: u64,
-    /// Hash of the header of its last batch.
+    /// The hash of the header of the segment's last batch.
     pub last_hash: HeaderHash,
 }
 
 impl FullSegment {
-    /// Checks that `first` and `last` are a possible range.
+    /// Creates the range of batches `first..=last`. Panics if the range is empty or starts at 0.
     #[must_use]
     pub(crate) fn new(first: u64, last: u64, hash: HeaderHash) -> Self {
         assert!(
@@ -75,15 +81,15 @@ impl FullSegment {
 /// The content of a log's manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogManifest {
-    /// Random id of the log; see the module.
+    /// The random id that the log writes into the headers of its batches and segments.
     pub log_id: u32,
     /// Size of each segment.
     pub segment_bytes: u64,
-    /// All segments, including spares, by number.
+    /// All segments, including spares, sorted by number.
     pub segments: Vec<SegmentEntry>,
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of the start of the body, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct HeaderLayout {
@@ -93,7 +99,7 @@ struct HeaderLayout {
     zero: U64,
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of one segment's entry, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct EntryLayout {
@@ -105,10 +111,10 @@ struct EntryLayout {
 }
 
 impl LogManifest {
-    /// Encodes the body of a copy.
+    /// Encodes the manifest's body, without the header that all manifests share.
     ///
     /// # Panics
-    /// If there are too many segments for the file.
+    /// Panics if there are too many segments for the file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         assert!(
@@ -141,10 +147,10 @@ impl LogManifest {
         bytes
     }
 
-    /// Reads the body of a copy.
+    /// Parses the body of a log's manifest.
     ///
     /// # Errors
-    /// If it is not the body of a log's manifest.
+    /// Returns `ManifestError::Body` if the bytes are not a valid body.
     pub fn parse(body: &[u8]) -> Result<Self, ManifestError> {
         let (header, entries) =
             HeaderLayout::ref_from_prefix(body).map_err(|_| ManifestError::Body)?;

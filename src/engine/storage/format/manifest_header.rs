@@ -1,6 +1,9 @@
-//! The size of the header that all manifests share, and the errors of reading one.
+//! Defines the header size and the parse errors that all manifests share.
+//!
+//! A manifest is a small metadata file of a node or of a log. It is stored twice, and each of the two files is called a
+//! *copy*. `storage::manifest` reads and writes them.
 
-/// Bytes of a copy before its body.
+/// The size in bytes of the header that precedes the body in a manifest's file.
 pub const MANIFEST_HEADER_BYTES: usize = 32;
 
 /// Why a copy of a manifest cannot be used.
@@ -17,7 +20,7 @@ pub enum ManifestError {
         /// The checksum computed from the bytes.
         computed: u32,
     },
-    /// Written by a newer version. Run that version.
+    /// A newer version of Margay wrote the copy. Run that version.
     #[error("manifest format {found}, this version reads up to {known}")]
     Newer {
         /// The format in the header.
@@ -25,7 +28,7 @@ pub enum ManifestError {
         /// The newest format that this version reads.
         known: u16,
     },
-    /// The copy is intact, but its body has another kind or impossible values.
+    /// The checksum is correct, but the copy is another kind of manifest than expected, or its body has invalid values.
     #[error("the contents of the manifest are invalid")]
     Body,
 }

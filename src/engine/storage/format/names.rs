@@ -1,16 +1,20 @@
-//! How other records refer to batches and segments.
+//! Defines the identifiers by which on-disk structures refer to batches and segments.
+//!
+//! A *batch* is one durable write of the log. A *segment* is one of the log's files, and can be reused after it is
+//! freed.
 
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Bytes of a batch's header. The first record follows directly.
+/// The size of a batch's header, in bytes. The first record follows directly.
 pub const BATCH_HEADER_BYTES: usize = 96;
 
-/// The 128-bit hash of a batch's header, which identifies the batch. The first batch of a log chains to zeros.
+/// The 128-bit hash of a batch's header, which identifies the batch. Each header contains the hash of the previous
+/// header, so the batches of a log form a hash chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HeaderHash(pub [u8; 16]);
 
 impl HeaderHash {
-    /// The first batch of a log chains to this.
+    /// The value that the first batch of a log stores as the hash of the previous header.
     pub const ZERO: Self = Self([0; 16]);
 
     /// Computes the hash of an encoded header.
@@ -25,18 +29,20 @@ impl HeaderHash {
 pub struct SegmentName {
     /// Number of the file.
     pub number: u32,
-    /// Counts the uses of the file, from 1. It is 0 while the file's room is only reserved; see `filling.rs`.
+    /// Counts the uses of the file, starting at 1. It is 0 for a file whose disk space was only allocated, without
+    /// writing zeros to it; see `segments/filling.rs`.
     pub generation: u32,
 }
 
 impl SegmentName {
-    /// Is some of the file reserved but never written? Durable writes to it take longer then.
+    /// Returns whether the file's disk space was only allocated, and not filled with zeros. Durable writes to such a
+    /// file are slower, because the file system must also record which parts have been written.
     #[must_use]
     pub fn is_unfilled(self) -> bool {
         self.generation == 0
     }
 
-    /// The same file in its next generation.
+    /// Returns the name for the next use of the same file.
     #[must_use]
     pub fn next_generation(self) -> Self {
         Self {

@@ -1,24 +1,30 @@
-//! The manifest of a node: its identity and its logs.
+//! Encodes and parses the body of a node's manifest, which holds the node's identity and lists its logs.
+//!
+//! A starting node needs these facts before it can read any log. The manifest is written when the data directory is
+//! formatted, at every start, and whenever a field changes, for example when the node joins a cluster or has created
+//! replicas. Until the node joins a cluster, its cluster id and node id are zero.
 //!
 //! ```text
-//!   0 cluster id, 16 bytes                   16 node incarnation, 16 bytes
-//!  32 process life u64                       40 placement epoch u64
-//!  48 election timeout at the start, in ticks, u32    52 node id u16   54 shard count u16
-//!  56 index of group 0 up to which creations are done, u64
-//!  64 log count u16   66 nodes at formation u16   68 name length u16   70 length of the places u16
+//!   0 cluster id, 16 bytes                   16 incarnation, 16 bytes
+//!  32 boot id u64                            40 placement epoch u64
+//!  48 election timeout at startup, in ticks, u32      52 node id u16   54 shard count u16
+//!  56 created up to (an index of group 0), u64
+//!  64 log count u16   66 founders u16   68 name length u16   70 length of the replacements u16
 //!  72 name of the cluster, 64 bytes
 //! 136 logs, 16 bytes each: id u32 · zero u32 · placement epoch u64
-//!   then, in format 3: the stamp of the groups that the entry at that index of group 0 created, u64 · the places
-//!   · the genesis
-//!   in format 4, if the highest bit of the length of the places is set, between stamp and places: the promised ballot
-//!   u64 · the number of the history of that index of group 0, u32
+//!     then, from format 3 on: created stamp u64 · replacements · genesis
+//!     from format 4 on, if the highest bit of the length of the replacements is set, these two fields
+//!     come between the stamp and the replacements: promised ballot u64 · created history u32
 //! ```
 //!
-//! It is written when the data directory is formatted, at bootstrap, at every start, after a change of placement and
-//! after creations. Until the node joins a cluster, its cluster id and node id are zero. The genesis is in the first
-//! log, as the `created` record of group 0. The cluster id is its hash. The places are the nodes that
-//! were replaced since, from group 0. The copies here are for a node whose replica of group 0 is damaged or new:
-//! without them, the node would not know whom to ask.
+//! *Group 0* is the Raft group that holds the cluster's metadata. The manifest duplicates two things from it:
+//!
+//! * The *genesis* is the cluster's initial configuration: its name and its first nodes. The cluster id is the hash of
+//!   the genesis. The original is in the `created` record of group 0, in the node's first log.
+//! * The *replacements* list the nodes that were replaced since the cluster was formed.
+//!
+//! The duplicates are for a node whose replica of group 0 is damaged or new. Without them, that node would not know
+//! which peers to contact.
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
@@ -28,10 +34,12 @@ use margay_types::{
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format: the logs may contain records of rules 13. [`format_of`] has the older ones.
+/// The newest manifest format. It signals that the logs may contain records that need cluster version (`Rules`) 13.
+/// [`format_of`] maps the older cluster versions to their formats.
 pub const FORMAT: u16 = 11;
 
-/// The format that a manifest must have before records of these rules are written.
+/// Returns the format that the manifest must have before the node writes records that need the cluster version `rules`.
+/// A binary that is too old for those records then refuses the data directory.
 #[must_use]
 pub const fn format_of(rules: Rules) -> u16 {
     match rules.number() {
@@ -49,7 +57,7 @@ pub const fn format_of(rules: Rules) -> u16 {
     }
 }
 
-/// Size of a copy.
+/// The size of each of the manifest's two files, in bytes.
 pub const FILE_BYTES: usize = (MANIFEST_HEADER_BYTES
     + size_of::<HeaderLayout>()
     + limits::LOGS_MAX * LOG_BYTES
@@ -59,20 +67,22 @@ pub const FILE_BYTES: usize = (MANIFEST_HEADER_BYTES
 
 const LOG_BYTES: usize = 16;
 const STAMP_BYTES: usize = 8;
-/// In the length of the places: a [`RecoveryLayout`] comes before them.
+/// A flag in the field `replacements_length`. If it is set, a [`RecoveryLayout`] precedes the replacements.
 const HAS_RECOVERY: u16 = 1 << 15;
 
-/// A longer genesis is not kept here. One with seven long names has some 2,000 bytes.
+/// The size in bytes of the largest genesis (the cluster's initial configuration) that the manifest stores. A genesis
+/// with seven long node names takes about 2,000 bytes.
 pub const GENESIS_BYTES_MAX: usize = 3 << 10;
 const _: () = assert!(size_of::<LogLayout>() == LOG_BYTES);
 const _: () = assert!(size_of::<HeaderLayout>() == 136);
 
-/// A log of this node.
+/// The entry for one log in a node's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogListing {
-    /// Id of the log, and part of its directory's name. It is never reused on this node.
+    /// The number of the log on this node, which is part of its directory's name. It is never reused on this node. It
+    /// differs from the random id in the log's headers.
     pub id: u32,
-    /// The placement epoch for which the log was created. Logs of earlier epochs are read-only.
+    /// The value of `NodeManifest::placement_epoch` when the log was created.
     pub placement_epoch: u64,
 }
 
@@ -83,39 +93,45 @@ pub struct NodeManifest {
     pub cluster: ClusterId,
     /// Name of the cluster; empty before the node joins one.
     pub cluster_name: String,
-    /// Random; drawn when the data directory was formatted.
+    /// The identity of the data directory, chosen at random when the directory was formatted.
     pub incarnation: Incarnation,
     /// Number of the node in its cluster; 0 before it joins one.
     pub node: NodeId,
-    /// Random; drawn at the start of the process that wrote this manifest.
+    /// The random id of the process run that wrote this manifest.
     pub boot_id: ProcessLife,
-    /// Counts the changes of the shard count.
+    /// A counter for changes of the shard count. This version never raises it, because it refuses to start with a
+    /// different shard count.
     pub placement_epoch: u64,
     /// Number of shards that the groups are distributed over.
     pub shard_count: u16,
-    /// The election timeout with which this node starts: no shorter than any that others may still rely on. 0 stands
-    /// for the default.
+    /// The election timeout with which this node starts. It is at least as long as any timeout that the node has
+    /// promised to leaders, whose read leases may still rely on that promise. 0 means the default.
     pub sticky_election_timeout: Ticks,
-    /// Creations in group 0 up to this index are done. They must never create anything again.
+    /// The index in group 0 (the metadata group) up to which this node has created the replicas that the entries ask
+    /// for. When these entries are applied again, they must not create replicas again.
     pub created_up_to: Index,
-    /// The stamp of the groups that the entry at this index created. If they have another one now, group 0 has lost
-    /// entries. 0 if it is not known.
+    /// The stamp of the groups that the entry at `created_up_to` created, or 0 if it is unknown. A *stamp*
+    /// distinguishes groups that got the same id. If group 0 later shows another stamp for that entry, group 0 has lost
+    /// entries.
     pub created_stamp: Stamp,
-    /// The number of the history of group 0 that this index belongs to.
+    /// The number of the history of group 0 to which `created_up_to` refers. A forced recovery (an operator lets a
+    /// group continue without its quorum) starts a new *history*, in which the same index can name a different entry.
     pub created_history: u32,
-    /// The greatest ballot of a recovery that this node has promised to obey.
+    /// The greatest ballot that this node has promised to obey. A *ballot* is the unique number of one attempt at a
+    /// forced recovery.
     pub promised_ballot: Ballot,
-    /// Number of nodes when the cluster was formed; 0 before.
+    /// The number of nodes with which the cluster was formed; 0 before the node joins a cluster.
     pub founders: u16,
-    /// All logs of the node, by id.
+    /// All logs of the node, sorted by id.
     pub logs: Vec<LogListing>,
-    /// The genesis of the cluster. Empty if this copy has none, as in format 1 and 2.
+    /// The encoded initial configuration of the cluster. Empty if the manifest does not store it, as in formats 1 and
+    /// 2.
     pub genesis: Vec<u8>,
-    /// The nodes that were replaced, encoded by the shard. Empty if there are none.
+    /// The list of replaced nodes, in an encoding that storage does not interpret. Empty if there are none.
     pub replacements: Vec<u8>,
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of the fixed start of the body, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct HeaderLayout {
@@ -134,7 +150,7 @@ struct HeaderLayout {
     name: [u8; limits::CLUSTER_NAME_BYTES_MAX],
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of one log's entry, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct LogLayout {
@@ -143,7 +159,7 @@ struct LogLayout {
     placement_epoch: U64,
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of the two optional fields for forced recoveries.
 #[derive(Clone, Copy, Default, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct RecoveryLayout {
@@ -152,13 +168,14 @@ struct RecoveryLayout {
 }
 
 impl NodeManifest {
-    /// Was the cluster formed of this node alone? The table of nodes says whether it still is.
+    /// Returns whether the cluster was formed with this node as its only node. Other nodes may have joined since; the
+    /// separately stored table of nodes has the current members.
     #[must_use]
     pub fn is_sole_founder(&self) -> bool {
         (self.founders, self.node) == (1, NodeId::new(1))
     }
 
-    /// The manifest of a newly formatted data directory. It has only the node's incarnation.
+    /// Returns the manifest of a newly formatted data directory, in which only the incarnation is set.
     #[must_use]
     pub const fn blank(incarnation: Incarnation) -> Self {
         Self {
@@ -181,7 +198,8 @@ impl NodeManifest {
         }
     }
 
-    /// The bytes that a copy has left for the places. With up to 128 shards, seven long names fit.
+    /// Returns how many bytes of the file are left for `replacements`. With up to 128 shards, that is enough for seven
+    /// long node names.
     #[must_use]
     pub fn replacements_bytes_max(&self) -> usize {
         let others = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;
@@ -192,10 +210,10 @@ impl NodeManifest {
             - GENESIS_BYTES_MAX
     }
 
-    /// Encodes the body of a copy.
+    /// Encodes the manifest's body, without the header that all manifests share.
     ///
     /// # Panics
-    /// If there are too many logs, or the name is too long, for the file.
+    /// Panics if there are too many logs for the file, or the cluster's name is too long.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         assert!(
@@ -254,10 +272,10 @@ impl NodeManifest {
         bytes
     }
 
-    /// Reads the body of a copy.
+    /// Parses the body of a node's manifest.
     ///
     /// # Errors
-    /// If it is not the body of a node's manifest.
+    /// Returns `ManifestError::Body` if the bytes are not a valid body.
     pub fn parse(body: &[u8]) -> Result<Self, ManifestError> {
         Self::try_parse(body).ok_or(ManifestError::Body)
     }

@@ -1,24 +1,30 @@
-//! Payloads of storage's own records: fixed layouts, little-endian, checked when read.
+//! Encodes and parses the payloads of the log records that are not Raft entries.
 //!
-//! Some numbers are in the record's header (`term`, `index`) and others in the payload:
+//! A shard's log is its only store for replicas, so it also holds votes, truncations and checkpoints (snapshots). These
+//! records have the same header as entries, and use the header's `term` and `index` fields for their own values. The
+//! payloads have fixed little-endian layouts, and are validated when they are read. In this table, C is the index of a
+//! checkpoint, and a bare number is a size in bytes:
 //!
 //! ```text
 //!  kind               header term   header index     payload
-//!  created            recovery no.  0                replica number u16 · zero u16 · name length u32 · incarnation 16
-//!                                                     · name · description (written by the shard)
-//!  hard state         term          0                voted for u16 (0: nobody) · standing u16 · copied to u16 · zero 2
-//!  head               hard term     last index       see [`Head`]
-//!  truncation         term          first gone       nothing
-//!  marks              0             greatest `released by`   items: index u64 · released by u64 · part u16 · zero 6
-//!  checkpoint chunk   0             C                stream epoch u64 · number u32 · zero u32 · bytes
-//!  checkpoint pointer term at C     C                see [`CheckpointPointer`]
-//!  copy               0             0                the records of kept entries
-//!  group removed      0             0                nothing
-//!  recollections      0             0                encoded by `raft`
-//!  restart            0             last kept batch  its header's hash 16 · process life u64 · recovery epoch u64
+//!  created            recovery no.  0                replica number u16 · zero u16 · name length u32
+//!                                                      · incarnation 16 · machine name · description
+//!  hard state         term          0                voted for u16 (0: none) · standing u16 · copied to u16
+//!                                                      · zero 2
+//!  head               current term  last index       see `HeadRecord`
+//!  truncation         term          first removed    empty
+//!  marks              0             greatest         items: index u64 · released by u64 · part u16 · zero 6
+//!                                   "released by"
+//!  checkpoint chunk   0             C                stream epoch u64 · number u32 · zero u32 · data
+//!  checkpoint pointer term at C     C                see `CheckpointPointer`
+//!  copy (relocated)   0             0                the records of entries that the state machine keeps
+//!  group removed      0             0                empty
+//!  recollections      0             0                what other members acknowledged, encoded by `raft`
+//!  restart            0             last kept batch  hash of its header 16 · boot id u64 · recovery epoch u64
 //! ```
 //!
-//! In all of them, `time` is the sequence of the batch in which the record was first written.
+//! The log is written in *batches*, which are numbered by their *sequence*. In all these records, the header's `time`
+//! is the sequence of the batch in which the record was first written.
 
 use crate::storage::format::names::HeaderHash;
 use crate::storage::format::record::{RecordKind, RecordView};
@@ -35,22 +41,24 @@ fn replica(number: U16) -> Option<ReplicaNumber> {
     (number.get() != 0).then(|| ReplicaNumber::new(number.get()))
 }
 
-/// A new replica. This is checkpoint 0 of its group.
+/// Records the creation of a replica. It describes the initial state, and so serves as the replica's checkpoint at
+/// index 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedRecord {
-    /// The data directory in which the replica was created.
+    /// The identity of the data directory in which the replica was created.
     pub incarnation: Incarnation,
     /// Number of the replica in its group.
     pub replica: ReplicaNumber,
-    /// Counts the forced recoveries of the group. Together with the group id, it identifies the group's incarnation.
+    /// A number that changes when an operator forces the group to continue without its quorum. It is 0 before the first
+    /// such forced recovery. Together with the group id, it distinguishes the group from its predecessors.
     pub recovery_number: u32,
-    /// Name of the group's machine.
+    /// The name of the group's state machine.
     pub machine: String,
     /// Version, options and initial configuration, encoded by the shard. Storage does not interpret them.
     pub description: Vec<u8>,
 }
 
-/// Byte layout of the payload's start.
+/// The on-disk layout of the fixed start of a `created` record's payload.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct CreatedLayout {
@@ -61,7 +69,7 @@ struct CreatedLayout {
 }
 
 impl CreatedRecord {
-    /// Encodes the payload. The recovery number goes into the header's term.
+    /// Encodes the payload. The caller stores the recovery number in the `term` field of the record's header.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let length = u32::try_from(self.machine.len()).expect("the name of a machine is short");
@@ -79,7 +87,7 @@ impl CreatedRecord {
         .concat()
     }
 
-    /// Decodes a record. `None` if it has another kind or impossible values.
+    /// Parses a `created` record. Returns `None` if the record has another kind or invalid values.
     #[must_use]
     pub fn parse(record: &RecordView<'_>) -> Option<Self> {
         if record.kind() != RecordKind::Created {
@@ -98,7 +106,7 @@ impl CreatedRecord {
     }
 }
 
-/// Byte layout of the payload.
+/// The on-disk layout of a hard state's payload.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct HardStateLayout {
@@ -108,7 +116,8 @@ struct HardStateLayout {
     zero: U16,
 }
 
-/// Encodes the payload of a hard state. The term goes into the header.
+/// Encodes the payload of a hard state, which is a replica's persistent Raft state. The caller stores the term in the
+/// record's header.
 #[must_use]
 pub fn encode_hard_state(hard_state: &HardState) -> [u8; 8] {
     let layout = HardStateLayout {
@@ -120,7 +129,7 @@ pub fn encode_hard_state(hard_state: &HardState) -> [u8; 8] {
     zerocopy::transmute!(layout)
 }
 
-/// Decodes a hard state. `None` if the record has another kind or impossible values.
+/// Parses a hard state record. Returns `None` if the record has another kind or invalid values.
 #[must_use]
 pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
     let layout = HardStateLayout::ref_from_bytes(record.payload()).ok()?;
@@ -135,7 +144,8 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
     })
 }
 
-/// The state of a group, written once in every segment. So the newest hard state is never more than two segments old.
+/// A summary of a replica's state, which the log repeats in each of its files (segments). The newest copy of the term
+/// and vote is therefore never more than two segments old, and older segments can be freed.
 ///
 /// ```text
 ///   0 incarnation 16   16 replica u16   18 voted for u16   20 last term u32
@@ -144,25 +154,26 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeadRecord {
-    /// The data directory of the replica.
+    /// The identity of the data directory in which the replica was created.
     pub incarnation: Incarnation,
     /// Number of the replica in its group.
     pub replica: ReplicaNumber,
-    /// How many forced recoveries the group has had.
+    /// The replica's recovery number, which changes with each forced recovery of the group.
     pub recovery_number: u32,
-    /// Term and vote of the group.
+    /// The replica's persistent Raft state, such as its term and vote.
     pub hard_state: HardState,
-    /// Position of the last entry.
+    /// The term and index of the replica's last entry.
     pub last: Position,
-    /// Index of the newest checkpoint; 0 if that is the `created` record.
+    /// The index of the replica's newest checkpoint; 0 if the `created` record is its checkpoint.
     pub checkpoint: Index,
-    /// Stream epoch of that checkpoint.
+    /// The stream epoch of the newest checkpoint, which counts the checkpoints that the replica has installed from
+    /// other members.
     pub stream_epoch: u64,
-    /// Index of the configuration in force.
+    /// The index of the membership configuration that is in force.
     pub configuration: Index,
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of a head record's payload, as drawn at `HeadRecord`.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct HeadLayout {
@@ -178,12 +189,12 @@ struct HeadLayout {
     copied_to: U16,
 }
 
-/// Bytes of the payload of a head record.
+/// The size of a head record's payload, in bytes.
 pub const HEAD_BYTES: usize = 56;
 const _: () = assert!(size_of::<HeadLayout>() == HEAD_BYTES);
 
 impl HeadRecord {
-    /// Encodes the payload. The hard state's term and the last index go into the header.
+    /// Encodes the payload. The caller stores the hard state's term and the last index in the record's header.
     #[must_use]
     pub fn encode(&self) -> [u8; HEAD_BYTES] {
         let layout = HeadLayout {
@@ -201,7 +212,7 @@ impl HeadRecord {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes a record. `None` if it has another kind or impossible values.
+    /// Parses a head record. Returns `None` if the record has another kind or invalid values.
     #[must_use]
     pub fn parse(record: &RecordView<'_>) -> Option<Self> {
         let layout = HeadLayout::ref_from_bytes(record.payload()).ok()?;
@@ -229,18 +240,19 @@ impl HeadRecord {
     }
 }
 
-/// A released part of an entry, and the entry that released it.
+/// An item of a `marks` record. It says that the state machine no longer needs one part of an entry. The format defines
+/// these records, but shards do not write them, and recovery does not use their content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReleaseMark {
-    /// Index of the entry with the part.
+    /// The index of the entry that contains the part.
     pub index: Index,
     /// Number of the part in its entry.
     pub part: u16,
-    /// Index of the entry that released the part.
+    /// The index of the entry whose application made the part unnecessary.
     pub released_by: Index,
 }
 
-/// Byte layout of one mark in the payload.
+/// The on-disk layout of one item in a `marks` record.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct MarkLayout {
@@ -250,7 +262,7 @@ struct MarkLayout {
     zero: [u8; 6],
 }
 
-/// Encodes the payload of a record of marks.
+/// Encodes the payload of a `marks` record.
 #[must_use]
 pub fn encode_marks(marks: &[ReleaseMark]) -> Vec<u8> {
     let layouts = marks.iter().map(|mark| MarkLayout {
@@ -264,7 +276,7 @@ pub fn encode_marks(marks: &[ReleaseMark]) -> Vec<u8> {
         .collect()
 }
 
-/// Decodes the marks in a record. `None` if it has another kind or impossible values.
+/// Parses the items of a `marks` record. Returns `None` if the record has another kind or an invalid length.
 #[must_use]
 pub fn parse_marks(record: &RecordView<'_>) -> Option<Vec<ReleaseMark>> {
     let layouts = <[MarkLayout]>::ref_from_bytes(record.payload()).ok()?;
@@ -279,20 +291,20 @@ pub fn parse_marks(record: &RecordView<'_>) -> Option<Vec<ReleaseMark>> {
     })
 }
 
-/// Bytes of an encoded [`ChunkHeader`].
+/// The size of an encoded [`ChunkHeader`], in bytes.
 pub const CHUNK_HEADER_BYTES: usize = 16;
 const _: () = assert!(size_of::<ChunkLayout>() == CHUNK_HEADER_BYTES);
 
-/// The start of a chunk record's payload. The bytes of the chunk follow.
+/// The start of the payload of a chunk record, which holds one piece of a checkpoint. The chunk's data follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkHeader {
-    /// Counts refills of the replica. Its own checkpoints repeat the number of the last one.
+    /// The stream epoch of the checkpoint that the chunk belongs to; see `CheckpointPointer::stream_epoch`.
     pub stream_epoch: u64,
-    /// Number of the chunk in its stream.
+    /// The number of the chunk in its checkpoint, starting at 0.
     pub number: u32,
 }
 
-/// Byte layout of the payload's start.
+/// The on-disk layout of a `ChunkHeader`.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct ChunkLayout {
@@ -313,7 +325,7 @@ impl ChunkHeader {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes the header and returns it with the chunk's bytes. `None` if the record is not a chunk.
+    /// Parses a chunk record, and returns its header and the chunk's data. Returns `None` if the record is not a chunk.
     #[must_use]
     pub fn parse<'a>(record: &RecordView<'a>) -> Option<(Self, &'a [u8])> {
         let (layout, bytes) = ChunkLayout::ref_from_prefix(record.payload()).ok()?;
@@ -326,16 +338,20 @@ impl ChunkHeader {
     }
 }
 
-/// What happens to the entries after a stream's checkpoint.
+/// What happens to a replica's entries after the index of a checkpoint, when it installs that checkpoint from another
+/// member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TailAction {
-    /// They stay, because they belong to the log that the stream came from.
+    /// The entries stay, because they belong to the same log as the checkpoint.
     Keep,
-    /// They are removed.
+    /// The entries are removed.
     Cut,
 }
 
-/// Completes a checkpoint. Everything up to its index may now be freed, as far as the owner of the log releases it.
+/// The record that completes a checkpoint, and is written after the checkpoint's chunks. The entries up to the
+/// checkpoint's index can then be freed, once the shard releases them.
+///
+/// The concatenated data of the chunks is called the checkpoint's *stream*.
 ///
 /// ```text
 ///   0 stream epoch u64    8 first origin u64   16 stream bytes u64   24 chunks u32   28 replica u16
@@ -344,32 +360,37 @@ pub enum TailAction {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointPointer {
-    /// Position of the entry after which the state was taken.
+    /// The term and index of the last entry that the checkpoint includes.
     pub at: Position,
-    /// The last released position when the pointer was written. The log of another member may end exactly there. The
-    /// previous checkpoint, which contained this position, is replaced by this one.
+    /// The term and index of the last entry that the log had discarded when the pointer was written. Another member's
+    /// log may end exactly at that entry, so its term is still needed. It is stored here because the previous
+    /// checkpoint, which also recorded it, is being replaced.
     pub floor: Position,
-    /// Counts refills of the replica. Its own checkpoints repeat the number of the last one.
+    /// Counts the checkpoints that the replica has installed from other members. An installed checkpoint raises the
+    /// number, and the replica's own checkpoints repeat it. Recovery ranks checkpoints by this number first, and then
+    /// by index.
     pub stream_epoch: u64,
-    /// For a stream: entries up to `at` with a smaller origin are dead. 0 for the replica's own checkpoints.
+    /// For a checkpoint from another member, the sequence of the next batch at the time of the installation. Entries up
+    /// to `at` that were written in earlier batches are obsolete. 0 for the replica's own checkpoints.
     pub first_origin: u64,
-    /// Size of the stream.
+    /// The total size of the chunks' data, in bytes.
     pub stream_bytes: u64,
-    /// Number of chunks in the stream.
+    /// The number of chunks.
     pub chunks: u32,
     /// The replica that the checkpoint belongs to.
     pub replica: ReplicaNumber,
     /// What happens to the entries after the checkpoint.
     pub tail: TailAction,
-    /// 128-bit hash of the stream.
+    /// The 128-bit hash of the chunks' data.
     pub stream_hash: [u8; 16],
-    /// Hash of the live entries. It does not depend on their order.
+    /// A field for a hash of the entries that the state machine keeps. Shards always write zeros here.
     pub live_hash: [u8; 16],
-    /// The effect chain at the index of the checkpoint.
+    /// The running hash of the state machine's outputs, events and timer changes, up to the checkpoint. Replicas
+    /// compare this hash to detect divergence.
     pub effect_chain: [u8; 16],
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of a pointer's payload, as drawn at `CheckpointPointer`.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct PointerLayout {
@@ -388,12 +409,12 @@ struct PointerLayout {
     zero_too: U32,
 }
 
-/// Bytes of the payload of a pointer.
+/// The size of a checkpoint pointer's payload, in bytes.
 pub const POINTER_BYTES: usize = 96;
 const _: () = assert!(size_of::<PointerLayout>() == POINTER_BYTES);
 
 impl CheckpointPointer {
-    /// Encodes the payload. The position goes into the header.
+    /// Encodes the payload. The caller stores the term and index of `at` in the record's header.
     #[must_use]
     pub fn encode(&self) -> [u8; POINTER_BYTES] {
         let layout = PointerLayout {
@@ -417,7 +438,7 @@ impl CheckpointPointer {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes a record. `None` if it has another kind or impossible values.
+    /// Parses a checkpoint pointer. Returns `None` if the record has another kind or invalid values.
     #[must_use]
     pub fn parse(record: &RecordView<'_>) -> Option<Self> {
         let layout = PointerLayout::ref_from_bytes(record.payload()).ok()?;
@@ -448,20 +469,21 @@ impl CheckpointPointer {
     }
 }
 
-/// The start of a process life. It is in the first batch that the process makes durable.
+/// Marks the start of a process run, and records where the log of the earlier runs ends. It is in the first batch that
+/// the process makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestartRecord {
-    /// The last batch of earlier lives that still counts; 0 if there is none.
+    /// The sequence of the last batch of earlier runs that recovery kept; 0 if there is none.
     pub last_kept: u64,
-    /// Hash of the header of that batch.
+    /// The hash of the header of the batch `last_kept`.
     pub last_hash: HeaderHash,
-    /// Random; drawn at the start of the process.
+    /// The random id of this process run.
     pub boot_id: ProcessLife,
-    /// Recovery epoch of all batches of this life.
+    /// The recovery epoch that all batches of this process run carry. It is greater than that of the earlier batches.
     pub recovery_epoch: u64,
 }
 
-/// Byte layout of the payload.
+/// The on-disk layout of a restart record's payload.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct RestartLayout {
@@ -471,7 +493,7 @@ struct RestartLayout {
 }
 
 impl RestartRecord {
-    /// Encodes the payload. The sequence of the last kept batch goes into the header.
+    /// Encodes the payload. The caller stores `last_kept` in the `index` field of the record's header.
     #[must_use]
     pub fn encode(&self) -> [u8; 32] {
         let layout = RestartLayout {
@@ -482,7 +504,7 @@ impl RestartRecord {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes a record. `None` if it has another kind or impossible values.
+    /// Parses a restart record. Returns `None` if the record has another kind or an invalid length.
     #[must_use]
     pub fn parse(record: &RecordView<'_>) -> Option<Self> {
         let layout = RestartLayout::ref_from_bytes(record.payload()).ok()?;

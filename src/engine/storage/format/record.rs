@@ -1,4 +1,7 @@
-//! A record is one framed unit. It has the same bytes in a log and in an append message.
+//! Encodes and parses records, the checksummed units that a log consists of.
+//!
+//! A record is either a Raft entry or a *metadata record* that storage writes for itself, such as a vote or a piece of
+//! a checkpoint. An entry has the same bytes on disk and in an append message, so it is never encoded twice.
 //!
 //! ```text
 //!  0        4          7     8        12       16               24               32
@@ -8,14 +11,16 @@
 //!  └────────┴──────────┴─────┴────────┴────────┴────────────────┴────────────────┴─────────┴─────┘
 //! ```
 //!
-//! * The checksum is CRC-32C over everything after it, up to the end of the payload. It does not include the place of
-//!   the record, so a follower can store the leader's bytes unchanged.
-//! * The `time` of an entry is its log time. Storage's own records have no log time. There, `time` is the record's
-//!   *origin*: the sequence of the batch in which it was first written. It tells the record from one that an earlier
-//!   generation of the segment left at the same place.
+//! * The checksum is CRC-32C over everything after it, up to the end of the payload. It does not depend on where the
+//!   record is stored, so a follower can store the leader's bytes unchanged.
+//! * The `time` of an entry is its *log time*, the value of the group's replicated clock.
+//! * The `time` of a metadata record is its *origin*: the sequence number of the batch (one durable write) in which it
+//!   was first written. Log files are reused, and the origin distinguishes the record from an older one that was left
+//!   at the same offset.
 //! * `length` counts only the payload. Padding is written as zeros and ignored when read.
 //!
-//! The bytes come from disks and networks. A [`RecordView`] exists only for bytes that were checked.
+//! The bytes come from disks and networks, and may be damaged. A [`RecordView`] exists only for bytes that were
+//! checked.
 
 use crate::limits;
 pub use crate::storage::format::record_kind::RecordKind;
@@ -25,17 +30,18 @@ use margay_types::{GroupId, Index, LogTime, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Bytes of a record before its payload.
+/// The size in bytes of a record's header, which precedes the payload.
 pub const RECORD_HEADER_BYTES: usize = 32;
 /// Records start at multiples of this number of bytes.
 pub const RECORD_ALIGNMENT: usize = 8;
 /// The longest payload that the three bytes of `length` can express.
 pub const RECORD_PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
 
-/// The checksum is at the start of the record, and does not include itself.
+/// The size of the checksum at the start of a record. The checksum covers the bytes after it.
 const CHECKSUM_BYTES: usize = 4;
 
-/// Offset of the part count in a command's payload: session u64, sequence u64, distance u16, *parts u16*.
+/// The offset of the `parts` field in a command's payload. The payload starts with session u64, sequence u64, distance
+/// u16, and parts u16.
 const PART_COUNT_OFFSET: usize = 18;
 
 const _: () = assert!(size_of::<Header>() == RECORD_HEADER_BYTES);
@@ -49,17 +55,18 @@ const _: () = assert!(
 pub struct RecordFields {
     /// What the record contains.
     pub kind: RecordKind,
-    /// The group that the record belongs to; [`GroupId::LOG`] for the log's own records.
+    /// The group that the record belongs to, or [`GroupId::LOG`] for a record about the log as a whole.
     pub group: GroupId,
-    /// Term of an entry. For other kinds, see [`super::payload`].
+    /// The term of an entry. For its meaning in other kinds of records, see [`super::payload`].
     pub term: Term,
-    /// Index of an entry. For other kinds, see [`super::payload`].
+    /// The index of an entry. For its meaning in other kinds of records, see [`super::payload`].
     pub index: Index,
-    /// Log time of an entry. For other records, the sequence of the batch in which they were first written.
+    /// For an entry, the value of the group's replicated clock. For any other record, the sequence number of the batch
+    /// in which it was first written.
     pub time: u64,
 }
 
-/// Byte layout of a record's header, as drawn above.
+/// The on-disk layout of a record's header, as drawn in the module documentation.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Header {
@@ -72,15 +79,15 @@ struct Header {
     time: U64,
 }
 
-/// Why bytes are not a record.
+/// The reason why bytes could not be parsed as a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The bytes end before the record does. Cut the message here, or treat the record as damaged.
+    /// The input ends before the record does. Either the input was cut off, or the record's length is damaged.
     #[error("a record of {needed} bytes does not fit in {given}")]
     Short {
-        /// Bytes that the record needs, as far as its header can be read.
+        /// The size of the record according to its header. If the header itself is incomplete, the size of a header.
         needed: usize,
-        /// Bytes that were given.
+        /// The length of the input, in bytes.
         given: usize,
     },
     /// The record is damaged. Other members may have an intact copy.
@@ -91,15 +98,15 @@ pub enum RecordError {
         /// The checksum computed from the bytes.
         computed: u32,
     },
-    /// An intact record of a kind that only a newer version knows. Run that version.
+    /// The record is intact, but only a newer version of Margay knows its kind. Run that version.
     #[error("record kind {0:#04x} is not known to this version")]
     UnknownKind(u8),
 }
 
-/// Encodes the header of a record whose payload consists of `pieces`, including the checksum.
+/// Encodes a record's header, including the checksum. The record's payload is the concatenation of `pieces`.
 ///
 /// # Panics
-/// If the payload is longer than [`RECORD_PAYLOAD_BYTES_MAX`].
+/// Panics if the payload is longer than [`RECORD_PAYLOAD_BYTES_MAX`].
 #[must_use]
 #[inline(always)]
 pub fn header(fields: &RecordFields, pieces: &[&[u8]]) -> [u8; RECORD_HEADER_BYTES] {
@@ -129,7 +136,7 @@ pub fn header(fields: &RecordFields, pieces: &[&[u8]]) -> [u8; RECORD_HEADER_BYT
     bytes
 }
 
-/// Encodes a whole record, including padding. For tests and for records that are rarely written.
+/// Encodes a whole record, including padding, into a new vector. Meant for tests and for code off the hot path.
 #[must_use]
 pub fn encode(fields: &RecordFields, payload: &[u8]) -> Vec<u8> {
     let mut bytes = header(fields, &[payload]).to_vec();
@@ -138,13 +145,13 @@ pub fn encode(fields: &RecordFields, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Bytes of a record with a payload of `payload_bytes`, including padding.
+/// Returns the size of a record with a payload of `payload_bytes`, including header and padding.
 #[must_use]
 pub const fn record_bytes(payload_bytes: usize) -> usize {
     (RECORD_HEADER_BYTES + payload_bytes).next_multiple_of(RECORD_ALIGNMENT)
 }
 
-/// Bytes of the record with this header, including padding. Nothing is checked.
+/// Returns the size that `header` claims for its record, including header and padding. The header is not validated.
 #[must_use]
 pub fn claimed_bytes(header: &[u8; RECORD_HEADER_BYTES]) -> usize {
     let header: &Header = zerocopy::transmute_ref!(header);
@@ -161,33 +168,35 @@ pub struct RecordView<'a> {
 }
 
 impl<'a> RecordView<'a> {
-    /// Reads and checks the record at the start of `bytes`.
+    /// Parses and checks the record at the start of `bytes`.
     ///
     /// # Errors
-    /// If there is no complete, intact record of a known kind.
+    /// Fails if there is no complete, intact record of a known kind.
     #[inline(always)]
     pub fn parse(bytes: &'a [u8]) -> Result<Self, RecordError> {
         Self::read(bytes, Self::verify)
     }
 
-    /// The index in the header at the start of `bytes`, if that names this group and term. Nothing else is checked.
+    /// Returns the index in the record header at the start of `bytes`, if that header has the given group and term. The
+    /// checksum is not verified.
     pub(crate) fn claimed_index(bytes: &[u8], group: GroupId, term: Term) -> Option<Index> {
         let (header, _) = Header::ref_from_prefix(bytes).ok()?;
         let fits = (header.group.get(), header.term.get()) == (group.number(), term.number());
         fits.then(|| Index::new(header.index.get()))
     }
 
-    /// Does the header at the start of `bytes` name this group and kind? Nothing else is checked.
+    /// Returns whether the record header at the start of `bytes` has the given group and kind. The checksum is not
+    /// verified.
     pub(crate) fn claims(bytes: &[u8], group: GroupId, kind: RecordKind) -> bool {
         let header = Header::ref_from_prefix(bytes);
         header.is_ok_and(|(it, _)| (it.group.get(), it.kind) == (group.number(), kind.number()))
     }
 
-    /// Reads the record at the start of `bytes` without checking the checksum. All records in `bytes` must have been
-    /// checked or created by this process.
+    /// Parses the record at the start of `bytes` without verifying the checksum. All records in `bytes` must have been
+    /// checked or created by this process. Debug builds do verify the checksum, and panic if it is wrong.
     ///
     /// # Errors
-    /// As for [`Self::parse`]. Debug builds also panic if the checksum is wrong.
+    /// Fails like [`Self::parse`] if the record is incomplete or its kind is unknown.
     #[inline(always)]
     fn parse_trusted(bytes: &'a [u8]) -> Result<Self, RecordError> {
         Self::read(bytes, |header, framed| {
@@ -200,7 +209,7 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// Compares the checksum. `framed` is the part of the record that it covers.
+    /// Verifies the checksum in `header`. `framed` is the part of the record that the checksum covers.
     #[inline(always)]
     fn verify(header: &Header, framed: &[u8]) -> Result<(), RecordError> {
         let computed = crc32c(framed);
@@ -246,37 +255,37 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// The header fields.
+    /// Returns the fields of the record's header.
     #[must_use]
     pub fn fields(&self) -> &RecordFields {
         &self.fields
     }
 
-    /// What the record contains.
+    /// Returns the kind of the record.
     #[must_use]
     pub fn kind(&self) -> RecordKind {
         self.fields.kind
     }
 
-    /// The group that the record belongs to.
+    /// Returns the group that the record belongs to.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.fields.group
     }
 
-    /// Index of an entry. For other kinds, see [`super::payload`].
+    /// Returns the index of an entry. For the field's meaning in other kinds of records, see [`super::payload`].
     #[must_use]
     pub fn index(&self) -> Index {
         self.fields.index
     }
 
-    /// Term of an entry. For other kinds, see [`super::payload`].
+    /// Returns the term of an entry. For the field's meaning in other kinds of records, see [`super::payload`].
     #[must_use]
     pub fn term(&self) -> Term {
         self.fields.term
     }
 
-    /// Term and index of the record.
+    /// Returns the term and index of the record.
     #[must_use]
     pub fn position(&self) -> Position {
         Position {
@@ -285,20 +294,20 @@ impl<'a> RecordView<'a> {
         }
     }
 
-    /// Log time of an entry. `None` for storage's own records.
+    /// Returns the time of an entry on its group's replicated clock, or `None` if the record is not an entry.
     #[must_use]
     pub fn log_time(&self) -> Option<LogTime> {
         let is_entry = matches!(self.fields.kind, RecordKind::Entry(_));
         is_entry.then(|| LogTime::new(self.fields.time))
     }
 
-    /// The whole record, as it is stored and sent: header, payload and padding.
+    /// Returns the whole record as it is stored and sent: header, payload and padding.
     #[must_use]
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// The checksum in the record's header.
+    /// Returns the checksum in the record's header.
     #[must_use]
     pub fn checksum(&self) -> u32 {
         self.bytes
@@ -306,7 +315,7 @@ impl<'a> RecordView<'a> {
             .map_or(0, |bytes| u32::from_le_bytes(*bytes))
     }
 
-    /// The bytes of the same record in another group.
+    /// Returns an encoded copy of this record that belongs to `group` instead, with a new checksum.
     #[must_use]
     pub fn moved_to(&self, group: GroupId) -> Vec<u8> {
         encode(
@@ -318,7 +327,7 @@ impl<'a> RecordView<'a> {
         )
     }
 
-    /// The checksum of that record.
+    /// Returns the checksum that this record would have if it belonged to `group`.
     #[must_use]
     pub fn checksum_in(&self, group: GroupId) -> u32 {
         let [a, b, c, d, ..] = header(
@@ -331,13 +340,13 @@ impl<'a> RecordView<'a> {
         u32::from_le_bytes([a, b, c, d])
     }
 
-    /// The payload, without padding.
+    /// Returns the payload, without padding.
     #[must_use]
     pub fn payload(&self) -> &'a [u8] {
         self.payload
     }
 
-    /// The entry in the form that the core uses. `None` if this record is not an entry.
+    /// Returns the entry in the form that the Raft core uses, or `None` if this record is not an entry.
     #[must_use]
     pub fn entry(&self) -> Option<EntryView<'a>> {
         let RecordKind::Entry(kind) = self.fields.kind else {
@@ -352,7 +361,8 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// How many effects of the entry may stay alive. 0 unless it is a command that may keep its entry.
+    /// Returns the `parts` field of a command whose entry the state machine may keep as part of its state. The field is
+    /// meant to count the pieces of the entry that can be kept separately. Returns 0 for any other record.
     #[must_use]
     pub fn parts(&self) -> u16 {
         if self.fields.kind != RecordKind::Entry(EntryKind::CommandKeeping) {
@@ -366,16 +376,19 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// Reads the consecutive records in `bytes`, such as the body of an append or a part of a batch.
+/// Returns an iterator that parses and checks the consecutive records in `bytes`, such as the body of an append message
+/// or a part of a batch.
 #[must_use]
 pub fn records(bytes: &[u8]) -> Records<'_> {
     Records { bytes, offset: 0 }
 }
 
-/// Reads the consecutive records in memory that the log lends. They are not checked again: each was checked when it
-/// arrived from a peer or from the disk, or was created here.
+/// Returns an iterator over the consecutive records in a buffer that the log has handed out. The checksums are not
+/// verified again, because this process created each record, or checked it when it arrived from a peer or from the
+/// disk.
 ///
-/// If the memory holds anything else, which is a bug.
+/// # Panics
+/// The iterator panics if the buffer holds anything but whole records, which would be a bug.
 pub fn trusted_records(bytes: &[u8]) -> impl Iterator<Item = RecordView<'_>> {
     let mut left = bytes;
     std::iter::from_fn(move || {
@@ -389,7 +402,8 @@ pub fn trusted_records(bytes: &[u8]) -> impl Iterator<Item = RecordView<'_>> {
     })
 }
 
-/// Iterator of [`records`]. At the first bytes that are not a record, it returns the error and then ends.
+/// The iterator that [`records`] returns. At the first bytes that are not a valid record, it yields the error and then
+/// ends.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     bytes: &'a [u8],
@@ -397,7 +411,7 @@ pub struct Records<'a> {
 }
 
 impl Records<'_> {
-    /// Offset of the next record. After an error, the offset of the bad record.
+    /// Returns the offset of the next record. After an error, returns the offset of the invalid record.
     #[must_use]
     pub fn offset(&self) -> usize {
         self.offset

@@ -1,46 +1,55 @@
-//! The kinds of records, with their numbers and names.
+//! Lists the kinds of records in a log, with their numbers on disk and their display names.
+//!
+//! A log holds the Raft entries of all groups of a shard, and also their metadata and checkpoints (snapshots).
+//! `payload.rs` describes the layouts of the records that are not entries.
 
 use margay_raft::EntryKind;
 
-/// What a record contains: an entry of a group's log, or data of storage's own.
+/// The kind of a log record: either a Raft entry, or one of the kinds that storage writes for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordKind {
-    /// An entry. `raft` and storage use the same numbers for its kinds.
+    /// A Raft entry. The `raft` crate and storage use the same numbers for the kinds of entries.
     Entry(EntryKind),
-    /// A replica was created: its identity and the initial state of its group. This is its checkpoint 0.
+    /// The creation of a replica, with its identity and the initial state of its group. It serves as the replica's
+    /// checkpoint at index 0.
     Created,
-    /// Term and vote of a group.
+    /// A replica's persistent Raft state, such as its term and vote.
     HardState,
-    /// State of a group when a segment began; see [`super::payload::Head`].
+    /// A summary of a replica's state, which is repeated in each log file; see [`super::payload::HeadRecord`].
     Head,
-    /// The group's entries from this index on are removed.
+    /// Removes the group's entries from the index in the record's header onwards.
     Truncation,
-    /// Parts of entries that were released.
+    /// A list of parts of entries that the state machine no longer needs. Shards do not write this kind.
     Marks,
-    /// One piece of a checkpoint's stream.
+    /// One piece of a checkpoint's data.
     CheckpointChunk,
-    /// Completes a checkpoint.
+    /// Completes a checkpoint, after all its chunks.
     CheckpointPointer,
-    /// A group was moved here from another log.
+    /// Says that a group was moved here from another log. Shards do not write this kind.
     Adopt,
-    /// The replica is removed for good.
+    /// Removes the group's replica from this log.
     GroupRemoved,
-    /// Whole entries that a machine keeps, written again.
+    /// Copies of entries that a state machine keeps as part of its state. They are written to free the log file with
+    /// the originals, or because another member sent them.
     Relocated,
-    /// Which batches became durable recently; see [`super::witness`].
+    /// Confirms that recent writes of the log became durable; see [`super::witness`].
     Witness,
-    /// The first record of a process life.
+    /// The first record that a process writes after it starts.
     Restart,
-    /// What a replica remembers of the other members of its group, encoded by `raft`.
+    /// The terms and entries that the other members of the group are known to have acknowledged, encoded by the `raft`
+    /// crate.
     Recollections,
-    /// An operator keeps what is left of a damaged replica. Losses before this count no more.
+    /// Says that an operator has accepted what is left of a damaged replica. Recovery ignores the replica's losses
+    /// before this record.
     Accepted,
-    /// An operator let the group continue without its quorum. The header's term is its new recovery number.
+    /// Says that an operator has let the group continue without its quorum. The `term` field of the header holds the
+    /// group's new recovery number, which distinguishes the group from what it was before.
     Recovered,
 }
 
 impl RecordKind {
-    /// The number in the record's header. Entries have 1..=12, storage's own records start at 0x20.
+    /// Returns the number that represents this kind in a record's header. Entries use 1..=12, and the other kinds start
+    /// at 0x20.
     #[must_use]
     pub const fn number(self) -> u8 {
         match self {
@@ -63,7 +72,7 @@ impl RecordKind {
         }
     }
 
-    /// A short name for people and for programs.
+    /// Returns a short name of the kind, for both human-readable and machine-readable output.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -86,7 +95,7 @@ impl RecordKind {
         }
     }
 
-    /// The kind with this number, if this version knows it.
+    /// Returns the kind that `number` represents, or `None` if this version of Margay does not know the number.
     #[must_use]
     pub const fn from_number(number: u8) -> Option<Self> {
         Some(match number {

@@ -1,4 +1,9 @@
-//! A segment is one file of fixed size. It is written once from front to back, then freed as a whole and reused.
+//! Encodes and parses the headers of segments, and names their files.
+//!
+//! A *segment* is one of a log's files, and has a fixed size. The log fills it from front to back with *batches*, each
+//! of which is one durable write and is numbered by its *sequence*. Later the segment is freed as a whole, and its file
+//! can be reused without being erased. The *generation* counts these uses, so that recovery can tell current batches
+//! from old data.
 //!
 //! ```text
 //!  0              4096
@@ -13,8 +18,8 @@
 //!  72 zero up to 4096
 //! ```
 //!
-//! The header is in the same write as the first batch, so a segment without a header holds no batches. The header's
-//! checksum covers all header bytes after the checksum.
+//! The header is part of the same write as the first batch, so a segment whose header was never written holds no
+//! batches. The header's checksum covers all header bytes after the checksum.
 
 use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::device::block::is_blank;
@@ -32,7 +37,7 @@ const CHECKED_FROM: usize = 12;
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// Id of the log that the segment belongs to.
+    /// The random id of the log that the segment belongs to.
     pub log_id: u32,
     /// Number of the file, and its generation.
     pub name: SegmentName,
@@ -40,13 +45,13 @@ pub struct SegmentHeader {
     pub size_bytes: u64,
     /// Sequence of the first batch.
     pub first_sequence: u64,
-    /// Recovery epoch of the first batch.
+    /// The recovery epoch of the first batch. The epoch rises with each restart of the process.
     pub recovery_epoch: u64,
-    /// Hash of the header that the first batch chains to.
+    /// The hash of the header of the batch that precedes the segment's first batch in the log.
     pub previous: HeaderHash,
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of a segment header, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -64,19 +69,19 @@ struct Layout {
     previous: [u8; 16],
 }
 
-/// Why bytes are not the header of a segment.
+/// The reason why bytes could not be parsed as a segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SegmentError {
-    /// All zeros: a spare, or a segment whose first write was torn.
+    /// The header is all zeros. The segment has not been used yet, or its first write was torn.
     #[error("blank")]
     Blank,
-    /// Fewer bytes than a header has.
+    /// The input, whose length is given, is shorter than a header.
     #[error("{0} bytes are too short for a header")]
     Short(usize),
     /// The magic number is wrong.
     #[error("not a segment")]
     Magic,
-    /// The bytes are damaged.
+    /// The header is damaged.
     #[error("segment checksum mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Checksum {
         /// The checksum in the header.
@@ -84,7 +89,7 @@ pub enum SegmentError {
         /// The checksum computed from the bytes.
         computed: u32,
     },
-    /// Written by a newer version. Run that version.
+    /// A newer version of Margay wrote the segment. Run that version.
     #[error("segment format {found}, this version reads up to {SEGMENT_FORMAT}")]
     Newer {
         /// The format in the header.
@@ -117,10 +122,10 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Reads the header at the start of `bytes`.
+    /// Parses the header at the start of `bytes`.
     ///
     /// # Errors
-    /// If there is no intact header of a known format.
+    /// Fails if there is no intact header of a known format.
     pub fn parse(bytes: &[u8]) -> Result<Self, SegmentError> {
         let short = SegmentError::Short(bytes.len());
         let bytes: &[u8; SEGMENT_HEADER_BYTES] = bytes.first_chunk().ok_or(short)?;
@@ -156,19 +161,20 @@ impl SegmentHeader {
     }
 }
 
-/// Path of segment `number`.
+/// Returns the path of the file of segment `number`.
 #[must_use]
 pub fn segment_path(log_directory: &Path, number: u32) -> PathBuf {
     log_directory.join(format!("{number:08}.segment"))
 }
 
-/// Number of the segment with this file name, if [`segment_path`] gives that name.
+/// Returns the number of the segment with this file name, or `None` if [`segment_path`] would never produce the name.
 pub(crate) fn segment_number(file_name: &str) -> Option<u32> {
     let number = file_name.strip_suffix(".segment")?.parse().ok()?;
     (segment_path(Path::new(""), number) == Path::new(file_name)).then_some(number)
 }
 
-/// Path of the directory of log `log_id`.
+/// Returns the directory of a log within the data directory `data`. Here `log_id` is the number of the log on its node,
+/// not the random id in the log's headers.
 #[must_use]
 pub fn log_directory(data: &Path, log_id: u32) -> PathBuf {
     data.join(format!("log-{log_id}"))

@@ -1,12 +1,17 @@
-//! The witness: later batches repeat which batches became durable.
+//! Encodes and parses witnesses. A *witness* is a record by which a batch confirms that earlier batches became durable.
+//! A batch is one durable write of the log, and is numbered by its *sequence*.
 //!
-//! When a batch reads back damaged, there are two cases. Either its write was torn, and it was never acknowledged; or
-//! it was durable and was damaged afterwards. A later batch that chains to it and names it as durable decides: that
-//! batch can only be written after the earlier write has returned. The copy of the directory tells what the damage
-//! destroyed.
+//! When recovery finds a damaged batch, it must distinguish two cases. If a crash tore the write, the batch was never
+//! acknowledged and can be discarded. If the batch was durable and was damaged afterwards, acknowledged data may be
+//! lost. A later batch that names the damaged batch as durable proves the second case, because it can only have been
+//! written after the earlier write had completed.
 //!
-//! A witness is a record of kind `witness`, and belongs to the log itself. Its index is the durable sequence, its time
-//! the sequence of the batch that contains it. Its payload is a list of items:
+//! The witness also holds a copy of each confirmed batch's *directory*, which is the list of that batch's records. The
+//! copy shows which records the damage has destroyed.
+//!
+//! A witness is a record of kind `witness`, and belongs to no Raft group. The `index` in its header is the sequence up
+//! to which all batches are durable. The `time` is the sequence of the batch that contains the witness. The payload has
+//! one item for each confirmed batch:
 //!
 //! ```text
 //!   0 sequence u64            8 recovery epoch u64
@@ -23,7 +28,7 @@ use margay_types::{GroupId, Index, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Bytes of an item before its copy of the directory.
+/// The size in bytes of the fixed part of a witness item, which precedes the copy of the directory.
 pub const ITEM_HEADER_BYTES: usize = 56;
 
 const _: () = assert!(size_of::<Layout>() == ITEM_HEADER_BYTES);
@@ -33,13 +38,13 @@ const _: () = assert!(size_of::<Layout>() == ITEM_HEADER_BYTES);
 pub struct WitnessItem {
     /// Sequence of the batch.
     pub sequence: u64,
-    /// Recovery epoch of the batch.
+    /// The recovery epoch of the batch. The epoch rises with each restart of the process.
     pub recovery_epoch: u64,
-    /// The segment that holds the batch.
+    /// The segment (log file) that holds the batch.
     pub segment: SegmentName,
     /// Offset of the batch in the segment.
     pub offset: u32,
-    /// Bytes of the batch. The next batch of the segment starts after them.
+    /// The size of the batch, in bytes. The next batch in the segment starts directly after it.
     pub length: u32,
     /// Offset of the directory from the start of the batch.
     pub directory_offset: u32,
@@ -50,14 +55,14 @@ pub struct WitnessItem {
 }
 
 impl WitnessItem {
-    /// Bytes of this item in a witness.
+    /// Returns the size of this item in an encoded witness, in bytes.
     #[must_use]
     pub fn encoded_bytes(&self) -> usize {
         ITEM_HEADER_BYTES + self.directory.len()
     }
 }
 
-/// Byte layout, as drawn above.
+/// The on-disk layout of the fixed part of an item, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -78,31 +83,31 @@ pub enum WitnessError {
     /// The record is damaged.
     #[error("the witness is damaged: {0}")]
     Record(RecordError),
-    /// An intact record, but not the witness of this batch.
+    /// The record is intact, but is not the witness of this batch.
     #[error("the witness belongs to another batch")]
     Foreign,
-    /// The record is intact, but this item has impossible values.
+    /// The record is intact, but the item with this number has invalid values.
     #[error("item {0} of the witness is invalid")]
     Item(usize),
 }
 
-/// A checked witness.
+/// The content of a witness record, which confirms that earlier batches became durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Witness {
-    /// All batches up to this one are durable.
+    /// The sequence up to which all batches are durable.
     pub durable_sequence: u64,
     /// The batches that became durable since the last witness, in order.
     pub items: Vec<WitnessItem>,
 }
 
 impl Witness {
-    /// Bytes of a witness record whose items take `item_bytes`.
+    /// Returns the size in bytes of a witness record whose items have a total size of `item_bytes`.
     #[must_use]
     pub fn record_bytes(item_bytes: usize) -> usize {
         record::record_bytes(item_bytes)
     }
 
-    /// Encodes the witness as a record of batch `sequence`.
+    /// Encodes the witness as a record for the batch `sequence`.
     #[must_use]
     pub fn encode(&self, sequence: u64) -> Vec<u8> {
         assert!(
@@ -138,10 +143,10 @@ impl Witness {
         record::encode(&fields, &payload)
     }
 
-    /// Reads the witness of batch `sequence`.
+    /// Parses `record` as the witness that is stored in the batch `sequence`.
     ///
     /// # Errors
-    /// If the record is not a witness, belongs to another batch, or has impossible values.
+    /// Fails if the record is not a witness, belongs to another batch, or has invalid values.
     pub fn parse(record: &RecordView<'_>, sequence: u64) -> Result<Self, WitnessError> {
         let own = record.kind() == RecordKind::Witness
             && record.group() == GroupId::LOG

@@ -3,7 +3,7 @@
 //! A shard's log is its only store for replicas, so it also holds votes, truncations and checkpoints (snapshots). These
 //! records have the same header as entries, and use the header's `term` and `index` fields for their own values. The
 //! payloads have fixed little-endian layouts, and are validated when they are read. In this table, C is the index of a
-//! checkpoint, and a bare number is a size in bytes:
+//! checkpoint, and a bare number after the name of a payload field is its size in bytes:
 //!
 //! ```text
 //!  kind               header term   header index     payload

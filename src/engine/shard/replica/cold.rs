@@ -1,10 +1,12 @@
-//! The results of cold tasks, until the next turn of the shard takes them; and the limit of concurrent reads.
+//! Queues the results of cold tasks for the shard, and limits the number of concurrent reads of log entries.
 //!
-//! A cold task never changes a group: when it ends, it pushes one result here. So groups change only inside a turn.
+//! A shard never blocks, so slow work such as a disk read runs in the background, as a *cold task*. A cold task does
+//! not change any group. It pushes its result into the `ColdInbox`, and the shard handles the result in its next *turn*
+//! (iteration of its event loop). So groups change only within a turn.
 //!
-//! Each read of entries takes memory until its result was used. A thousand groups that start, or a member that returns
-//! to all of them, would need too much at once. So the number of places for reads is limited, and reads without a place
-//! wait in order. Some places are reserved for reads for the machines of this shard.
+//! Each read of entries holds memory until its result has been used. A thousand groups that start at once, or a member
+//! that returns to all of them, would need too much memory. So each read needs one of a limited number of *slots*, and
+//! reads without a slot wait in order. Some slots are reserved for reads that serve the state machines of this shard.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::parts::{PeerId, Requester};
@@ -27,13 +29,14 @@ use std::rc::Rc;
 pub(crate) enum LoadPurpose {
     /// The entries are to be applied.
     Apply,
-    /// The entries are searched for skips.
+    /// The entries are to be searched for skips, which are entries by which an operator orders a failed callback to be
+    /// skipped.
     Skips,
     /// The entries are to be sent to a follower that is far behind.
     Append {
         /// The member to send them to.
         to: ReplicaNumber,
-        /// The request that the entries belong to.
+        /// The append request that will carry the entries.
         append: AppendEntries,
     },
     /// A chunk of a checkpoint is to be sent to a member that needs the state.
@@ -45,32 +48,34 @@ pub(crate) enum LoadPurpose {
     },
 }
 
-/// The number of a rebuild, and the last entry of one of its pieces.
+/// Identifies a read for a rebuild, which passes a restored machine its kept entries again. Consists of the number of
+/// the rebuild attempt, and the index of the last entry in the read.
 pub(crate) type PieceId = (u64, Index);
 
-/// What the work on kept entries has waited for.
+/// An event that lets the work on kept entries continue. Kept entries are log entries that a machine retains as part of
+/// its state.
 #[derive(Debug)]
 pub(crate) enum CleaningResult {
-    /// The next turn.
+    /// The next step is due, without a pause.
     Step,
-    /// The end of a pause.
+    /// The pause between two steps has ended.
     Pause,
-    /// Entries of the segment that is being emptied.
+    /// Entries were read from the segment that is being emptied.
     ToRelocate(Vec<(GroupId, LoadedKeptEntries)>),
-    /// Entries for a member, with the envelope of the answer.
+    /// Entries were read for the member that requested them. The peer and the envelope address the response.
     ToSend((PeerId, Envelope), LoadedKeptEntries),
-    /// Entries for a machine that is rebuilt.
+    /// Entries were read for a machine that is being rebuilt.
     ToReinstate(GroupId, PieceId, LoadedKeptEntries),
 }
 
-/// What was read for a backup.
+/// The result of a read for a backup.
 #[derive(Debug)]
 pub(crate) enum BackupRead {
-    /// The chunk with this number.
+    /// The number and the bytes of a chunk of the checkpoint.
     Chunk(u32, Result<Vec<u8>, StorageError>),
-    /// Kept entries.
+    /// Log entries that the checkpoint refers to, because the machine retains them as part of its state.
     Entries(Result<LoadedKeptEntries, StorageError>),
-    /// The room for checkpoints.
+    /// The disk space that new checkpoints would need, and the space that is available.
     Space(Box<CheckpointRoom>),
 }
 
@@ -81,107 +86,108 @@ pub(crate) enum ColdResult<D: Disk> {
     Loaded {
         /// The group of the entries.
         group: GroupId,
-        /// The replica that asked. Another one may have taken its place.
+        /// The replica that started the read. Another replica of the group may have replaced it since.
         replica: ReplicaNumber,
         /// The purpose of the read.
         purpose: LoadPurpose,
         /// Whole records, starting with the first requested one.
         result: Result<LoadedEntries, StorageError>,
     },
-    /// A checkpoint of another replica was read back.
+    /// A checkpoint that was received from another replica has been read from the local log and decoded.
     StreamDecoded {
         /// The group of the checkpoint.
         group: GroupId,
-        /// The replica that receives it.
+        /// The replica that is receiving the checkpoint.
         replica: ReplicaNumber,
-        /// The stream that brought it.
+        /// The number of the transfer that delivered the checkpoint.
         stream: StreamNumber,
-        /// The state, or why there is none.
+        /// The decoded state, or the reason why decoding failed.
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
-    /// A replica's own checkpoint was read, so that it can apply the log again.
+    /// A replica's own checkpoint was decoded, so that the replica can replay its log and skip a failed callback.
     ReloadedForSkip {
         /// The group of the replica.
         group: GroupId,
-        /// The replica that asked.
+        /// The replica that started the read.
         replica: ReplicaNumber,
-        /// The state, or why there is none.
+        /// The decoded state, or the reason why decoding failed.
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
-    /// Entries that a damaged replica of a member lacks were read.
+    /// Entries were read for a damaged replica on another node, which lacks them.
     LoadedForPeer {
-        /// The node that asked.
+        /// The peer that requested the entries.
         peer: PeerId,
-        /// What it asked for.
+        /// The peer's request.
         missing: Missing,
         /// Whole records, starting with the first requested one.
         result: Result<LoadedEntries, StorageError>,
     },
-    /// A replica that was repaired was read.
+    /// A replica was read from the log after its repair.
     Repaired {
-        /// Its group.
+        /// The group of the replica.
         group: GroupId,
         /// The replica, ready to start.
         result: Result<Box<RecoveredReplica>, ReplicaError>,
     },
     /// The node's copy of the table of nodes was written.
     NodeTableWritten {
-        /// The files, for the next write.
+        /// The file handles, returned for use by the next write.
         files: ManifestFiles<D>,
-        /// Whether it is durable.
+        /// `Ok` if the table is durable.
         result: Result<(), StorageError>,
     },
-    /// A segment of the log was read again.
+    /// A segment of the log was read to check it for damage.
     Scrubbed {
-        /// The segment.
+        /// The segment that was checked.
         segment: SegmentName,
-        /// Is it as it was written? `None` if nobody can say.
+        /// Whether the segment is undamaged. `None` if the check was inconclusive.
         is_intact: Option<bool>,
     },
-    /// The files of these segments are gone.
+    /// A check of the log's files has finished. The files of the listed segments are missing.
     SegmentsGone(Vec<SegmentName>),
-    /// An encoder has the next piece of a checkpoint.
+    /// An encoder has produced the next piece of a checkpoint.
     Encoded {
         /// The group of the checkpoint.
         group: GroupId,
-        /// The replica whose state it is.
+        /// The replica whose state is being encoded.
         replica: ReplicaNumber,
-        /// The piece, or the end of the stream.
+        /// The piece, or the end of the encoded state.
         piece: EncodedPiece,
     },
-    /// A piece of a backup was read.
+    /// A read for a backup has finished.
     BackupRead {
-        /// The group and the run.
+        /// The group, and the number that identifies this run of the backup.
         key: (GroupId, u64),
-        /// The operator.
+        /// The operator's request, to which the response goes.
         to: Requester,
-        /// The piece.
+        /// The data that was read.
         read: BackupRead,
     },
-    /// The work on kept entries can go on.
+    /// The work on kept entries (see `CleaningResult`) can continue.
     Cleaning(CleaningResult),
-    /// The pause between two pieces for followers that are far behind is over.
+    /// The pause that limits the rate of sending to followers that are far behind has ended.
     CatchUpsDue,
-    /// The log may write again, which the end of each turn tries.
+    /// The log's next write is due. This result only wakes the shard, which tries to write at the end of each turn.
     WriteDue,
-    /// An unloaded replica has read its own checkpoint.
+    /// A replica's own checkpoint was decoded, to restore a state that is not in memory.
     Reloaded {
         group: GroupId,
         replica: ReplicaNumber,
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
-    /// A large checkpoint was read after the start.
+    /// A large checkpoint, whose decoding was deferred at startup, has been decoded.
     Built {
         group: GroupId,
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
-    /// An operator has asked what the node uses, and its log takes this many bytes before it is full.
+    /// The number of bytes that the log can still take before it is full, measured for an operator's request about
+    /// resource usage.
     DiskSpace(Requester, u64),
-    /// The log can grow by this many bytes.
+    /// The number of bytes by which the log can grow on disk.
     FreeBytes(u64),
-    /// The write of the node's manifest ended.
+    /// A write of the node's manifest (the file with the node's identity) has finished.
     ManifestWritten {
-        /// The files of the manifest.
+        /// The file handles, returned for use by the next write.
         files: ManifestFiles<D>,
         /// The manifest that was written.
         manifest: NodeManifest,
@@ -190,24 +196,24 @@ pub(crate) enum ColdResult<D: Disk> {
     },
 }
 
-/// The reads of entries for all groups of a shard.
+/// Counts the reads of entries that are in flight for all groups of a shard, and queues the reads that wait for a slot.
 #[derive(Debug, Default)]
 pub(crate) struct LoadSlots {
     in_flight: usize,
-    /// Groups whose machines wait for entries.
+    /// The groups that wait for a slot, to read entries for their machines.
     waiting: VecDeque<GroupId>,
-    /// Followers that wait for entries.
+    /// The followers for which a read waits for a slot.
     waiting_catch_ups: VecDeque<CatchUpId>,
 }
 
 impl LoadSlots {
-    /// Takes a place for a read for a machine of this shard. Returns whether there was one.
+    /// Takes a slot for a read that serves a machine of this shard. Returns `false` if no slot is free.
     pub(crate) fn try_begin(&mut self) -> bool {
         self.try_take(LOADS_MAX)
     }
 
-    /// Takes a place for a read for a follower. Returns whether there was one. Some places are reserved for machines,
-    /// which would otherwise find all of them taken again and again.
+    /// Takes a slot for a read that serves a follower. Returns `false` if no slot is free for that purpose. Some slots
+    /// are reserved for machines, which reads for followers could otherwise starve.
     pub(crate) fn try_begin_for_follower(&mut self) -> bool {
         self.try_take(LOADS_FOR_FOLLOWERS_MAX)
     }
@@ -218,31 +224,31 @@ impl LoadSlots {
         has_slot
     }
 
-    /// The number of reads under way.
+    /// Returns the number of reads in flight.
     pub(crate) const fn count(&self) -> usize {
         self.in_flight
     }
 
-    /// Adds a group that waits for a place.
+    /// Queues a group that waits for a slot.
     pub(crate) fn wait(&mut self, group: GroupId) {
         self.waiting.push_back(group);
     }
 
-    /// The replica of this group ended, and waits no more.
+    /// Removes a group from the queue, because its replica on this shard has ended.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.waiting.retain(|waiting| *waiting != group);
     }
 
-    /// Adds a follower that waits for a place.
+    /// Queues a follower for which a read waits for a slot.
     pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
         self.waiting_catch_ups.push_back(catch_up);
     }
 
-    /// A read ended and its place is free. Returns the groups that should try again: as many as there are free places,
-    /// because some of them may no longer need one.
+    /// Frees the slot of a finished read, and returns the waiting groups that should try again. Returns a group for
+    /// every free slot, and not just one group, because some of them may no longer need a slot.
     ///
     /// # Panics
-    /// If no read was under way.
+    /// Panics if no read was in flight.
     pub(crate) fn end(&mut self) -> Vec<GroupId> {
         let left = self.in_flight.checked_sub(1);
         self.in_flight = left.expect("what ended was begun");
@@ -250,14 +256,14 @@ impl LoadSlots {
         self.waiting.drain(..woken).collect()
     }
 
-    /// The next follower that waits for a place, if there is a place for it.
+    /// Dequeues the next waiting follower, if a slot is free for followers.
     pub(crate) fn next_catch_up(&mut self) -> Option<CatchUpId> {
         let has_slot = self.in_flight < LOADS_FOR_FOLLOWERS_MAX;
         has_slot.then(|| self.waiting_catch_ups.pop_front())?
     }
 }
 
-/// The queue of results. A shard and its cold tasks share it on one thread.
+/// The queue of the results of cold tasks. A shard and its cold tasks share it, on one thread.
 #[derive(Debug)]
 pub(crate) struct ColdInbox<D: Disk> {
     results: Rc<RefCell<VecDeque<ColdResult<D>>>>,
@@ -285,7 +291,7 @@ impl<D: Disk> ColdInbox<D> {
         self.results.borrow_mut().push_back(done);
     }
 
-    /// Whether there is no result.
+    /// Returns whether no result is queued.
     pub(crate) fn is_empty(&self) -> bool {
         self.results.borrow().is_empty()
     }

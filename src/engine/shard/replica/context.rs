@@ -1,4 +1,8 @@
-//! What all groups of a shard share: the log, the outputs, the clock and reusable buffers.
+//! Defines `ShardContext`, which holds everything that the groups of a shard share: the log, the outgoing messages, the
+//! clock and reusable buffers.
+//!
+//! A shard is the part of a node that runs on one core. It works in *turns*, the iterations of its event loop. Group 0
+//! is the Raft group that stores the cluster's own metadata.
 
 use crate::shard::parts::alarms::Alarms;
 use crate::shard::parts::error::ShardError;
@@ -44,38 +48,40 @@ use margay_wire::refusal::Refusal;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Shared by all groups of a shard, and lent to one group at a time.
+/// The state that all groups of a shard share. One group at a time borrows it.
 pub(crate) struct ShardContext<S: Environment> {
-    /// What this node knew about itself at its start.
+    /// The facts about this node and shard that were known at startup.
     pub(crate) facts: NodeFacts,
-    /// The cluster of this node, as the manifest has it. Zero while the node is blank.
+    /// The id of this node's cluster, from the manifest (the file with the node's identity). Zero until the node
+    /// belongs to a cluster.
     pub(crate) cluster: ClusterId,
     /// The id of this node.
     pub(crate) node: NodeId,
     /// The log of all groups.
     pub(crate) log: Log<S::Disk>,
-    /// Decides when it writes.
+    /// Decides when the log submits its next write.
     pub(super) write_pacer: WritePacer,
-    /// The way out for frames.
+    /// Takes the outgoing frames for clients, peers and other shards.
     pub(crate) outbox: ShardOutbox<S::Outbox>,
     /// The source of time.
     pub(crate) clock: S::Clock,
-    /// The time of this turn. All events of a turn have the same time.
+    /// The time of the current turn. All events of a turn see the same time.
     pub(crate) now_ns: u64,
-    /// The time that log time is derived from.
+    /// The elapsed time that this shard has observed, without long pauses. Leaders derive the replicated clocks of
+    /// their groups from it.
     pub(super) observed: ObservedTime,
-    /// The timeouts in force.
+    /// The timeouts that currently apply.
     pub(crate) timing: Timing,
-    /// The tick at which each group is due.
+    /// The tick at which each group next needs attention.
     pub(crate) alarms: Alarms,
 
-    /// The groups that need periodic upkeep.
+    /// The groups that need periodic housekeeping.
     pub(super) housekeeping: HousekeepingQueue,
-    /// What changes of members wait for.
+    /// The pending work of membership changes: messages to send, and groups to visit on every tick.
     pub(crate) steps: PendingSteps,
     /// The connections to other nodes.
     pub(crate) peers: Peers,
-    /// The nodes of the cluster, and where each is in its life.
+    /// The nodes of the cluster, and the state of each, such as `Leaving`.
     pub(crate) nodes: NodeStates,
     /// The groups that group 0 has created and deleted.
     pub(crate) inventory: GroupInventory,
@@ -83,50 +89,51 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) attachments: Attachments,
     /// Encodes responses.
     pub(super) responses: Responses,
-    /// The results of cold tasks.
+    /// The results of finished background tasks, such as disk reads.
     pub(crate) cold: ColdInbox<S::Disk>,
-    /// Reads of log entries that are under way.
+    /// Limits the number of concurrent reads of log entries.
     pub(super) loads: LoadSlots,
     /// The threads that encode and decode large states.
     pub(super) workers: CheckpointWorkers,
     pub(super) cleaner: Cleaner,
     /// The checkpoints that are kept for backups.
     pub(super) pins: Pins,
-    /// The memory of the process.
+    /// Tracks the memory use of the process.
     pub(crate) memory: MemoryMonitor,
-    /// Whether the disk has gone back in time.
+    /// Tracks whether the disk was found to be rolled back to an earlier state.
     pub(crate) rollback: DiskRollback,
-    /// The versions that groups should have.
+    /// The cluster version and the machine versions that groups should use.
     pub(crate) versions: Rc<Versions>,
-    /// The placement policies, as far as this node has applied group 0. They name preferred leaders.
+    /// The placement policies, which determine the preferred leaders. They are as current as this node's replica of
+    /// group 0.
     pub(crate) policies: Arc<Policies>,
-    /// The log format that may be written.
+    /// The format number in the manifest, which determines the kinds of records that may be written to the log.
     pub(crate) format: ManifestFormat,
-    /// The machines of this binary.
+    /// The types of state machine that this binary contains.
     pub(crate) registry: Registry,
     /// Decides when followers that are far behind receive entries.
     pub(super) pacer: CatchUpPacer,
-    /// Effects of the current step. Empty between steps.
+    /// A buffer for the effects that one call of the Raft core returns. Empty between calls.
     pub(super) effects: Vec<Effect>,
-    /// Answers of the entry that is being applied. Empty between entries.
+    /// A buffer for the responses to the entry that is being applied. Empty between entries.
     pub(super) answers: Option<Box<Answers>>,
     /// Groups that have work at the end of the turn.
     pub(super) ready_list: ReadyList,
-    /// What machines may still apply in this turn.
+    /// Limits how much more the state machines may apply in this turn.
     pub(super) budget: ApplyBudget,
-    /// Queries whose answers leave later.
+    /// The queries whose responses are postponed to the end of the turn, or to the next tick.
     pub(crate) deferred: DeferredReads,
     /// Messages for the log file of the process.
     pub(crate) notices: Notices,
-    /// What has happened, on its way into `news`.
+    /// Collects events, such as changes of leaders and members, and turns them into lines for `notices`.
     pub(super) journal: Journal,
     /// The addresses of clients and operators.
     pub(crate) origins: Origins,
-    /// What is counted for the metrics.
+    /// The counters for the metrics.
     pub(crate) meters: Meters,
-    /// The first failure of the log in this turn. It ends the shard.
+    /// The first failure of the log in this turn. Such a failure stops the shard.
     pub(crate) log_failure: Option<StorageError>,
-    /// Why the shard cannot continue, until its driver has taken that.
+    /// The reason why the shard cannot continue, until `take_shard_error` takes it.
     shard_error: Option<ShardError>,
 }
 
@@ -188,7 +195,7 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// The rules in force in the cluster, as far as this shard knows.
+    /// Returns the cluster version (the *rules*), as far as this shard knows it.
     pub(crate) fn rules(&self) -> Rules {
         self.versions.rules()
     }
@@ -209,7 +216,8 @@ impl<S: Environment> ShardContext<S> {
         self.outbox.send_client(connection, frame);
     }
 
-    /// Attaches a session to the connection that asked, and answers. If the connection is gone, nothing is sent.
+    /// Attaches a session to the requester's connection, and sends the response. Refuses the request if the connection
+    /// has too many sessions. Sends nothing if the connection is closed.
     pub(crate) fn attach(
         &mut self,
         to: Requester,
@@ -236,16 +244,19 @@ impl<S: Environment> ShardContext<S> {
         self.outbox.send_sibling(shard, message);
     }
 
-    /// Records the result of a write to the log. If the write was refused, nothing that depends on it may happen, and
-    /// the shard ends.
+    /// Records a failed write to the log, which stops the shard. Nothing that depends on the write may happen after
+    /// such a failure.
     pub(crate) fn fail_on_error<T>(&mut self, written: Result<T, StorageError>) {
         if let Err(error) = written {
             self.log_failure.get_or_insert(error);
         }
     }
 
-    /// Writes down what a replica remembers of the other members. This must not cost the space that others need, and
-    /// earlier binaries must not find it. Returns whether it was possible.
+    /// Appends a replica's *recollections* to the log: its record of what the other members have promised, which can
+    /// reveal a rollback of their disks.
+    ///
+    /// Writes nothing and returns `false` if the record would take space that other writes need, or if the manifest's
+    /// format does not yet keep older binaries from reading this log.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
         let can_save =
             self.format.request(Rules::HEALING) && self.log.make_space(recollections.len());
@@ -256,7 +267,7 @@ impl<S: Environment> ShardContext<S> {
         can_save
     }
 
-    /// Hands the collected messages for peers to the outbox.
+    /// Passes the batched messages for peers to the outbox.
     pub(crate) fn flush_peers(&mut self) {
         self.peers.flush(&mut self.outbox);
     }
@@ -274,12 +285,12 @@ impl<S: Environment> ShardContext<S> {
         Ok(())
     }
 
-    /// The shard of this node that a group belongs to.
+    /// Returns the shard of this node that a group belongs to.
     pub(crate) fn owning_shard(&self, group: GroupId) -> ShardId {
         group.shard(self.facts.shard_count)
     }
 
-    /// All other shards of this node.
+    /// Returns all other shards of this node.
     pub(crate) fn siblings(&self) -> impl Iterator<Item = ShardId> + use<S> {
         let own = self.facts.shard;
         (0..self.facts.shard_count)
@@ -294,27 +305,29 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Ends the shard: the end of this turn sends and applies nothing. The first reason counts.
+    /// Stops the shard with `error`. Nothing is sent or applied at the end of this turn. Only the first error is kept.
     pub(crate) fn fail(&mut self, error: ShardError) {
         self.shard_error.get_or_insert(error);
     }
 
-    /// Has [`Self::fail`] been called?
+    /// Returns whether [`Self::fail`] has recorded an error that has not been taken yet.
     pub(crate) fn has_failed(&self) -> bool {
         self.shard_error.is_some()
     }
 
-    /// Returns once why the shard cannot continue.
+    /// Takes the error that `fail` has recorded, if there is one.
     pub(crate) fn take_shard_error(&mut self) -> Option<ShardError> {
         self.shard_error.take()
     }
 
-    /// Is this node leaving? Then it takes no new replica but one of group 0.
+    /// Returns whether this node is leaving the cluster. A leaving node accepts invitations to host a new replica only
+    /// for group 0.
     pub(crate) fn is_leaving(&self) -> bool {
         self.nodes.state_of(self.node) == Some(NodeState::Leaving)
     }
 
-    /// Sends a step to the replica on a node, which may be this one. The answer comes in a later call.
+    /// Queues one step of a membership change for the replica on `node`, which may be this node. The response arrives
+    /// later, as a separate input.
     pub(crate) fn send_step(&mut self, node: NodeId, step: Step) {
         self.steps.send(Some(node), StepWord::Step(step));
     }

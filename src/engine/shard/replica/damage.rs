@@ -1,18 +1,21 @@
-//! Marks the segments that could not be read, so that the log writes their contents again.
+//! Marks segments (log files) as damaged when a read from them fails, so that their contents are written again
+//! elsewhere.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::ShardContext;
 use crate::storage::{SegmentName, StorageError};
 
 impl<S: Environment> ShardContext<S> {
-    /// Something was read for other reasons, and could not be.
+    /// Handles the failure of an ordinary read, as opposed to a deliberate check of the log. If the error reveals a
+    /// newly damaged segment, reports and marks that segment.
     pub(crate) fn on_read_error(&mut self, error: &StorageError) {
         if let Some(segment) = self.log.newly_damaged(error) {
             self.on_damaged_segment(segment);
         }
     }
 
-    /// Kept entries in these segments could not be read.
+    /// Reports and marks those of `segments` that are not yet known to be damaged. Called when kept entries (log
+    /// entries that are part of a machine's state) could not be read from them.
     pub(crate) fn mark_damaged_segments(&mut self, segments: &[SegmentName]) {
         for segment in segments {
             if !self.log.is_segment_damaged(*segment) {

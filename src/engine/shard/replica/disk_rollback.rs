@@ -1,13 +1,24 @@
-//! A disk is older as a whole: proof that one replica forgot its promises fences all replicas of the node.
+//! Handles a node whose disk was rolled back, for example by restoring a VM snapshot.
+//!
+//! After a rollback, a replica may have forgotten a vote or an entry that it had acknowledged. If it voted again, its
+//! group could elect a leader that lacks committed entries. A rollback is detected when a peer proves that one replica
+//! has forgotten something. All replicas on the node share the disk, so the others are then *fenced* too: they stop
+//! voting until their leaders readmit them. This protects groups whose own peers are down or remember nothing, and so
+//! could not have detected the rollback. For the same reason, replicas do not vote at startup until all shards have
+//! started, or until a timeout.
 //!
 //! ```text
-//!   a member proves it to one replica ──> all shards ──> the replicas that run, and those that are repaired later
-//!                                                   └──> first replicas that are created again from group 0
+//!   proof for one replica ──> all shards ──> fence the running replicas, and those that start after a repair
+//!                                       └──> fence the initial replicas that are created a second time
 //! ```
 //!
-//! The members of another group may all be away, or remember nothing, and its replica would vote with what the disk has
-//! lost. So no replica votes at a start before all shards have begun to ask. A replica whose group could never
-//! readmit it keeps its vote, and gets a reason instead.
+//! The second case arises because the disk may have lost a replica entirely. Group 0, the cluster's metadata group,
+//! orders the creation of each group's initial replicas through its log. When the node applies such an entry again, it
+//! creates an empty replica, although the lost one may have voted. So these creations are *doubted*, up to the index
+//! that group 0 has reached when its local replica is readmitted.
+//!
+//! There is one exception. If the other voters of a group are not a quorum, they could never readmit the replica. That
+//! replica keeps its vote, and reports that the group may have lost entries.
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice, SiblingPayload};
@@ -16,19 +27,23 @@ use margay_raft::{Replica, Standing};
 use margay_types::{GroupId, Index};
 use std::collections::BTreeSet;
 
-/// How long replicas stay silent for a shard that still reads its log, in ticks. After that they go on without it.
+/// The longest time for which the startup period without voting is extended, in ticks, while another shard is still
+/// reading its log.
 const SIBLINGS_WAIT_TICKS: u64 = 6_000;
 
-/// Stands for all creations, until group 0 has caught up here.
+/// The value of `doubted_up_to` that doubts every creation. It applies until the local replica of group 0 has caught
+/// up.
 const ALL_CREATIONS: Index = Index::new(u64::MAX);
 
-/// What a shard knows of the age of its node's disk.
+/// A shard's knowledge about a rollback of its node's disk.
 #[derive(Debug, Default)]
 pub(crate) struct DiskRollback {
     evidence: RollbackEvidence,
-    /// The node may have carried out the creations of group 0 up to here before, and forgotten them.
+    /// The index in group 0's log up to which this node may have created replicas before the rollback, and then lost
+    /// them.
     doubted_up_to: Index,
-    /// The groups whose replicas could not be fenced, until an operator acknowledges it.
+    /// The groups whose replicas could not be fenced. A group stays here until an operator acknowledges the possible
+    /// loss.
     unfenced: BTreeSet<GroupId>,
 }
 
@@ -36,28 +51,31 @@ pub(crate) struct DiskRollback {
 enum RollbackEvidence {
     #[default]
     None,
-    /// A replica of this shard got it in this turn.
+    /// A replica of this shard has received proof of a rollback, and `fence_all` has yet to run.
     Local,
-    /// Another shard told of it in this turn.
+    /// Another shard has reported a rollback, and `fence_all` has yet to run.
     FromSibling,
     ActedOn,
 }
 
 impl DiskRollback {
-    /// A replica of this shard has lost promises. The end of the turn acts on it. If the replica was whole although the
-    /// fence had fallen, the process has gone back in time once more.
+    /// Records that a replica of this shard was proven to have forgotten a vote or an entry. The other replicas are
+    /// fenced at the end of this iteration of the event loop.
+    ///
+    /// If they were fenced before, that is repeated only if this replica `was_intact` (not fenced) until the proof
+    /// arrived. In that case the running process has been rolled back once more.
     pub(crate) fn on_rollback_detected(&mut self, was_intact: bool) {
         if self.evidence == RollbackEvidence::None || was_intact {
             self.evidence = RollbackEvidence::Local;
         }
     }
 
-    /// A replica of another shard has.
+    /// Records that another shard of this node has detected a rollback.
     pub(crate) fn on_rollback_reported_by_sibling(&mut self) {
         self.evidence = RollbackEvidence::FromSibling;
     }
 
-    /// Must the end of this turn call [`fence_all`]?
+    /// Returns whether [`fence_all`] must be called at the end of this iteration of the event loop.
     pub(crate) fn must_fence(&self) -> bool {
         matches!(
             self.evidence,
@@ -65,24 +83,26 @@ impl DiskRollback {
         )
     }
 
-    /// From shard 0: the creations that the node may have forgotten.
+    /// Sets the index in group 0's log up to which creations are doubted. Shard 0 determines this index for all shards.
     pub(crate) fn doubt_up_to(&mut self, index: Index) {
         self.doubted_up_to = index;
     }
 
-    /// An operator knows that this group may have lost entries. Returns whether that was open.
+    /// Records that an operator has acknowledged that this group may have lost entries. Returns whether the group had
+    /// such a warning.
     pub(crate) fn acknowledge(&mut self, group: GroupId) -> bool {
         self.unfenced.remove(&group)
     }
 
-    /// What no operator has acknowledged yet.
+    /// Returns a warning for each replica that could not be fenced, unless an operator has acknowledged it.
     pub(crate) fn notices(&self, groups: &Groups) -> Vec<Notice> {
         let unfenced = self.unfenced.iter().filter(|id| groups.contains_key(id));
         unfenced.map(|id| unfenced_notice(*id)).collect()
     }
 }
 
-/// Fences all replicas of this shard, and has the other shards do the same.
+/// Fences the replicas of this shard, except those that take no part in their groups anyway. If this shard detected the
+/// rollback, also notifies the other shards.
 #[cold]
 pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     if std::mem::replace(&mut context.rollback.evidence, RollbackEvidence::ActedOn)
@@ -98,14 +118,16 @@ pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut Shard
     }
 }
 
-/// A replica from the disk starts late, after its repair.
+/// Fences a replica that starts late, after its repair, if the other replicas of this shard were fenced in the
+/// meantime.
 pub(crate) fn on_repaired<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if context.rollback.evidence == RollbackEvidence::ActedOn {
         fence(group, context);
     }
 }
 
-/// The first replica of a group starts, which this entry of group 0 has created.
+/// Fences a newly created initial replica of a group, if its creation is doubted. `created` is the index of the entry
+/// of group 0 that created the group.
 pub(crate) fn on_created<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
@@ -116,7 +138,8 @@ pub(crate) fn on_created<S: Environment>(
     }
 }
 
-/// The shard starts. If an earlier life left group 0 fenced, forgotten creations may still come.
+/// Called when the shard starts. If group 0 is still fenced from an earlier run of the process, lost replicas may yet
+/// be created again, so all creations are doubted.
 pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|it| it.replica.standing() == Standing::Fenced) {
@@ -124,7 +147,8 @@ pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext
     }
 }
 
-/// Periodic: keeps the replicas silent while other shards start, and ends the doubt about creations.
+/// Called periodically. Keeps the replicas from voting while other shards are still starting. Once the local replica of
+/// group 0 is readmitted and knows a leader, limits the doubt to the entries that group 0 has by then.
 pub(crate) fn maintain<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -154,7 +178,7 @@ fn doubt_creations<S: Environment>(context: &mut ShardContext<S>, up_to: Index) 
 
 fn fence<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if !group.step(context, Replica::on_disk_rollback) {
-        // That reason is durable, and stays after a restart.
+        // The possible loss is also recorded durably, so that it is still reported after a restart.
         group.step(context, Replica::note_tail_lost);
         context.rollback.unfenced.insert(group.id());
         context.notices.push(unfenced_notice(group.id()));

@@ -1,14 +1,18 @@
-//! Periodic work that no message triggers. Groups without such work are not visited, so idle ones cost nothing.
+//! Schedules the periodic work of groups, which no message triggers.
 //!
-//! * **By time**: the sessions of a group that is led here must be refreshed, or expire. Each such group is listed with
-//!   the time at which the first refresh or expiry is due.
-//! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSEKEEPING_TICKS`], until none is.
+//! A shard may have very many groups, and idle ones should cost nothing. So a group is visited only while it is in one
+//! of two lists:
 //!
-//! The end of a turn adds a group after it has visited the group's machine, because this work changes with the applied
-//! entries.
+//! * **By time**: a leader must refresh or expire the client sessions of its group. Each such group is listed with the
+//!   time at which its first refresh or expiry is due.
+//! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSEKEEPING_TICKS`], until no task is
+//!   due.
 //!
-//! To add periodic work for a group, implement [`Task`] on the subject's state and name it in `tasks!`. Work for the
-//! whole shard goes into `turn::housekeeping`.
+//! Applying entries changes which work is due. So each time a group has had the chance to apply entries, the shard
+//! checks whether the group must be listed.
+//!
+//! To add periodic work for a group, implement [`Task`] on the struct with the feature's state, and name that struct in
+//! `tasks!`. Work for the whole shard goes into `turn::housekeeping`.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
@@ -24,29 +28,30 @@ use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_types::GroupId;
 use std::collections::BTreeSet;
 
-/// The periodic work of one subject for one group.
+/// The periodic work that one feature does for one group.
 pub(crate) trait Task {
-    /// Must an idle group stay awake while this is due?
+    /// Whether an idle group must not quiesce (suspend its heartbeats) while this task is due.
     const PREVENTS_QUIESCENCE: bool = true;
 
-    /// Is there work? Asked after each visit of the group's machine, so it must be cheap.
+    /// Returns whether the task has work. This must be cheap, because it may be called each time the group applies
+    /// entries.
     fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool;
 
-    /// Does the work. Called at every visit, also when only another task is due.
+    /// Does the work. Called at every visit of the group, even if this task is not due.
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>);
 }
 
-/// Generates `has_due_task`, `needs_housekeeping` and `run_tasks` from one list, so that they cannot disagree. The
-/// calls stay direct.
+/// Generates `has_due_task`, `needs_housekeeping` and `run_tasks` from one list of tasks, so that they cannot disagree.
+/// The generated code uses no dynamic dispatch.
 macro_rules! tasks {
     ($($task:ty),+ $(,)?) => {
         impl Group {
-            /// Must the group be visited?
+            /// Returns whether a task is due, so that the group must be visited.
             fn has_due_task<S: Environment>(&self, context: &ShardContext<S>) -> bool {
                 ($(<$task>::is_due(self, context))||+) && !self.is_set_aside()
             }
 
-            /// Is a task due for which the group must stay awake?
+            /// Returns whether a task is due that prevents the group from quiescing.
             pub(crate) fn needs_housekeeping<S: Environment>(
                 &self,
                 context: &ShardContext<S>,
@@ -62,7 +67,7 @@ macro_rules! tasks {
     };
 }
 
-// In the order in which they run.
+// The tasks run in this order.
 tasks![
     Reads,
     Listeners,
@@ -75,15 +80,15 @@ tasks![
     OwnChain
 ];
 
-/// What a group knows of the next visit.
+/// Records whether `schedule_visit` has listed the group since its last visit.
 #[derive(Debug, Default)]
 pub(crate) struct NextVisit {
     is_scheduled: bool,
 }
 
 impl Group {
-    /// Lists the group if a task is due. One that is listed is not asked again, because its tasks lie all over its
-    /// memory.
+    /// Lists the group for the next periodic visit if a task is due. A group that is listed already is not checked
+    /// again, because the checks read many scattered fields.
     pub(crate) fn schedule_visit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.next_visit.is_scheduled && self.has_due_task(context) {
             self.next_visit.is_scheduled = true;
@@ -92,25 +97,27 @@ impl Group {
     }
 }
 
-/// The time of a group for which nothing is due.
+/// The due time of a group that has no session work scheduled.
 pub(crate) const NEVER: u64 = u64::MAX;
 
-/// The groups that need attention.
+/// The two lists of groups that need a visit.
+///
+/// Due times are in *observed time*: the time that the shard has been running, not counting long pauses of the process.
 #[derive(Debug, Default)]
 pub(crate) struct HousekeepingQueue {
-    /// By observed time.
+    /// The groups with session work, ordered by its due time.
     by_time: BTreeSet<(u64, GroupId)>,
     periodic: BTreeSet<GroupId>,
 }
 
 impl HousekeepingQueue {
-    /// Lists a group to be visited at the observed time `at`, instead of `before`.
+    /// Moves a group's due time from `before` to `at`. Adds the group if it is not listed yet.
     pub(crate) fn set_time(&mut self, group: GroupId, before: u64, at: u64) {
         self.by_time.remove(&(before, group));
         self.by_time.insert((at, group));
     }
 
-    /// Takes the groups whose time has come.
+    /// Removes and returns the groups whose due time is at or before `observed_ns`.
     pub(crate) fn take_due(&mut self, observed_ns: u64) -> Vec<GroupId> {
         let mut due = Vec::new();
         while let Some((at, group)) = self.by_time.first().copied()
@@ -127,24 +134,26 @@ impl HousekeepingQueue {
         self.periodic.insert(group);
     }
 
-    /// The replica of this group ended, and needs no attention. It was listed at the observed time `at`.
+    /// Removes a group from both lists, because its replica on this shard has ended. `at` is its current due time.
     pub(crate) fn forget(&mut self, group: GroupId, at: u64) {
         self.by_time.remove(&(at, group));
         self.periodic.remove(&group);
     }
 
-    /// Whether a group is visited at intervals.
+    /// Returns whether a group is listed for visits at intervals.
     pub(crate) fn contains(&self, group: GroupId) -> bool {
         self.periodic.contains(&group)
     }
 
-    /// Takes all groups that are visited at intervals. Those with work left are added again.
+    /// Removes and returns all groups that are listed for visits at intervals. The caller adds those again that have
+    /// work left.
     pub(crate) fn take_all(&mut self) -> BTreeSet<GroupId> {
         std::mem::take(&mut self.periodic)
     }
 }
 
-/// Runs the tasks of the groups that have a due one, and of these.
+/// Runs the tasks of all groups that are listed for visits at intervals, and of `holders`: the groups that keep the log
+/// from freeing a segment.
 pub(crate) fn visit<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -1,20 +1,25 @@
-//! Every group has a preferred leader, so that the leaders of many groups spread evenly over nodes and shards.
+//! Moves the leadership of each group to its *preferred leader*, so that the leaders of many groups are spread evenly
+//! over nodes and shards.
 //!
-//! * By default it depends only on the group's id, its voters and their shards, so all members agree on it.
-//! * That formula is even only for the first members of groups. After replicas have moved, `group rebalance` stores
-//!   other choices in group 0, of which every node has a replica. Such a choice counts while its node has a voter.
-//! * In the first election of a group, it campaigns first (`Replica::set_preferred_leader`).
-//! * Any member can win later elections. Another leader hands over once the group has been stable for a while:
+//! * By default, a formula picks the preferred leader. It depends only on the group's id, its voters and their numbers
+//!   of shards, so all members agree on the result.
+//! * The formula spreads leaders evenly only while groups have their initial members. After replicas have moved,
+//!   `group rebalance` stores explicit choices in group 0, the metadata group of which every node has a replica. Such a
+//!   choice applies while the chosen node has a voter of the group.
+//! * In the first election of a group, the preferred leader campaigns first (`Replica::set_preferred_leader`).
+//! * Any voter can win later elections. Such a leader hands over to the preferred leader once the group has been stable
+//!   for a while:
 //!
 //! ```text
-//!   elected, or the preferred one restarts        the wait is over        a shard hands over one group at a time
+//!   elected, or the preferred leader restarts     the wait is over        a shard hands over one group at a time
 //!        ├─────────────────── 30 s ────────────────────┤ · · · · · · · · · ├ transfer
 //!        └─ if leadership soon returns, the next wait is twice as long, and so on
 //! ```
 //!
-//! A transfer costs the group a new term and a short time without proposals. So there is none while the node stops,
-//! while members change, or if the preferred leader is behind, silent, full, draining, leaving or does not apply.
-//! A leader that an operator has chosen stays for its term.
+//! A transfer costs the group a new term, and a short time in which it accepts no proposals. So none is started while
+//! this node is stopping, or while the group's members are changing. Nor is one started if the preferred leader is
+//! behind, unresponsive, out of space or not applying entries, or if its node is draining or leaving. A leader that an
+//! operator has chosen keeps leading for its term.
 
 use crate::limits::{
     NOT_READY_RETRY_MS, REBALANCE_DOUBLINGS_MAX, REBALANCE_PAUSE_TICKS, REBALANCE_SCAN_GROUPS_MAX,
@@ -28,24 +33,27 @@ use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use margay_wire::refusal::Refusal;
 use std::sync::Arc;
 
-/// Such members report twice in this time.
+/// How long a new leader waits for reports from members that are building their machines or replaying the log. Such
+/// members report twice within this time.
 const REPORTS_WAIT_TICKS: u64 = 100;
 
-/// How long a replica has led in place of the preferred leader, and how long it waits before it hands over.
+/// Tracks how long a replica has led in place of the preferred leader, and how long it must wait before it hands over.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tenure {
     elected_tick: u64,
     since_tick: u64,
     doublings: u32,
-    /// An operator wants this replica to lead.
+    /// Whether an operator has chosen this replica as the leader.
     is_chosen: bool,
-    /// When it last handed over leadership.
+    /// When this replica last began to hand over to the preferred leader.
     handed_over_tick: Option<u64>,
 }
 
 impl Tenure {
-    /// This replica becomes leader. If leadership returns soon after it was handed over, the preferred leader could not
-    /// keep it, and the longer wait stays.
+    /// Starts the wait. Called when this replica becomes leader.
+    ///
+    /// The wait returns to its initial length, unless leadership has come back soon after a handover. In that case the
+    /// preferred leader could not keep it, so the doubled wait still applies.
     pub(crate) fn begin(&mut self, tick: u64, delay_ticks: u64) {
         let soon = 2 * self.wait_ticks(delay_ticks);
         if self
@@ -58,13 +66,13 @@ impl Tenure {
         (self.elected_tick, self.since_tick) = (tick, tick);
     }
 
-    /// The preferred leader was not fit to lead, so the wait starts again.
+    /// Starts the wait again, because the preferred leader has restarted or was not fit to lead.
     pub(crate) fn restart(&mut self, tick: u64) {
         self.since_tick = tick;
     }
 
-    /// Leadership is being handed over. The transfer may fail, or leadership may return soon, so the next wait is twice
-    /// as long.
+    /// Records the start of a handover. The transfer may fail, or leadership may return soon, so the next wait is twice
+    /// as long, up to a limit.
     fn on_hand_over(&mut self, tick: u64) {
         self.since_tick = tick;
         self.handed_over_tick = Some(tick);
@@ -75,7 +83,8 @@ impl Tenure {
         delay_ticks << self.doublings
     }
 
-    /// Has the leader not had the time yet to hear which members build their machines, or replay?
+    /// Returns whether this leader was elected so recently that it may not know yet which members are building their
+    /// machines or replaying the log.
     pub(crate) const fn is_new(&self, tick: u64) -> bool {
         tick - self.elected_tick < REPORTS_WAIT_TICKS
     }
@@ -85,9 +94,13 @@ impl Tenure {
     }
 }
 
-/// The preferred leader of a group among its voters, which have this many shards each. The groups of one shard take
-/// turns by the digit sum of their rank there, in a base equal to the number of voters. So leaders are spread evenly
-/// even if the voters themselves were chosen by the id. Each shard begins at another voter.
+/// Returns the position of the preferred leader in a group's list of voters. Each voter's node has `shard_count`
+/// shards.
+///
+/// The group's rank among the groups of its shard is `id / shard_count`. The position is the digit sum of that rank in
+/// base `voter_count`, plus the shard's number, modulo `voter_count`. The digit sum spreads leaders evenly even if the
+/// voters themselves were chosen by the group's id. Adding the shard's number makes each shard begin with a different
+/// voter.
 pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count: usize) -> usize {
     let id = usize::try_from(group.number()).expect("32 bits fit");
     let (mut remaining, mut sum) = (id / shard_count, id % shard_count);
@@ -98,8 +111,10 @@ pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count
     sum % voter_count.max(1)
 }
 
-/// The number of shards that all voters have. It is 1 if they differ, and while older binaries may take part: two
-/// replicas that prefer each other would hand over for ever.
+/// Returns the number of shards that the nodes of all voters have, or 1 if their numbers differ.
+///
+/// Also returns 1 while the group's version (`rules`) allows older binaries to take part. All members must compute the
+/// same preferred leader, because two replicas that prefer each other would hand leadership back and forth forever.
 pub(crate) fn common_shard_count(rules: Rules, mut counts: impl Iterator<Item = usize>) -> usize {
     let first = counts.next().filter(|_| rules >= Rules::TRUST).unwrap_or(1);
     if counts.all(|it| it == first) {
@@ -114,7 +129,8 @@ fn preferred_among(group: GroupId, voters: &[Member], shard_count: usize) -> Opt
     preferred.map(|member| member.number)
 }
 
-/// Called after group 0 has applied entries. If they changed the policies, gives the new ones to all shards.
+/// Distributes the placement policies to all shards of this node, if they have changed. Called after group 0 has
+/// applied entries.
 pub(crate) fn refresh_policies<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let query = PoliciesRead(context.policies.changed);
     if let Some(system) = groups.get(&GroupId::SYSTEM)
@@ -127,8 +143,8 @@ pub(crate) fn refresh_policies<S: Environment>(groups: &Groups, context: &mut Sh
 }
 
 impl Group {
-    /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
-    /// nearly everything.
+    /// Handles an operator's request to transfer the leadership of this group to a given node. Commands wait during a
+    /// transfer, so the transfer begins only when that node has nearly the whole log.
     pub(crate) fn on_transfer_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -170,7 +186,7 @@ impl Group {
         })
     }
 
-    /// The member that should lead. `None` if the replica does not know the voters yet.
+    /// Returns the member that should lead, or `None` if this replica does not know the voters yet.
     pub(crate) fn preferred_leader<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -191,8 +207,8 @@ impl Group {
         )
     }
 
-    /// Hands leadership to the preferred leader, if this replica has led long enough and the other is fit. Returns
-    /// whether a transfer has begun.
+    /// Starts a transfer to the preferred leader, if this replica has led long enough and the preferred leader is fit
+    /// to lead. Returns whether a transfer has begun.
     fn hand_over_to_preferred<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let tick = context.alarms.tick();
         let is_due = self.is_leading()
@@ -238,7 +254,7 @@ impl Group {
     }
 }
 
-/// Goes round the groups of a shard, and looks for one that is led here and should not be.
+/// Scans the groups of a shard round-robin, to find those that this shard leads although another member is preferred.
 #[derive(Debug)]
 pub(crate) struct Balancer {
     /// The last group that was considered.
@@ -254,7 +270,7 @@ impl Default for Balancer {
 }
 
 impl Balancer {
-    /// Every [`REBALANCE_PAUSE_TICKS`], hands over one group that is led here but should be led on another node.
+    /// Every [`REBALANCE_PAUSE_TICKS`], hands over at most one group that this shard leads to its preferred leader.
     pub(crate) fn balance<S: Environment>(
         &mut self,
         groups: &mut Groups,

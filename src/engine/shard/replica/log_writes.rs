@@ -1,4 +1,7 @@
-//! Starts the writes of the log, at the pace that the settings of the node ask for.
+//! Submits the log's writes to the disk, at the pace that the node's settings allow.
+//!
+//! The records of all groups of a shard are collected in one *open batch*. If the settings limit the rate of writes,
+//! the `WritePacer` may hold that batch back for a short time.
 
 use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
 use crate::shard::parts::write_pacer::WriteDecision;
@@ -9,7 +12,7 @@ use margay_types::{GroupId, Index};
 use std::time::Duration;
 
 impl<S: Environment> ShardContext<S> {
-    /// Writes the open batch, if a slot is free and its time has come.
+    /// Submits the open batch, if the log can start another write and the pacer does not hold the batch back.
     pub(crate) fn submit(&mut self) {
         if !self.write_pacer.is_on() {
             let submitted = self.log.submit();
@@ -30,7 +33,7 @@ impl<S: Environment> ShardContext<S> {
             .log
             .ready()
             .map(|it| self.write_pacer.on_ready(it, hold_ns_max, now_ns));
-        // Without a batch, the log may still have a failure to report.
+        // Call `submit` even if no batch is ready, because the log may have a failure to report.
         match verdict.unwrap_or(WriteDecision::Write) {
             WriteDecision::Write => self.write_counted(Log::submit),
             WriteDecision::WakeAfter(ns) => {
@@ -40,7 +43,8 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Each tick: a log that has nothing else to write writes a witness.
+    /// Called on each tick. Lets an idle log write a *witness*: a record which states that the earlier batches are
+    /// durable, so that recovery can recognise damage in them.
     pub(super) fn write_if_idle(&mut self) {
         if self.write_pacer.is_idle(self.hold_ns_max(), self.now_ns) {
             self.write_counted(|log| log.on_idle(Duration::from_nanos(TICK_NS)));
@@ -62,12 +66,14 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// An election depends on the newest record.
+    /// Asks the pacer to write the newest record without the usual delay. Called when an election or the start of a
+    /// term depends on that record.
     pub(super) fn hurry_write(&mut self) {
         self.write_pacer.hurry(self.log.newest());
     }
 
-    /// An entry that was followed through its write has been applied.
+    /// Records the time at which a sampled entry was applied, for the metrics that show where commands spend their
+    /// time.
     #[cold]
     pub(super) fn on_sample_applied(&mut self, entry: (GroupId, Index)) {
         let held_since_ns = self.write_pacer.held_since_ns();
@@ -77,12 +83,14 @@ impl<S: Environment> ShardContext<S> {
             .on_applied(entry, held_since_ns, now_ns);
     }
 
+    /// Returns the longest time for which the pacer may hold a batch back.
     fn hold_ns_max(&self) -> u64 {
         let election_ticks = self.timing.options().election_ticks_min.number();
         WRITE_HOLD_NS_MAX.min(u64::from(election_ticks) * TICK_NS / 3)
     }
 
-    /// Makes `done` an input after a pause, which may be shorter than a tick.
+    /// Wakes the shard after `pause`, by queueing `done` as the result of a background task. The pause may be shorter
+    /// than a tick.
     pub(super) fn wake_after(&self, pause: Duration, done: ColdResult<S::Disk>) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
         self.log.disk().spawn(Box::pin(async move {

@@ -1,22 +1,36 @@
-//! Running replicas. `group` is the path of commands, queries and events, and `context` what all replicas share.
+//! Runs the replicas of a shard: connects each group's Raft core to its state machine, the log and the network.
 //!
-//! | subject | what it decides |
+//! `group` has the main path of commands, queries and events. `context` has the state that all replicas of the shard
+//! share. Each of the other modules handles one feature:
+//!
+//! | module | what it decides |
 //! | --- | --- |
-//! | `schedule`, `housekeeping`, `cold` | which group gets its share of a turn, a periodic visit, or a read from disk |
-//! | `checkpoint` | when a state is written, which entries may go, and how a member gets a state |
-//! | `cleaning` | which kept entries may go or are copied, and how a machine gets them back |
-//! | `catch_up` | how fast a follower that is far behind gets its entries |
+//! | `schedule`, `housekeeping`, `cold` | which group runs next, gets a periodic visit, or may read from disk |
+//! | `checkpoint` | when a snapshot is written, which entries can be dropped, and how a member receives a state |
+//! | `cleaning` | when entries that are part of a machine's state are reclaimed, moved or read back |
+//! | `catch_up` | how fast entries are sent to a follower that is far behind |
 //! | `members` | how a leader changes the members of its group |
-//! | `pressure` | what replicas do when disk or memory is short |
+//! | `pressure` | what replicas do when disk space or memory is short |
 //! | `quiescence`, `leader_balance` | when an idle group stops its heartbeats, and which member should lead |
-//! | `versions`, `shapes` | when a group raises its versions, and which types it remembers |
-//! | `divergence`, `disk_rollback`, `history` | what follows when results, promises or histories differ |
-//! | `skip`, `damage` | what becomes of a callback that fails everywhere, and of a segment that cannot be read |
-//! | `log_writes` | when the open batch is written |
-//! | `owners` | whose a session is |
-//! | `journal`, `slow_machine`, `reports` | what the node's log and the layers above learn |
+//! | `versions`, `shapes` | when a group upgrades its versions, and the record of its machine's types |
+//! | `divergence` | which machines stop when replicas compute different results |
+//! | `disk_rollback` | which replicas stop voting after the node's disk was rolled back |
+//! | `history` | what happens when the committed logs of members differ, or entries are lost |
+//! | `skip` | how a machine callback that fails on every replica is skipped |
+//! | `damage` | what happens to a segment of the log that cannot be read |
+//! | `log_writes` | when the collected records are written to disk |
+//! | `owners` | which authenticated identity may use a session |
+//! | `journal`, `slow_machine`, `reports` | what is reported to the node's text log and to the layers above |
 //!
-//! The subjects and `group` call each other: applying an entry freezes a checkpoint, and installing one steps Raft.
+//! Invariants, which hold for all of these modules:
+//!
+//! * A group changes only within a *turn*, an iteration of the shard's event loop. Background tasks only queue their
+//!   results (`cold`).
+//! * Between turns, every effect that a Raft core has returned has been executed, and the ready list agrees with the
+//!   groups' own flags (`schedule::check_invariants`).
+//!
+//! The features and `group` call each other. For example, applying an entry can start a checkpoint, and installing a
+//! checkpoint calls the Raft core.
 
 pub(crate) mod catch_up;
 pub(crate) mod checkpoint;

@@ -1,5 +1,8 @@
-//! A session serves only the principal that it belongs to. Connections without TLS may use any, as long as the node
-//! lets them in: a client goes back and forth while its cluster changes the mode.
+//! Restricts each client session to its owner: the principal (the identity in a TLS certificate) that the session
+//! belongs to.
+//!
+//! A connection without TLS has no principal. It may use any session, as long as the node accepts such connections.
+//! This is needed because a client may switch between both kinds of connection while its cluster changes its TLS mode.
 
 use crate::codes::Code;
 use crate::limits::SESSIONS_RESERVED_SHARE;
@@ -13,8 +16,12 @@ use margay_wire::refusal::Refusal;
 use zerocopy::IntoBytes;
 
 impl Group {
-    /// Refuses the session of a client to a principal that does not own it. Returns the principal if the session has no
-    /// owner yet, or is still to be opened.
+    /// Checks that the principal of `connection` may use the session of `client`. Returns the principal if it should
+    /// become the owner, because the session has no owner or is not open yet.
+    ///
+    /// # Errors
+    /// Fails if another principal owns the session, or if this replica has not yet applied an entry of the current
+    /// term.
     pub(crate) fn check_owner<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -43,14 +50,15 @@ impl Group {
         }
     }
 
-    /// Before that, an earlier leader may have given a session away without this replica knowing.
+    /// Returns whether the machine has applied an entry of the current term. Until then, an earlier leader may have
+    /// given a session an owner that this replica does not know of.
     fn has_caught_up_with_term(&self) -> bool {
         self.machine.host.term() == self.replica.term()
     }
 }
 
 impl Leader<'_> {
-    /// Refuses a further session to a principal that has its share.
+    /// Refuses a new session if `owner` already has the most sessions that one principal may have in this group.
     pub(crate) fn check_share(&self, client: ClientId, owner: PrincipalId) -> Result<(), Refusal> {
         let host = &self.machine.host;
         let sessions_max = host.limits().sessions_max;
@@ -62,7 +70,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Two principals may open a session with one client's id before either is applied. The first owns it.
+    /// Returns whether `session` belongs to a principal other than the requester's. Two principals may open a session
+    /// with the same client id before either request is applied. The first of them then owns the session.
     pub(crate) fn is_owned_by_other<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -74,7 +83,7 @@ impl Leader<'_> {
         both.is_some_and(|(requester, owner)| requester != owner)
     }
 
-    /// Appends the entry that gives the session of a client to a principal.
+    /// Appends the entry that makes `owner` the owner of the session of `client`.
     pub(crate) fn append_ownership<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,14 +1,18 @@
-//! Idle groups cost nothing: one beat between two shards replaces the heartbeats of all their quiescent groups.
+//! Lets idle groups *quiesce*, which means that they stop sending Raft heartbeats.
+//!
+//! With many groups, heartbeats alone would keep a shard busy. So two shards exchange one *shard heartbeat*, which
+//! replaces the heartbeats of all their quiescent groups.
 //!
 //! ```text
 //!   leader    no append for a second, all members up to date ── Rest ──> followers check the same, and quiesce
-//!   shards    ── beat ──>  <── beat ──        at the heartbeat interval, once for all quiescent groups
-//!   waking    on any input, or after three missed beats; the last beat counts as the last message of the group
+//!   shards    exchange one shard heartbeat per heartbeat interval, for all their quiescent groups
+//!   waking    on any input, or when the shard heartbeats time out (after at least three missed ones);
+//!             the last shard heartbeat then counts as the last message of the group
 //! ```
 //!
-//! If a replica is quiescent although it should not be, it only notices changes late; see
-//! `src/raft/leadership/quiescence.rs`. So a lost or crossing message costs at most the time after which beats count as
-//! missed.
+//! Safety does not depend on this. A replica that is quiescent by mistake only notices changes late; see
+//! `src/raft/leadership/quiescence.rs`. So if a message is lost, or two messages cross, the delay is at most the
+//! timeout for shard heartbeats.
 
 use crate::limits::QUIESCE_AFTER_TICKS;
 use crate::shard::parts::{Environment, PeerId};
@@ -22,7 +26,7 @@ use margay_wire::peer::{RestSays, RestWord, rest};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Quiescence {
     is_quiescent: bool,
-    /// The last entry, and the tick in which it was first seen as the last.
+    /// The index of the last entry, and the tick at which that entry was first seen to be the last.
     idle_since: (Index, u64),
 }
 
@@ -33,7 +37,8 @@ impl Quiescence {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Relies on the beats of these nodes for a group, if all were heard recently. Returns whether it does.
+    /// Registers that `group` relies on the shard heartbeats of `nodes`, if all of them sent one recently. Returns
+    /// whether they did.
     fn rely_on(&mut self, nodes: &[NodeId], group: GroupId) -> bool {
         let silence_ticks = self.timing.quiescence_timeout_ticks();
         let since_tick = (self.alarms.tick() + 1).saturating_sub(silence_ticks);
@@ -42,7 +47,8 @@ impl<S: Environment> ShardContext<S> {
 }
 
 impl Group {
-    /// Lets the group quiesce, if it may, instead of sending the heartbeat that is due. Returns whether it does.
+    /// Lets the group quiesce if the conditions are met. Called instead of sending a heartbeat that is due. Returns
+    /// whether the group is now quiescent.
     pub(crate) fn try_quiesce<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let (tick, last) = (context.alarms.tick(), self.replica.last_index());
         if self.quiescence.idle_since.0 != last {
@@ -55,7 +61,8 @@ impl Group {
         }
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
         let group = self.id();
-        // Only a new connection wakes the group for a member that it rests without.
+        // A group may quiesce without a passive (non-voting) member that does not respond, but only if that member's
+        // node is disconnected. Otherwise no new connection would come to wake the group for that member.
         let is_missed = |it: Member| {
             self.replica.is_absent_passive(it.number) && context.peers.is_up(it.node, group)
         };
@@ -70,15 +77,15 @@ impl Group {
         true
     }
 
-    /// Does the shard have work for this group that no message triggers?
+    /// Returns whether the shard has work for this group that no message triggers.
     fn is_busy<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.needs_housekeeping(context)
             || self.ready_flags().sends()
             || self.ready_flags().applies()
     }
 
-    /// The members whose beats replace their messages. A leader relies on all other members but absent passive ones,
-    /// and a follower on its leader.
+    /// Returns the members whose shard heartbeats stand in for their Raft messages. A leader relies on all other
+    /// members, except passive ones that do not respond. A follower relies on its leader.
     fn relied_on(&self) -> impl Iterator<Item = (ReplicaNumber, NodeId)> {
         let (own, leader) = (self.replica.number(), self.replica.leader());
         let members = self.replica.configuration().members();
@@ -113,8 +120,8 @@ impl Group {
             .send_quiescence(node, message, &mut context.outbox);
     }
 
-    /// Wakes the replica because of an input or missed beats. It continues as if the last beat had been a message from
-    /// each member that it relies on.
+    /// Ends quiescence, because of an input or missed shard heartbeats. The replica continues as if the last shard
+    /// heartbeat had been a message from each member that it relies on.
     pub(crate) fn wake<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (tick, group) = (context.alarms.tick(), self.id());
         let heard = self.relied_on();
@@ -127,11 +134,11 @@ impl Group {
         };
         self.replica.on_quiescence_ended();
         self.send_quiescence(context, RestSays::Wake);
-        // The end of the turn sets the alarm.
+        // Sending, at the end of this iteration of the event loop, also sets the group's timer again.
         self.schedule_send(context);
     }
 
-    /// Another member sent a message about quiescence.
+    /// Handles another member's request to quiesce or to wake up.
     fn on_quiescence_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -153,13 +160,15 @@ impl Group {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {
-            // It may know no leader, as just after it was fenced.
+            // Reply to the sender directly, because this replica may know no leader, for example just after it was
+            // excluded from voting (fenced).
             self.send_quiescence_to(context, from, node, RestSays::Wake);
         }
     }
 }
 
-/// Sends a beat to all peers, and wakes the groups that rely on a peer that has gone silent.
+/// Sends a shard heartbeat to all peers if one is due, and wakes the groups that rely on a peer whose shard heartbeats
+/// have stopped.
 pub(crate) fn send_shard_heartbeats<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -196,7 +205,7 @@ pub(crate) fn wake_groups_with<S: Environment>(
     }
 }
 
-/// A beat of a peer arrived. It may carry messages about individual groups.
+/// Handles a peer's shard heartbeat, which may also carry requests to quiesce or wake individual groups.
 pub(crate) fn on_shard_heartbeat<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

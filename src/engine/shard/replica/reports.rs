@@ -1,4 +1,4 @@
-//! What the layers above ask a replica.
+//! Answers the questions that the upper layers of a shard have about a replica, for example for health reports.
 
 use crate::codes::Code;
 use crate::shard::parts::Notice;
@@ -9,11 +9,11 @@ use margay_wire::admin::system::SystemQuery;
 use margay_wire::refusal::Refusal;
 
 impl Group {
-    /// Has this replica applied all that it knows its present leader to have committed?
+    /// Returns whether this replica has applied all entries that it knows its current leader to have committed.
     pub(crate) fn has_caught_up(&self) -> bool {
         let (replica, host) = (&self.replica, &self.machine.host);
         let leader_commit = (!replica.is_leader()).then(|| self.leader_commit());
-        // Before its first heartbeat, a follower does not know how much it lacks.
+        // Until the leader's first heartbeat arrives, a follower does not know how far behind it is.
         replica.leader().is_some()
             && leader_commit != Some(Index::ZERO)
             && host.term() == replica.term()
@@ -23,7 +23,7 @@ impl Group {
                     .max(leader_commit.unwrap_or_default())
     }
 
-    /// Sends a query to this replica, which is of group 0.
+    /// Runs a query on the local state of this replica, which must belong to group 0 (the cluster's metadata group).
     pub(crate) fn query_system_group<Q: SystemQuery>(
         &self,
         query: &Q,
@@ -38,7 +38,8 @@ impl Group {
             .map_err(|_| Refusal::StoppedMachine)
     }
 
-    /// The oldest version that a start would have to reinstate. That begins with the live set of the checkpoint.
+    /// Returns the oldest machine version among the log entries that the machine keeps as part of its state. The
+    /// entries that the newest checkpoint keeps count too, because a restart begins by loading them.
     pub(crate) fn oldest_live_version(&self) -> Option<u32> {
         let sets = self.machine.host.live().into_iter();
         let sets = sets.chain([self.kept.live_at_checkpoint()]);
@@ -46,7 +47,8 @@ impl Group {
         operations.map(|it| it.oldest_version).min()
     }
 
-    /// Says that the replica cannot serve yet, although nothing is wrong with it.
+    /// Returns a notice if the replica is healthy but cannot serve yet, because its machine is being rebuilt from the
+    /// entries that it keeps.
     pub(crate) fn rebuild_notice(&self) -> Option<Notice> {
         (self.is_rebuilding() && self.machine.state.is_running()).then(|| Notice {
             code: Code::MemberBehind,
@@ -55,7 +57,8 @@ impl Group {
         })
     }
 
-    /// What operators should know if others do not count on this replica.
+    /// Returns a warning for operators if this replica does not count towards quorums, because it may have forgotten
+    /// votes or entries, or because its log has diverged.
     pub(crate) fn standing_notice(&self) -> Option<Notice> {
         let by = self
             .replica

@@ -1,4 +1,6 @@
-//! Gives each group that has work its share of a turn. The order of these steps is in `turn::shard`.
+//! Shares each *turn* (iteration of the shard's event loop) among the groups that have work.
+//!
+//! The functions here are the steps of a turn. `turn::shard` determines their order.
 
 use crate::limits::GROUPS_AT_ONCE;
 use crate::shard::parts::{Clock, Environment};
@@ -8,7 +10,8 @@ use crate::shard::replica::{ColdResult, Group, Groups, ShardContext, catch_up, q
 use crate::storage::Sequence;
 use margay_types::GroupId;
 
-/// A read of entries ended: the machines that wait for a place get their turn, and then the followers.
+/// Frees the slot of a finished read of entries, and offers the free slots to waiting reads: first to those for local
+/// machines, then to those for followers.
 pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for id in context.loads.end() {
         if let Some(group) = groups.get_mut(&id) {
@@ -18,9 +21,11 @@ pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut
     catch_up::give_slots_to_followers(groups, context);
 }
 
-/// Lets machines apply, up to the limits of a turn. Groups that got no share come first in the next turn, before
-/// groups that had one and want more. So no group starves, and heartbeats are never delayed for long.
-/// Returns whether group 0 had its share.
+/// Lets the machines apply committed entries, until the budget of this turn is spent. Returns whether group 0 (the
+/// metadata group) was served.
+///
+/// Groups that were not served come first in the next turn, before those that were served and have more to apply. So no
+/// group starves, and heartbeats are never delayed for long.
 pub(crate) fn apply_groups<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -50,8 +55,8 @@ pub(crate) fn apply_groups<S: Environment>(
     is_system_served
 }
 
-/// Sends what the turn made possible. If the log refused a write, nothing is sent, because the entry does not
-/// exist.
+/// Sends the pending messages of all groups that have some. Sends nothing if the log has refused a write, because the
+/// messages could refer to an entry that does not exist.
 pub(crate) fn flush_groups<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     if context.log_failure.is_some() {
         return;
@@ -66,7 +71,8 @@ pub(crate) fn flush_groups<S: Environment>(groups: &mut Groups, context: &mut Sh
     context.ready_list.recycle(to_send);
 }
 
-/// Alarms ring, and sessions are refreshed or expire.
+/// Does the work of one tick: checks memory, fires the groups' timers, sends shard heartbeats, retries blocked queries,
+/// and refreshes or expires sessions.
 pub(crate) fn tick<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -92,7 +98,7 @@ pub(crate) fn tick<S: Environment>(
     context.write_if_idle();
 }
 
-/// Sends and applies before the end of the turn, if many groups wait. Returns whether group 0 had its share.
+/// Sends and applies early, before the end of the turn, if many groups are waiting. Returns whether group 0 was served.
 #[inline]
 pub(crate) fn serve_if_many<S: Environment>(
     groups: &mut Groups,
@@ -108,7 +114,7 @@ pub(crate) fn serve_if_many<S: Environment>(
         && apply_groups(groups, context)
 }
 
-/// What holds for all replicas between two turns.
+/// Asserts the invariants that hold for all replicas between two turns.
 pub(crate) fn check_invariants<S: Environment>(groups: &Groups, context: &ShardContext<S>) {
     assert!(context.effects.is_empty(), "effects were not executed");
     let group = || groups.values().map(|group| &**group);
@@ -126,14 +132,18 @@ pub(crate) fn check_invariants<S: Environment>(groups: &Groups, context: &ShardC
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Sets the time of a turn, and its budget.
+    /// Sets the time of a new turn, and renews the budget for applying entries.
     pub(crate) fn begin_turn(&mut self) {
         self.now_ns = self.clock.now_ns().max(self.now_ns);
         self.observed.observe(self.now_ns);
         self.budget.renew();
     }
 
-    /// Entries from disk have a budget of their own. Otherwise they would starve the entries in memory.
+    /// Takes the next result of a background task. Returns `None` if there is none, or if the budget for applying is
+    /// spent.
+    ///
+    /// The budget is then renewed, so that entries read from disk have a budget of their own. Otherwise they would
+    /// starve the groups whose entries are in memory.
     pub(crate) fn next_cold_result(&mut self) -> Option<ColdResult<S::Disk>> {
         if !self.budget.is_spent()
             && let Some(done) = self.cold.take()
@@ -144,7 +154,8 @@ impl<S: Environment> ShardContext<S> {
         None
     }
 
-    /// Returns the last durable batch.
+    /// Updates the pacer of catch-ups and the metrics after a write of the log has completed. Returns the last durable
+    /// batch.
     pub(crate) fn on_write_completed(&mut self) -> Sequence {
         let durable = self.log.durable();
         self.pacer.on_write_completed(durable, self.now_ns);

@@ -1,7 +1,11 @@
-//! Puts the shape of a machine's types in force, so that groups remember it and admit what it has added.
+//! Tracks which shapes of state machines are in force. A *shape* describes the types that a machine serialises.
 //!
-//! Group 0 keeps a fingerprint of each shape that all nodes have offered, among the versions of machines. A leader
-//! whose binary has such a shape writes it into its group.
+//! A group records the shape of its machine, so that it can refuse a binary that would misread the stored bytes. When a
+//! new binary extends the types, the group must record the new shape before it admits the additions.
+//!
+//! A shape is *in force* once all nodes have offered it. Group 0, the cluster's metadata group, stores a fingerprint of
+//! each such shape in its list of machine versions. A leader whose binary has a shape that is in force appends it to
+//! its group's log.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
@@ -9,7 +13,8 @@ use margay_machine::Registry;
 use margay_wire::admin::MachineTypes;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The name for the shape that a machine has in this binary. `None` if groups cannot remember one.
+/// Returns the fingerprint of the shape that `machine` has in this binary. Returns `None` if the shape is unknown, or
+/// if its size does not allow a group to record it.
 pub(crate) fn fingerprint(registry: &Registry, machine: &str) -> Option<String> {
     let types = registry
         .types(machine)
@@ -20,12 +25,12 @@ pub(crate) fn fingerprint(registry: &Registry, machine: &str) -> Option<String> 
     ))
 }
 
-/// Have all nodes offered the shape of this binary?
+/// Returns whether all nodes have offered the shape that `machine` has in this binary.
 pub(crate) fn is_in_force<S: Environment>(context: &ShardContext<S>, machine: &str) -> bool {
     fingerprint(&context.registry, machine).is_some_and(|it| context.versions.of(&it).is_some())
 }
 
-/// The types of the machines that this binary has inspected.
+/// Returns a description of the types of each machine that this binary has inspected.
 pub(crate) fn offers<S: Environment>(context: &ShardContext<S>) -> Vec<MachineTypes> {
     let registry = &context.registry;
     let offer = |name: &str| {
@@ -43,7 +48,8 @@ pub(crate) fn offers<S: Environment>(context: &ShardContext<S>) -> Vec<MachineTy
     registry.names().filter_map(offer).collect()
 }
 
-/// The flaws for which a machine is not raised to this version.
+/// Returns the flaws that prevent an upgrade of `machine` to `version`. A flaw is a type whose values cannot be
+/// serialised, or are read back differently.
 pub(crate) fn obstacles<S: Environment>(
     context: &ShardContext<S>,
     machine: &str,

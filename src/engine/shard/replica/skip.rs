@@ -1,13 +1,17 @@
-//! An operator skips a callback that stops the machine on every replica.
+//! Lets an operator skip a callback of a state machine that fails on every replica.
+//!
+//! Machines are deterministic, so a callback that panics, for example the handler of a command, stops the machine on
+//! all replicas, and again on each replay. The command `group skip` makes the leader append a *skip*: an entry that
+//! names the callback. A stopped machine never reaches that entry by applying, so each replica searches its log for it:
 //!
 //! ```text
 //!   leader          stopped at i ── group skip ──> appends the skip
 //!   each replica    stopped at i ── searches the committed log ── finds the skip ──> reads its own checkpoint,
-//!                   and applies the log again without that callback
+//!                   and replays the log without that callback
 //! ```
 //!
-//! A replica that has carried out the callback stops at the skip, and goes the same way. If its checkpoint is too new
-//! for that, it gets the state of the others.
+//! A replica on which the callback succeeded stops when it reaches the skip, and then reloads its checkpoint in the
+//! same way. If that checkpoint already includes the callback, the replica gets the state from another member instead.
 
 use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_UNREADABLE_RETRY_NS};
 use crate::shard::parts::Environment;
@@ -23,21 +27,21 @@ use margay_wire::refusal::Refusal;
 use std::collections::BTreeSet;
 use zerocopy::IntoBytes;
 
-/// The search for the skip of a callback that has failed.
+/// The state of a replica's search for the entry that skips a failed callback.
 #[derive(Debug, Default)]
 pub(crate) struct Skips {
-    /// The callbacks that committed entries skip.
+    /// The callbacks for which a committed skip has been found.
     found: BTreeSet<Callback>,
-    /// The log was searched up to here.
+    /// The index up to which the log has been searched.
     searched: Index,
     /// Whether entries or the checkpoint are being read.
     is_reading: bool,
-    /// After a read has failed, no other one begins before this time.
+    /// The earliest time of the next read, after a read has failed.
     retry_ns: u64,
 }
 
 impl Skips {
-    /// Tells a new host the skips that it will come to.
+    /// Passes the known skips to a new `Host` (the runner of a machine), for the callbacks that it has not reached yet.
     pub(crate) fn announce(&self, host: &mut Host) {
         let applied = host.applied_index();
         for callback in self.found.iter().filter(|it| it.index() > applied) {
@@ -46,7 +50,8 @@ impl Skips {
     }
 }
 
-/// A replica whose callback has failed searches for its skip, and rebuilds the machine when it is found.
+/// A replica whose callback has failed searches for a skip of that callback. When it finds one, it restores its machine
+/// from its checkpoint.
 impl Task for Skips {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.awaits_skip()
@@ -57,12 +62,13 @@ impl Task for Skips {
     }
 }
 
-/// The skips that a leader appends.
+/// A leader's record of the skips that it appends.
 #[derive(Debug, Default)]
 pub(crate) struct AppendedSkips {
-    /// The last callback whose skip this leader appended.
+    /// The last callback for which this leader appended a skip.
     last: Option<Callback>,
-    /// A skip to repeat when the machine is rebuilt. It refreshes all sessions, which could not be heard meanwhile.
+    /// A skip to append again once the machine has been restored. Applying a skip refreshes all sessions, whose
+    /// keep-alives could not be processed while the machine was stopped.
     repeat: Option<Callback>,
 }
 
@@ -74,7 +80,7 @@ impl AppendedSkips {
 }
 
 impl Group {
-    /// The first callback that this host has carried out, or has failed at, although a committed entry skips it.
+    /// Returns the first callback that the stopped machine has run or failed at, although a committed entry skips it.
     pub(crate) fn missed_skip(&self) -> Option<Callback> {
         let failed = self
             .machine
@@ -87,7 +93,8 @@ impl Group {
             .copied()
     }
 
-    /// Has a callback failed, and is there something to do about it?
+    /// Returns whether a callback has failed, and this replica can act on it: either a skip was found and the
+    /// checkpoint is old enough to replay from, or committed entries remain to be searched.
     fn awaits_skip(&self) -> bool {
         if self.machine.state.is_running() || self.machine.host.failed_callback().is_none() {
             return false;
@@ -98,7 +105,8 @@ impl Group {
         }
     }
 
-    /// Searches for the skip of the callback that has failed, and rebuilds the machine when it is found.
+    /// Takes the next step after a failed callback: searches for its skip, or restores the machine from the checkpoint
+    /// once the skip is found.
     fn run_skips<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (Some(failed), Some(stopped)) = (
             self.machine.host.failed_callback(),
@@ -116,7 +124,7 @@ impl Group {
         if self.missed_skip().is_none() {
             self.search_skips(context);
         } else if self.is_writing_checkpoint() {
-            // It may hold what the skipped callback did.
+            // The checkpoint in progress may contain the effects of the callback that must be skipped.
             self.cancel_checkpoint(context);
         } else if !self.is_loading() {
             self.reload_for_skip(context);
@@ -147,7 +155,7 @@ impl Group {
         }
     }
 
-    /// Entries for the search were read from disk.
+    /// Continues the search for skips with entries that were read from disk.
     pub(crate) fn on_skips_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -193,7 +201,8 @@ impl Group {
         }
     }
 
-    /// The replica's own checkpoint was read. The state of another replica may have come first.
+    /// Handles the result of decoding the replica's own checkpoint. The result is discarded if another replica's state
+    /// has been installed in the meantime.
     pub(crate) fn on_reloaded_for_skip<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -208,7 +217,8 @@ impl Group {
         self.rewind_to(context, base);
     }
 
-    /// Goes on with a host that has applied less than the one before. Without one, tries again later.
+    /// Replaces the machine with the earlier state in `base`, from which the log is replayed. If there is no usable
+    /// state, tries again later.
     fn rewind_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -230,7 +240,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// An operator wants a callback skipped, or asks which one has failed.
+    /// Handles an operator's request to skip a callback, or to show which callback has failed.
     pub(crate) fn on_skip_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -266,6 +276,7 @@ impl Leader<'_> {
         Ok(state)
     }
 
+    /// Returns the nodes of the members that are not known to have stopped at `index` too.
     fn nodes_not_stopped_at(&self, index: Index) -> Vec<NodeId> {
         let others = self
             .replica
@@ -279,7 +290,8 @@ impl Leader<'_> {
             .collect()
     }
 
-    /// Admits a skip regardless of the backlog, from the log's reserve if needed.
+    /// Makes space in the log for a skip, from the log's reserve if necessary. Unlike a command, a skip is admitted
+    /// regardless of the leader's backlog.
     fn admit_skip<S: Environment>(&self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
         let bytes = record::record_bytes(size_of::<Callback>());
         match context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes) {

@@ -1,7 +1,9 @@
-//! Detects a machine that takes long for an entry. Meanwhile its core serves no other group.
+//! Reports a state machine that takes long to apply an entry. During that time, its core serves no other group.
 //!
-//! The first slow entry causes a line in the log. If more follow, `health` reports it too: a single one may be caused
-//! by other work of the host. Entries that are only above their budget cause a line when they come again and again.
+//! There are two thresholds. An entry is *slow* from `SLOW_APPLY_NS` on. The first slow entry causes a line in the
+//! node's text log. `health` reports the problem only if more follow, because a single slow entry may be caused by
+//! other work on the computer. An entry that only exceeds the lower threshold, `BUDGET_NS`, causes a line if that
+//! happens repeatedly.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::group::applying::keeping_entry;
@@ -10,32 +12,34 @@ use crate::storage::record::RecordView;
 use margay_machine::Input;
 use margay_raft::EntryKind;
 
-/// An entry that takes longer than this is above its budget.
+/// The time that applying one entry may take without being counted as an overrun.
 pub(crate) const BUDGET_NS: u64 = 1_000_000;
 
-/// An entry that takes longer than this is slow.
+/// The time from which applying one entry counts as slow.
 pub(crate) const SLOW_APPLY_NS: u64 = 10_000_000;
 
-/// Slow entries within this period are counted together, and cause only one line in the log.
+/// The length of the window in which slow entries are counted together. They cause only one line in the text log per
+/// window.
 const WINDOW_NS: u64 = 60_000_000_000;
 
-/// This many slow entries are a reason in `health`, until there was none for [`REASON_DURATION_NS`].
+/// The number of slow entries in a window from which `health` reports them, until none has occurred for
+/// [`REASON_DURATION_NS`]. Also the number of overruns in a window that causes a line in the text log.
 const OCCURRENCES_MIN: u32 = 3;
 
 const REASON_DURATION_NS: u64 = 10_000_000_000;
 
-/// The slow entries of one instance of a machine, once there was one.
+/// The recent slow entries of one instance of a machine. Empty until the first slow entry.
 #[derive(Debug, Default)]
 pub(crate) struct SlowEntries(Option<SlowMachine>);
 
 impl SlowEntries {
-    /// The reason for `health`, if the problem lasts.
+    /// Returns the warning for `health`, if slow entries are frequent and recent.
     pub(crate) fn reason(&self, now_ns: u64) -> Option<&Notice> {
         self.0.as_ref()?.reason(now_ns)
     }
 }
 
-/// The recent slow entries of a machine.
+/// The slow entries of a machine in the current window.
 #[derive(Debug)]
 pub(super) struct SlowMachine {
     since_ns: u64,
@@ -45,7 +49,7 @@ pub(super) struct SlowMachine {
 }
 
 impl SlowMachine {
-    /// Counts a slow entry. Returns whether it is the first for a while, which deserves a line in the log.
+    /// Counts a slow entry. Returns whether it starts a new window, and so should be logged.
     pub(crate) fn count(slow: &mut Option<Self>, last: &Notice, now_ns: u64) -> bool {
         match slow {
             Some(slow) if !slow.is_over(now_ns) => {
@@ -77,7 +81,7 @@ impl SlowMachine {
     }
 }
 
-/// Entries above their budget in the present period.
+/// Counts the entries in the current window that exceeded `BUDGET_NS`, but were not slow.
 #[derive(Debug, Default)]
 pub(crate) struct Overruns {
     since_ns: u64,
@@ -85,7 +89,7 @@ pub(crate) struct Overruns {
 }
 
 impl Overruns {
-    /// Counts one. Returns whether it deserves the period's line in the log.
+    /// Counts an overrun. Returns whether it should be logged, which is true at most once per window.
     pub(crate) fn count(&mut self, now_ns: u64) -> bool {
         if now_ns.saturating_sub(self.since_ns) > WINDOW_NS {
             (self.since_ns, self.times) = (now_ns, 0);
@@ -96,8 +100,8 @@ impl Overruns {
 }
 
 impl Group {
-    /// Records how long an entry took, if that is too long. The time in which the thread waited for a processor is
-    /// subtracted, because it is not the machine's fault.
+    /// Counts an entry that took too long to apply, and logs it if necessary. Time that the thread spent waiting for a
+    /// CPU is subtracted, because the machine did not cause it.
     pub(crate) fn on_apply_over_budget<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -117,7 +121,7 @@ impl Group {
     }
 }
 
-/// The index of an entry, and what it does.
+/// Returns the index and the kind of an entry, as text for a notice.
 fn describe_entry(entry: &RecordView<'_>) -> String {
     let (index, view) = (entry.index(), entry.entry().expect("the log lends entries"));
     if view.kind == EntryKind::CommandKeeping

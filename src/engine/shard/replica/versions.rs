@@ -1,17 +1,21 @@
-//! The versions in force, and how they are raised: first the rules of the cluster, by an entry of group 0; then each
-//! group, by its leader.
+//! Raises the versions of each group after an upgrade of the cluster.
+//!
+//! There are two kinds of version. The *rules* are the version of Margay's own behaviour and formats, and each state
+//! machine has a version of its own. Both are first raised for the cluster, by entries of group 0 (the metadata group).
+//! Then the leader of each group raises them for its group:
 //!
 //! ```text
-//!   operator ─> leader of group 0: does every node know them? ─> Settings entry ─> rules of the cluster
-//!                                                             └> MachinesRaise  ─> versions of machines
-//!                                                                                    │ sent to all shards
-//!   leader of each group: is it behind? ─> Settings entry ─> its rules, its version <┘
+//!   operator ─> leader of group 0: does every node support them? ─> Settings entry ─> rules of the cluster
+//!                                                                └> MachinesRaise  ─> versions of machines
+//!                                                                                       │ sent to all shards
+//!   leader of each group: is the group behind? ─> Settings entry ─> group's versions <──┘
 //! ```
 //!
-//! Until versions are raised, no new kind of record is written, so a node can return to the previous binary. The first
-//! new record therefore waits until the manifests are in the newest format: from then on, older binaries refuse the
-//! directory with an error that says why. A follower that receives such a record earlier accepts no entries, as if its
-//! disk were full, and requests the new manifest format.
+//! Until the versions are raised, no new kind of record is written, so a node can go back to the previous binary.
+//! Before a node writes the first new record, it raises the format number in its manifest (the file that identifies its
+//! data directory). From then on, older binaries refuse the directory, with an error that says why. A follower that
+//! receives such a record too early refuses the entries, as if its disk were full, and requests the new manifest
+//! format.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
@@ -26,7 +30,8 @@ use margay_types::{GroupId, Rules};
 use margay_wire::admin::MachineOffer;
 use std::rc::Rc;
 
-/// Adopts the versions that groups should have, and schedules upkeep for the groups that are led here.
+/// Adopts the cluster's versions on this shard, and schedules housekeeping for the groups that it leads, so that they
+/// raise their own versions.
 pub(crate) fn adopt<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -50,7 +55,7 @@ pub(crate) fn adopt<S: Environment>(
     }
 }
 
-/// A leader appends the entry that raises the versions of its group, once the cluster has put newer ones in force.
+/// Once the cluster has newer versions than a group, the group's leader appends the entry that raises them.
 impl Task for Versions {
     const PREVENTS_QUIESCENCE: bool = false;
 
@@ -81,8 +86,11 @@ impl Task for Versions {
 }
 
 impl Group {
-    /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
-    /// replica is never behind, because it could not catch up by itself. One that is being built cannot tell yet.
+    /// Returns whether this replica has older versions than its group should have, or could lose its current versions
+    /// in a restart.
+    ///
+    /// Returns `true` while the machine is being built from its checkpoint, because its versions are not known yet.
+    /// Otherwise returns `false` for group 0, and for a stopped replica, which could not catch up by itself.
     pub(crate) fn has_outdated_versions<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if !self.machine.state.is_running() || self.id() == GroupId::SYSTEM {
             return self.is_being_built();
@@ -99,9 +107,10 @@ impl Group {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Does the log format allow these entries of a leader?
+    /// Returns whether the manifest's format allows these entries from a leader to be written to the log. If not,
+    /// requests the format that they need.
     pub(crate) fn knows_format_of(&mut self, records: &[RecordView<'_>]) -> bool {
-        // Entries of the first rules have only limits.
+        // Under the first rules, a `Settings` entry contains only limits. Such an entry needs no newer format.
         let settings = records.iter().filter_map(|record| {
             let is_settings = record.kind() == RecordKind::Entry(EntryKind::Settings);
             let payload = record.entry().filter(|_| is_settings)?.payload;
@@ -121,7 +130,8 @@ impl<S: Environment> ShardContext<S> {
             .is_none_or(|rules| self.format.request(rules))
     }
 
-    /// The machines of this binary.
+    /// Returns the machines of this binary, each with the versions that the binary supports and the version that the
+    /// cluster uses.
     pub(crate) fn machine_offers(&self) -> Vec<MachineOffer> {
         let machines = self.registry.names().filter_map(|name| {
             let (oldest, newest) = self.registry.versions(name).ok()?;

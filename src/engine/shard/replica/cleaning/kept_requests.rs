@@ -1,4 +1,8 @@
-//! Members send each other kept entries: for a state that comes in, and in the place of damaged ones.
+//! Sends kept entries to other members that request them, and dispatches incoming messages about kept entries.
+//!
+//! A kept entry is a log entry that a state machine retains as part of its state. A member requests such entries when
+//! it receives a checkpoint that refers to them, or when its own copies are damaged. The requests wait in a bounded
+//! queue, and the shard runs a limited number of disk reads for them at a time.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, KEPT_REQUESTS_WAITING_MAX, LAG_SEGMENTS_MIN};
 use crate::shard::parts::{Environment, PeerId};
@@ -11,16 +15,18 @@ use margay_types::ReplicaNumber;
 use margay_wire::peer::{self, Envelope, KeptSays, Repack};
 use std::collections::VecDeque;
 
-/// What members have asked of a shard.
+/// The requests for kept entries that other members have sent to this shard, and the number of reads in flight for
+/// them.
 #[derive(Debug, Default)]
 pub(super) struct KeptRequests {
-    /// With the envelope for the answer.
+    /// The requests whose reads have not started. Each has the peer and the envelope for the response, and the
+    /// requested entries.
     waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>)>,
     reads: usize,
 }
 
 impl KeptRequests {
-    /// Members cannot make a shard hold or read without bounds.
+    /// Asserts that the queue and the reads stay within their limits, however many requests the members send.
     pub(super) fn check_invariants(&self) {
         let (waiting, reads) = (self.waiting.len(), self.reads);
         assert!(
@@ -49,7 +55,10 @@ impl Group {
     }
 }
 
-/// A member wants kept entries, or sends some. Returns a word that is for `repacking`.
+/// Handles a peer's message about kept entries: a request, a response, or a report on the progress of a rebuild.
+///
+/// The same frame kind carries the messages about repacking (rebuilding a machine to defragment its memory). Such a
+/// message is returned, so that the caller can pass it to `repacking`.
 pub(crate) fn on_kept_message<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -80,13 +89,14 @@ pub(crate) fn on_kept_message<S: Environment>(
                 .push_back((to, ids.collect()));
             context.schedule_cleaning(StepTiming::Now);
         }
-        // The member asks again.
+        // A request that finds the queue full is dropped. The member will repeat it.
         KeptSays::Wants(_) | KeptSays::Rebuilds(_) | _ => {}
     }
     None
 }
 
-/// Reads what members have asked for, at the pace of other catch-ups.
+/// Starts the disk reads for queued requests. The reads share the rate limit of catch-ups (the sending of entries to
+/// followers that are far behind).
 pub(super) fn step_kept_requests<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -98,7 +108,9 @@ pub(super) fn step_kept_requests<S: Environment>(
         let Some(holder) = groups.get(&group) else {
             continue;
         };
-        // Behind a state, the log is kept and grows.
+        // While a member fetches a state, the log after that state's checkpoint is retained and grows. So the rate
+        // limit is ignored if space is short, if the retained log is long, or if commits wait for a member to receive
+        // the state.
         let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_members(group) > LAG_SEGMENTS_MIN
             || waits_for_stream(&holder.replica);
@@ -130,6 +142,7 @@ pub(super) fn step_kept_requests<S: Environment>(
     StepTiming::Never
 }
 
+/// Sends the entries that were read from disk to the member that requested them.
 pub(super) fn on_read_for_member<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

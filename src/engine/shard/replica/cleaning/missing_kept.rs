@@ -1,10 +1,14 @@
-//! Kept entries that a replica cannot read: it searches for them, asks members, and tells which are lost.
+//! Fetches the kept entries that a replica cannot read from the other members, and reports which ones are lost.
+//!
+//! A kept entry is a log entry that the state machine retains as part of its state. After a restart, a *rebuild* passes
+//! the entries of the newest checkpoint's *live set* (its list of kept entries) to the machine again. The rebuild
+//! cannot finish if one of them is damaged, but any member may have an intact copy:
 //!
 //! ```text
-//!   cannot be read ──> lacking ── asks all members, again and again ──> one sends it ──> a copy in the log
+//!   unreadable ──> missing ── all members are asked, repeatedly ──> a member sends it ──> written to the log
 //! ```
 //!
-//! No leader is needed. An entry that nobody has stays lacking until the machine releases it.
+//! This works without a leader. An entry that no member has stays missing until the machine releases it.
 
 use crate::limits::{
     HOUSEKEEPING_TICKS, KEPT_IDS_MAX, KEPT_REPAIR_TIMEOUT_NS, RELOCATION_SLOTS_PER_STEP,
@@ -20,19 +24,22 @@ use margay_types::{Index, ReplicaNumber};
 use margay_wire::peer::KeptSays;
 use std::collections::BTreeSet;
 
-/// The kept entries that a replica cannot read. Members are asked for them in rounds, a part at a time.
+/// The kept entries that a replica cannot read. They are requested from the members in rounds. Each round covers the
+/// whole set, with a limited number of entries per request.
 #[derive(Debug, Default)]
 pub(super) struct MissingKept {
     ids: BTreeSet<EntryId>,
-    /// Since when none has arrived.
+    /// The start of the timeout after which the missing entries count as lost. The timeout restarts when an entry
+    /// arrives or the search finds another missing one, and while the first two rounds are being sent.
     since_ns: u64,
-    /// When the members are asked next.
+    /// The earliest time of the next request.
     next_request_ns: u64,
-    /// Where the round goes on.
+    /// The entry with which the current round continues.
     next: EntryId,
-    /// The rounds that have ended since one arrived or was added. The first may have begun before that.
+    /// The number of rounds that have ended since an entry last arrived, or was found missing by the search. The first
+    /// of these rounds may have begun before that, and so may be incomplete.
     rounds: u32,
-    /// A rebuild has listed what the log lacks of its live set up to here.
+    /// The index up to which `search_missing` has checked the live set for entries that the log lacks.
     searched: Index,
 }
 
@@ -43,7 +50,8 @@ impl MissingKept {
 }
 
 impl Group {
-    /// Some kept entries were read, or could not be.
+    /// Updates the set of missing entries after a disk read: removes those that were read, and adds those that were
+    /// unreadable.
     pub(super) fn on_kept_read<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -63,7 +71,7 @@ impl Group {
         }
     }
 
-    /// A backup could not read these entries. The members are asked for them.
+    /// Marks entries that a backup could not read as missing, so that they are requested from the other members.
     pub(crate) fn fetch_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -76,12 +84,13 @@ impl Group {
         self.on_kept_read(context, &loaded);
     }
 
-    /// Are the members still being asked for this entry?
+    /// Returns whether this entry is missing, and is still being requested from the other members.
     pub(crate) fn lacks_kept(&self, id: EntryId) -> bool {
         self.kept.missing.has(id)
     }
 
-    /// The first of the entries that no member has sent, although all were asked for a while.
+    /// Returns the indexes of the first `KEPT_IDS_MAX` lost entries. The missing entries count as lost once the search
+    /// for them is complete, and no member has sent any of them for `KEPT_REPAIR_TIMEOUT_NS`.
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
         let missing = &self.kept.missing;
         let is_late = now_ns - missing.since_ns >= KEPT_REPAIR_TIMEOUT_NS;
@@ -90,7 +99,8 @@ impl Group {
         lost.take(KEPT_IDS_MAX).map(|id| id.index).collect()
     }
 
-    /// Has the log this entry, or a machine that has not stopped its effect?
+    /// Returns whether the entry at `index` survives on this replica. It does if the log still has the entry, or if a
+    /// running machine has applied it.
     pub(crate) fn has_entry_or_effect<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -112,8 +122,10 @@ impl Group {
         self.is_rebuilding() && remaining.next().is_some()
     }
 
-    /// A rebuild does not read past an entry that it lacks. Members must be asked for later ones, too, before an
-    /// operator gives any up.
+    /// Checks the next part of the live set, and marks the entries that the log lacks as missing.
+    ///
+    /// A rebuild does not read past the first missing entry, so it would not discover later ones. But the members must
+    /// have been asked for those too, before an operator gives up any entry.
     fn search_missing<S: Environment>(&mut self, context: &ShardContext<S>) {
         let (group, mut missing) = (self.id(), std::mem::take(&mut self.kept.missing));
         let remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
@@ -126,13 +138,16 @@ impl Group {
         self.kept.missing = missing;
     }
 
-    /// Says that the machine runs on entries that a restart would not find.
+    /// Returns a warning if kept entries are lost and no rebuild is in progress. The machine's state then depends on
+    /// entries that a restart would not find.
     pub(crate) fn lost_entries_notice(&self, now_ns: u64) -> Option<Notice> {
         let lost = self.lost_entries(now_ns);
         (!lost.is_empty() && !self.is_rebuilding())
             .then(|| Notice::of_lost_entries(self.id(), &lost))
     }
 
+    /// Requests the next part of the missing entries from the other members, if a request is due. Forgets the entries
+    /// of that part which are no longer needed.
     pub(super) fn ask_for_missing_kept<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -172,7 +187,7 @@ impl Group {
         next
     }
 
-    /// Asks one member for entries, or else all.
+    /// Requests entries from `member`, or from all other members if `member` is `None`.
     pub(crate) fn ask_for_kept<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -182,7 +197,7 @@ impl Group {
         let content = KeptSays::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
         let all = self.replica.configuration().members().map(|it| it.number);
         let others = all.filter(|it| member.is_none() && *it != self.replica.number());
-        // A new replica may not have the configuration that names its leader.
+        // A new replica may not yet have a configuration that includes its leader, so the leader is added explicitly.
         let mut recipients: Vec<ReplicaNumber> =
             others.chain(member.or(self.replica.leader())).collect();
         recipients.sort_unstable();
@@ -192,6 +207,8 @@ impl Group {
         }
     }
 
+    /// Handles entries that a member has sent. Those that are missing here are written to the log. The others are
+    /// passed on to the transfer of an incoming checkpoint.
     pub(super) fn on_kept_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -216,7 +233,7 @@ impl Group {
             (missing.since_ns, missing.next_request_ns) = (context.now_ns, context.now_ns);
             (missing.next, missing.rounds) = (EntryId::of(&repaired[0]), 0);
             self.retry_rebuild(context);
-            // It may have died meanwhile.
+            // A repaired entry may have become garbage while it was being fetched.
             self.request_sweep(context);
         }
     }

@@ -1,14 +1,24 @@
-//! Entries that machines keep: what the log may reclaim of them, and how a machine gets them back.
+//! Manages kept entries: reclaims their disk space, and passes them back to restored state machines.
 //!
-//! ```text
-//!   checkpoint with its live set ── covered ──> sweeping ──> segments that are mostly garbage ──> copying
-//!   restored machine ──> rebuilding: reads the live entries ── some are lacking ──> lending: any member sends them
-//! ```
+//! A *kept entry* is a log entry that a machine retains as part of its state, until the machine *releases* it. A
+//! checkpoint does not contain such entries. It only lists them, in its *live set*. So the log must retain them after
+//! the checkpoint, and a machine that is restored from the checkpoint must read them again.
 //!
-//! Only the live set of a checkpoint decides what is reclaimed. What is released above it comes again by replay, and a
-//! skip may take it back.
+//! | module | its job |
+//! | --- | --- |
+//! | `sweeping` | marks the kept entries that no needed live set contains as garbage |
+//! | `relocation` | copies the live entries out of segments (log files) that are mostly garbage |
+//! | `rebuilding` | reads the live entries, and passes them to a restored machine |
+//! | `missing_kept` | requests unreadable entries from the other members |
+//! | `kept_requests` | answers the requests of other members for entries |
+//! | `progress` | tracks on the leader how far members have got with fetching and rebuilding |
 //!
-//! All of this may concern millions of entries, so it goes in steps between which the shard serves its groups.
+//! Only the live sets of checkpoints decide which entries are reclaimed. An entry that the machine released after the
+//! newest checkpoint must stay, because a replay starts from that checkpoint. The replay may not even release the entry
+//! again, if an operator has ordered it to skip the callback that did so.
+//!
+//! This work may involve millions of entries, so it runs in small steps, between which the shard serves its groups.
+//! This file schedules the steps.
 
 mod kept_requests;
 mod missing_kept;
@@ -36,23 +46,23 @@ pub(crate) use kept_requests::on_kept_message;
 pub(crate) use progress::KeptProgress;
 pub(crate) use sweeping::{absent_entries, groups_with_garbage};
 
-/// The pause between two steps that leave the disk and the processor to others.
+/// The pause between two steps, which leaves the disk and the CPU to other work.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 
-/// When some work wants its next step.
+/// When a piece of work needs its next step. The variants are ordered by urgency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StepTiming {
-    /// It is done.
+    /// No further step is needed.
     Never,
-    /// When something arrives, or with the next upkeep.
+    /// When a read or a message arrives, or at the next periodic housekeeping.
     Later,
-    /// After a pause.
+    /// After `STEP_PAUSE`.
     Soon,
-    /// In the next turn.
+    /// In the next turn (iteration of the shard's event loop).
     Now,
 }
 
-/// What a replica knows of its kept entries.
+/// One replica's bookkeeping for its kept entries.
 #[derive(Debug, Default)]
 pub(crate) struct KeptEntries {
     sweeps: Sweeps,
@@ -60,16 +70,17 @@ pub(crate) struct KeptEntries {
     missing: MissingKept,
 }
 
-/// The work of a shard on kept entries.
+/// The shard-wide state of the work on kept entries.
 #[derive(Default)]
 pub(crate) struct Cleaner {
-    /// The groups that have work.
+    /// The groups that need further steps.
     busy: BTreeSet<GroupId>,
     relocator: Relocator,
     requests: KeptRequests,
-    /// What is left of machines that were thrown away.
+    /// The data of discarded machines, which is dropped a little in each step.
     remains: Vec<Remains>,
-    /// Counts the rebuilds, so that none takes what was read for an earlier one.
+    /// The number of the latest rebuild attempt. Reads carry this number, so that an attempt can ignore the reads of an
+    /// earlier one.
     rebuilds: u64,
     is_step_queued: bool,
     is_pausing: bool,
@@ -82,7 +93,7 @@ impl Cleaner {
     }
 }
 
-/// How the log names a live entry.
+/// Returns the id under which the log stores an entry of a live set.
 pub(crate) fn id_of(entry: LiveEntry) -> EntryId {
     EntryId {
         index: entry.index,
@@ -91,13 +102,14 @@ pub(crate) fn id_of(entry: LiveEntry) -> EntryId {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// A group has work on its kept entries.
+    /// Schedules a step for a group that has work to do on its kept entries.
     pub(crate) fn queue_cleaning(&mut self, group: GroupId) {
         self.cleaner.busy.insert(group);
         self.schedule_cleaning(StepTiming::Now);
     }
 
-    /// Throws a machine away, if it keeps entries. What takes long to drop is dropped in steps.
+    /// Discards a machine that keeps entries, and does nothing for other machines. Data that takes long to drop is
+    /// dropped in steps.
     pub(crate) fn dismantle(&mut self, host: &mut Host) {
         if let Some(remains) = host.dismantle() {
             self.cleaner.remains.push(remains);
@@ -123,7 +135,8 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Runs a cold task. It has no result if the shard stops.
+    /// Runs `task` in the background, and queues its result for `on_cleaning_result`. The task returns `None` if the
+    /// shard is stopping.
     fn spawn_cleaning(&self, task: impl Future<Output = Option<CleaningResult>> + 'static) {
         let inbox = self.cold.clone();
         self.log.disk().spawn(Box::pin(async move {
@@ -134,7 +147,8 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// Periodic: looks for work that nothing else announces.
+/// Called periodically to find the work that no event triggers. Sweeps after a pinned checkpoint was given up, lets
+/// rebuilding replicas hand over leadership and report their progress, and chooses a segment to empty.
 pub(crate) fn maintain_kept_entries<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -155,7 +169,7 @@ pub(crate) fn maintain_kept_entries<S: Environment>(
     step_cleaning(groups, context);
 }
 
-/// A cold task has ended.
+/// Handles a finished background read or pause, or runs a step that was scheduled.
 pub(crate) fn on_cleaning_result<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -181,7 +195,7 @@ pub(crate) fn on_cleaning_result<S: Environment>(
     context.schedule_cleaning(StepTiming::Now);
 }
 
-/// Takes one step of each kind of work.
+/// Runs one step of each kind of work, and schedules the next step.
 fn step_cleaning<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let mut next = relocation::step_relocation(groups, context)
         .max(kept_requests::step_kept_requests(groups, context));
@@ -220,7 +234,8 @@ impl Group {
             .max(self.ask_for_missing_kept(context))
     }
 
-    /// Work on kept entries is scheduled, and fits the checkpoint and the machine.
+    /// Asserts that pending sweeps and rebuilds are scheduled, that the live set has no entry after its checkpoint, and
+    /// that a running machine which lacks kept entries is being rebuilt.
     pub(crate) fn check_cleaning<S: Environment>(&self, context: &ShardContext<S>) {
         let (group, checkpoint) = (self.id(), self.checkpoints.index());
         let beyond = self

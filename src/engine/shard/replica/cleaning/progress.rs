@@ -1,11 +1,14 @@
-//! What a leader knows of members that fetch kept entries, or are being rebuilt. Their logs stand still meanwhile, or
-//! their machines do, and yet they are neither stuck nor stopped.
+//! Tracks on the leader the progress of members that are fetching kept entries, or rebuilding their machines from them.
+//!
+//! Kept entries are log entries that a state machine retains as part of its state. While a member fetches them, its log
+//! does not advance. While it rebuilds its machine, it applies nothing. Without this record, the leader would take such
+//! a member for stuck or stopped.
 
 use crate::limits::STREAM_REPEAT_NS;
 use margay_types::ReplicaNumber;
 use std::collections::BTreeMap;
 
-/// A member that has not reported for this long has ended its rebuild, one way or the other.
+/// If a member sends no report for this long, its rebuild is assumed to have finished or failed.
 const REPORT_VALID_NS: u64 = 3 * STREAM_REPEAT_NS;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,7 +18,7 @@ struct MemberKeptProgress {
     rebuilds_until_ns: u64,
 }
 
-/// See the module.
+/// For each member, the bytes of kept entries that the leader has sent to it, and the reported progress of its rebuild.
 #[derive(Debug, Default)]
 pub(crate) struct KeptProgress(BTreeMap<ReplicaNumber, MemberKeptProgress>);
 
@@ -29,13 +32,15 @@ impl KeptProgress {
         (known.rebuilt_bytes, known.rebuilds_until_ns) = (bytes, now_ns + REPORT_VALID_NS);
     }
 
-    /// Will the machine of this member apply without any help?
+    /// Returns whether the member has recently reported a rebuild, after which its machine will apply entries again
+    /// without help.
     pub(crate) fn is_rebuilding(&self, member: ReplicaNumber, now_ns: u64) -> bool {
         let known = self.0.get(&member);
         known.is_some_and(|it| now_ns < it.rebuilds_until_ns)
     }
 
-    /// How much of `live_bytes` a member has got. Fetching counts for one half, and rebuilding for the other.
+    /// Returns a member's progress, on a scale from 0 to `live_bytes` (the size of all kept entries). Fetching and
+    /// rebuilding each count for half.
     pub(crate) fn done_bytes(&self, member: ReplicaNumber, live_bytes: u64) -> u64 {
         let known = self.0.get(&member).copied().unwrap_or_default();
         (known.sent_bytes.min(live_bytes) + known.rebuilt_bytes.min(live_bytes)) / 2

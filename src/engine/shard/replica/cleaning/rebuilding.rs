@@ -1,12 +1,17 @@
-//! Gives a restored machine its kept entries back: after a start, a refill or a skip.
+//! Passes a restored state machine its kept entries again. This is called a *rebuild*.
+//!
+//! Kept entries are log entries that a machine retains as part of its state. A checkpoint only lists them, in its *live
+//! set*. So a machine that is restored from a checkpoint is incomplete until each of them has been read from the log
+//! and *reinstated*. That happens after a restart, after receiving another replica's checkpoint, and when a replica
+//! reloads its own checkpoint, for example to skip a failed callback.
 //!
 //! ```text
-//!   live set ──> pieces are read ahead ──> reinstate, for as long as a turn allows ──> the machine applies again
-//!                     └─ an entry is lacking: wait for a member ── nobody has it: stop, and take a newer state
+//!   live set ──> read ahead in pieces ──> reinstate, within each turn's time budget ──> the machine applies again
+//!                   └─ an entry is missing: ask the members ── none has it: stop, and accept a newer state
 //! ```
 //!
-//! Meanwhile the replica votes and stores. It applies nothing, answers no query, takes no checkpoint, and leads only
-//! if nobody else can.
+//! A turn is one iteration of the shard's event loop. During a rebuild, the replica votes and stores entries. It
+//! applies nothing, answers no query, takes no checkpoint, and leads only if no other member can.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
 use crate::shard::parts::notice::describe_lost;
@@ -24,30 +29,31 @@ use margay_types::{GroupId, Index};
 use margay_wire::peer::KeptSays;
 use std::collections::VecDeque;
 
-/// A rebuild under way.
+/// The state of a rebuild in progress.
 #[derive(Debug)]
 pub(super) struct Rebuild {
-    /// Tells its reads from those of other attempts.
+    /// Identifies this attempt, so that reads which were started for an earlier attempt are ignored.
     number: u64,
-    /// Nothing is read before this batch is covered: the checkpoint, or copies that a member has sent.
+    /// The log batch that holds the checkpoint, or the latest entries that a member has sent. Reading waits until this
+    /// batch is *covered*: it is durable, and a later durable batch records that.
     after: Sequence,
-    /// Nor before this time, if entries were lacking.
+    /// The earliest time at which reading is retried, after an entry was found missing.
     retry_ns: Option<u64>,
-    /// The first entry that no piece has.
+    /// The index at which the next piece begins.
     unread: Index,
     pieces: VecDeque<RebuildPiece>,
-    /// Was the replica stopped because entries are lost?
+    /// Whether this rebuild has marked the machine as stopped because entries are lost.
     is_stopped: bool,
-    /// The size of the entries that are reinstated.
+    /// The total size of the entries that have been reinstated.
     done_bytes: u64,
-    /// When the leader is told of that next.
+    /// When `done_bytes` is next reported to the leader.
     report_ns: u64,
-    /// Does it go on without what cannot be read?
+    /// Whether unreadable entries are left out, because an operator has accepted their loss.
     skips_lost: bool,
 }
 
 impl Rebuild {
-    /// Pieces are read in order, and a bounded number ahead.
+    /// Asserts that the pieces are in order, and that at most `KEPT_READS_MAX` of them are read ahead.
     pub(super) fn check_invariants(&self, group: GroupId) {
         let count = self.pieces.len();
         assert!(
@@ -62,34 +68,34 @@ impl Rebuild {
     }
 }
 
-/// Consecutive entries of the live set.
+/// Consecutive entries of the live set that are read from disk together.
 #[derive(Debug)]
 struct RebuildPiece {
     last: Index,
-    /// `None` while they are read.
+    /// The entries, or `None` while the read is in flight.
     loaded: Option<LoadedKeptEntries>,
-    /// The offset of the first record that is not reinstated.
+    /// The byte offset in `loaded` of the first record that has not been reinstated.
     offset: usize,
 }
 
-/// Why a slice of a rebuild has ended.
+/// The reason why `reinstate_some` returned.
 enum PauseReason {
-    /// The turn has no more time.
+    /// The time budget of this turn is spent.
     Budget,
-    /// The next piece is not read yet, or there is none.
+    /// The next piece has not been read yet, or no piece is left.
     Reading,
-    /// The next entry is not in its piece.
+    /// The read of a piece did not return the next entry.
     Missing(LoadedKeptEntries),
     Stopped(Stopped),
 }
 
 impl Group {
-    /// Is the machine getting its kept entries back?
+    /// Returns whether a rebuild is in progress.
     pub(crate) fn is_rebuilding(&self) -> bool {
         self.kept.rebuild.is_some()
     }
 
-    /// The replica has a machine that was just made. Begins a rebuild if that lacks its kept entries.
+    /// Called when the replica gets a new machine. Starts a rebuild if that machine lacks its kept entries.
     pub(crate) fn on_new_machine<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.kept.sweeps.on_new_machine();
         self.kept.missing = MissingKept::default();
@@ -114,7 +120,8 @@ impl Group {
         }
     }
 
-    /// An operator accepts that entries are lost. The machine is rebuilt without them, and takes a checkpoint then.
+    /// Continues the rebuild without the lost entries, because an operator has accepted their loss. A checkpoint is
+    /// taken afterwards.
     pub(crate) fn give_up_lost_entries<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
             (rebuild.skips_lost, rebuild.retry_ns) = (true, None);
@@ -123,7 +130,8 @@ impl Group {
         }
     }
 
-    /// Tells the leader now and then that this replica needs no state, although it does not apply.
+    /// Reports the progress of the rebuild to the leader, if a report is due. The report shows the leader that this
+    /// replica does not need to be sent a state, although it applies nothing.
     pub(super) fn report_rebuild<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let rebuild = self.kept.rebuild.as_mut();
         let rebuild = rebuild.filter(|it| !it.is_stopped && it.report_ns <= context.now_ns);
@@ -134,7 +142,7 @@ impl Group {
         }
     }
 
-    /// A member has sent entries that were lacking.
+    /// Resumes the rebuild after a member has sent missing entries, as soon as the batch with those entries is covered.
     pub(super) fn retry_rebuild<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
             (rebuild.after, rebuild.retry_ns) = (context.log.newest(), None);
@@ -153,7 +161,8 @@ impl Group {
         }
     }
 
-    /// Reinstates what was read, and reads on. Only `rebuilds_left` more groups of the shard may do so.
+    /// Reinstates the entries that have been read, and starts further reads. `rebuilds_left` is the number of groups of
+    /// this shard that may still do so in this step.
     pub(super) fn step_rebuild<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -184,7 +193,7 @@ impl Group {
             self.replica.set_applies(ApplyStatus::Running);
         }
         self.mark_ready(context);
-        // Another group may wait for its turn.
+        // Another group may be waiting to rebuild, because only a few may do so at a time.
         StepTiming::Now
     }
 
@@ -208,7 +217,7 @@ impl Group {
             PauseReason::Reading => self.read_ahead(context, rebuild),
             PauseReason::Missing(loaded) => self.wait_for_members(context, rebuild, &loaded),
             PauseReason::Stopped(stopped) => {
-                // The same state of another replica would stop it again.
+                // The machine would fail in the same way on another replica's state, so do not accept one for a while.
                 self.delay_refill(context);
                 self.on_stopped(context, stopped);
             }
@@ -298,8 +307,8 @@ impl Group {
         }
     }
 
-    /// The next entry is lacking. It is read again when a member has sent it, and now and then, in case the disk has
-    /// recovered.
+    /// Pauses the rebuild because the next entry is missing. The read is retried when a member has sent entries, and
+    /// also periodically, in case the disk has recovered. If entries count as lost, the machine is marked as stopped.
     fn wait_for_members<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -317,7 +326,7 @@ impl Group {
         if !lost.is_empty() && self.machine.state.is_running() {
             rebuild.is_stopped = true;
             let stopped = Stopped {
-                // Only a later state can help.
+                // Only a state that is newer than this checkpoint can help.
                 index: self.machine.host.applied_index().next(),
                 operation: None,
                 reason: StopReason::Unreadable,

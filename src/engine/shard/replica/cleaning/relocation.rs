@@ -1,4 +1,11 @@
-//! Empties one segment at a time of its kept entries: search, read, check, write at the tail. The log says which one.
+//! Copies the live kept entries out of old segments (log files), so that those segments can be freed.
+//!
+//! Kept entries are log entries that a state machine retains as part of its state. A few of them can keep a segment on
+//! disk that is otherwise garbage. The log chooses one such segment at a time, the *source*. This file searches the
+//! source for live entries, reads and verifies them, and appends them to the log again.
+//!
+//! An entry that its machine has released still counts as live until the group's next checkpoint, after which a *sweep*
+//! marks it as garbage. So before copying starts, it may be worth waiting for a checkpoint or a sweep.
 
 use crate::limits::{
     RELOCATION_CHECKPOINT_PAUSE_NS, RELOCATION_CHECKPOINT_WAIT_NS, RELOCATION_PAUSE_NS,
@@ -16,22 +23,24 @@ use crate::storage::{
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 
-/// The copying of a shard.
+/// The state of a shard's relocation work.
 #[derive(Debug, Default)]
 pub(super) struct Relocator {
     source: Option<RelocationSource>,
-    /// The entries for the next read, and their size.
+    /// The entries that the search has found for the next read. `found_bytes` is their total size.
     found: BTreeMap<GroupId, Vec<EntryId>>,
     found_bytes: usize,
     is_reading: bool,
-    /// Is the next source chosen as soon as the copies of the last one are covered?
+    /// Whether to choose the next source as soon as the copies from the last one are *covered*: they are durable, and a
+    /// later durable batch records that.
     continues: bool,
-    /// The next read begins no earlier.
+    /// The earliest time of the next read, unless the source is urgent.
     next_ns: u64,
-    /// Segments that were a source a moment ago, and until when they are passed over. One that is still in use has
-    /// damaged entries, or found no room.
+    /// Recent sources, each with the time until which it is not chosen again. If such a segment is still in use, it has
+    /// damaged entries, or the log had no space for its copies.
     skipped_until: BTreeMap<SegmentName, u64>,
-    /// The groups that were asked for a checkpoint, so that what they have released is not copied.
+    /// The groups that were asked to take a checkpoint, so that the entries which they have released need not be
+    /// copied.
     awaited_groups: Vec<GroupId>,
     requested_ns: Option<u64>,
 }
@@ -41,7 +50,8 @@ impl Relocator {
         self.awaited_groups.contains(&group)
     }
 
-    /// One segment is emptied at a time, by one read at a time.
+    /// Asserts that searching and reading happen only for a chosen source and do not overlap, and that no source is
+    /// chosen while checkpoints are awaited.
     pub(super) fn check_invariants(&self) {
         let has_source = self.source.is_some();
         assert!(
@@ -63,12 +73,14 @@ impl Relocator {
     }
 }
 
-/// Begins with the next segment, if the log has one to clean. Hurries the present one if that has become urgent.
+/// Chooses the next source, if the log has a segment that is worth emptying. If a source is being emptied already, only
+/// checks whether that work has become urgent.
 pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (log, now_ns) = (&context.log, context.now_ns);
     let relocator = &mut context.cleaner.relocator;
     if let Some(source) = &mut relocator.source {
-        // Beside many busy shards a source takes most of a minute, and garbage may outgrow it meanwhile.
+        // On a node with many busy shards, emptying one source takes most of a minute. Meanwhile garbage may accumulate
+        // faster than it is freed.
         let best = || log.segment_to_clean(|_| true);
         source.is_urgent = source.is_urgent
             || log.space_level() > SpaceLevel::Free
@@ -89,7 +101,8 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     else {
         return;
     };
-    // Of a group that cannot be swept, everything is copied: later segments may wait for this one.
+    // Unless the source is urgent, wait for pending sweeps. Do not wait for a group that cannot be swept, but copy all
+    // its entries, because later segments may have to stay until this one is freed.
     let is_being_swept = |(id, _): (GroupId, u64)| {
         let group = groups.get(&id).filter(|it| !it.is_set_aside());
         group.is_some_and(|it| it.kept.sweeps.are_pending())
@@ -111,7 +124,8 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     }
 }
 
-/// Searches the next entries of the source, and reads them when they are enough.
+/// Searches the next part of the source. Starts a read once the entries found are enough for one, or the search is
+/// complete.
 pub(super) fn step_relocation<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -122,7 +136,8 @@ pub(super) fn step_relocation<S: Environment>(
         }
         context.cleaner.relocator.continues = false;
         if context.log.space_level() > SpaceLevel::Free {
-            // Frees the last source now. Otherwise more copies would reach the hard mark, which refuses deletions.
+            // Free the last source now. Otherwise further copies would fill the log to its hard mark, the level at
+            // which even deletions are refused.
             context.log.reclaim_segments();
         }
         choose_source(groups, context);
@@ -160,7 +175,8 @@ pub(super) fn step_relocation<S: Environment>(
     StepTiming::Later
 }
 
-/// Writes the intact entries. Damaged ones stay where they are, until a member has sent them.
+/// Appends the entries that were read from the source to the log, if they are intact and still needed. Damaged entries
+/// stay in the source until another member has sent a copy.
 pub(super) fn on_source_read<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -170,7 +186,7 @@ pub(super) fn on_source_read<S: Environment>(
     let Some(source) = context.cleaner.relocator.source else {
         return;
     };
-    // Each byte is read and written.
+    // Each byte counts twice, because it is both read and written.
     let moved_bytes = loaded.iter().map(|it| 2 * it.1.bytes.len()).sum();
     let mut has_space = true;
     for (id, loaded) in loaded {

@@ -1,7 +1,13 @@
-//! Tells the log which kept entries it may reclaim: those that no needed checkpoint has in its live set.
+//! Determines which kept entries the log may reclaim.
 //!
-//! Needed are the newest checkpoint, once it is covered, and those that are pinned for members or backups. Entries
-//! above the newest one stay, and nothing is swept while a state comes in.
+//! A kept entry is a log entry that a state machine retains as part of its state, until the machine *releases* it. Each
+//! checkpoint lists the entries that are kept at its index, in its *live set*. A *sweep* goes through a group's kept
+//! entries in the log, and reclaims those that are in no live set that is still needed.
+//!
+//! The needed live sets are that of the newest checkpoint, and those of *pinned* checkpoints, which are retained for a
+//! transfer to a member or for a backup. Entries after the newest checkpoint are not reclaimed. A sweep waits until the
+//! newest checkpoint is *covered*: it is durable, and a later durable batch of the log records that. A sweep also waits
+//! while the replica receives a state from another member.
 
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
 use crate::shard::parts::Environment;
@@ -12,27 +18,28 @@ use margay_machine::LiveSet;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 
-/// About what a kept entry takes in a live set.
+/// The approximate memory that one entry takes in a live set.
 const SET_BYTES_PER_ENTRY: u64 = 16;
 
-/// The sweeps of one replica.
+/// The state of one replica's sweeps.
 #[derive(Debug, Default)]
 pub(super) struct Sweeps {
     /// The live set of the newest checkpoint.
     live: LiveSet,
-    /// This binary cannot read that set, so everything counts as live.
+    /// Whether this binary cannot read the live set. All kept entries then count as live.
     is_unknown: bool,
-    /// What the machine had released when that checkpoint was taken.
+    /// The total bytes that the machine had released when the newest checkpoint was taken.
     released_bytes: u64,
-    /// Nothing is swept before this batch is covered.
+    /// The log batch that must be covered before sweeping continues.
     after: Option<Sequence>,
-    /// Where the present sweep goes on.
+    /// The entry with which the current sweep continues. `None` if no sweep is in progress.
     next: Option<EntryId>,
-    /// Must another one follow?
+    /// Whether a new sweep has been requested, and has not started yet.
     is_wanted: bool,
-    /// The pinned checkpoints at the last look.
+    /// The indexes of the older checkpoints that were pinned when `sweep_if_unpinned` last ran.
     pinned: Vec<Index>,
-    /// Until then, the entries of a state that did not arrive whole wait for the next attempt.
+    /// Until this time, sweeps are postponed if the log has entries from an interrupted state transfer and enough free
+    /// space. The next attempt at the transfer then need not fetch those entries again.
     resume_until_ns: u64,
 }
 
@@ -41,7 +48,7 @@ impl Sweeps {
         self.live.get(id.index).map(id_of) == Some(id)
     }
 
-    /// Is the log about to learn of dead entries?
+    /// Returns whether a sweep is requested or in progress, and the live set is known.
     pub(super) fn are_pending(&self) -> bool {
         !self.is_unknown && (self.is_wanted || self.next.is_some())
     }
@@ -52,14 +59,15 @@ impl Sweeps {
 }
 
 impl KeptEntries {
-    /// The live set of the newest checkpoint.
+    /// Returns the live set of the newest checkpoint.
     pub(crate) fn live_at_checkpoint(&self) -> &LiveSet {
         &self.sweeps.live
     }
 }
 
 impl Group {
-    /// Does only the checkpoint still need an old version of the machine? Binaries cannot drop it until the next one.
+    /// Returns whether the newest checkpoint keeps entries of an old machine version that the current state no longer
+    /// needs. Binaries cannot drop support for that version until the next checkpoint.
     fn has_released_a_version(&self) -> bool {
         let oldest = |live: &LiveSet| live.operations().map(|it| it.oldest_version).min();
         let (_, in_force) = self.machine.host.machine();
@@ -67,7 +75,8 @@ impl Group {
         oldest(&self.kept.sweeps.live).is_some_and(|it| it < needed.unwrap_or(in_force))
     }
 
-    /// The replica starts from a checkpoint with this live set, if this binary can read it.
+    /// Records the live set of the checkpoint from which the replica starts, and requests a sweep. `live` is `None` if
+    /// this binary cannot read the set.
     pub(crate) fn on_live_set_found<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -80,7 +89,9 @@ impl Group {
         self.request_sweep(context);
     }
 
-    /// The pointer of a checkpoint with this live set was written. The machine had released so many bytes then.
+    /// Records the live set of a new checkpoint, and requests a sweep. Called when the record that completes the
+    /// checkpoint has been appended to the log. `released_bytes` is the total that the machine had released when the
+    /// checkpoint was taken.
     pub(crate) fn on_live_set_written<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -95,7 +106,8 @@ impl Group {
         self.request_sweep(context);
     }
 
-    /// Asks for a sweep, once the checkpoint and the copies that are written now are covered.
+    /// Requests a sweep. It starts once the newest checkpoint, and all copies of kept entries that were written so far,
+    /// are covered.
     pub(crate) fn request_sweep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
         if has_any || self.is_being_refilled() {
@@ -105,7 +117,8 @@ impl Group {
         }
     }
 
-    /// What only a pinned checkpoint needed can go when its pin has ended.
+    /// Requests a sweep if an older checkpoint is no longer pinned, to reclaim the entries that only this checkpoint
+    /// needed.
     pub(super) fn sweep_if_unpinned<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let newest = self.checkpoints.index();
         let pinned = self.pinned_live_sets(&context.pins).map(|(at, _)| at);
@@ -119,7 +132,8 @@ impl Group {
         }
     }
 
-    /// Sweeps some pages, unless another group has done so in this step.
+    /// Continues a pending sweep by a limited number of entries. Only one group of the shard may sweep in each step,
+    /// and it clears `may_sweep`.
     pub(super) fn step_sweep<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -154,6 +168,8 @@ impl Group {
         StepTiming::Soon
     }
 
+    /// Sweeps a limited number of entries, beginning at `first`. Returns the entry to continue with, or `None` if the
+    /// sweep is complete.
     fn sweep_from<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -184,7 +200,8 @@ impl Group {
             .try_fold(first, |at, _| context.log.sweep(group, at, &mut is_needed))
     }
 
-    /// The bytes that the machine has released since the newest checkpoint. Only the next one frees them.
+    /// Returns the bytes that the machine has released since the newest checkpoint. They cannot be reclaimed before the
+    /// next checkpoint.
     pub(super) fn unswept_bytes(&self) -> u64 {
         let released = self.machine.host.released_bytes();
         released.saturating_sub(self.kept.sweeps.released_bytes)
@@ -199,8 +216,11 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// The groups that should take a checkpoint, because they have released much, or the last entry of a version. One
-/// small command can release gigabytes, so the bytes that were appended do not tell.
+/// Returns the groups that should take a checkpoint, because they have released many bytes, or the last entry of an old
+/// machine version.
+///
+/// The usual trigger for a checkpoint counts appended bytes. That is not enough here, because one small command can
+/// release gigabytes.
 pub(crate) fn groups_with_garbage<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -221,7 +241,8 @@ pub(crate) fn groups_with_garbage<S: Environment>(
     })
 }
 
-/// The entries that live at the newest checkpoint of a group, and are not in the log. For simulators.
+/// Returns the entries that are in the live set of a group's newest checkpoint, but not in the log. Used by the
+/// simulator.
 pub(crate) fn absent_entries<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

@@ -1,29 +1,34 @@
-//! The effect chains that replicas report to each other, and the decision which one is right if they differ.
+//! Collects the effect chains that members report to their leader, and decides which chain is right if they differ.
+//!
+//! An *effect chain* is a running hash of everything that a state machine has produced by applying entries. Replicas
+//! that applied the same entries have the same chain, unless the machine is nondeterministic or faulty. When a reported
+//! chain differs from the leader's, the leader asks the other voters for theirs at that index, and the majority
+//! decides.
 
 use margay_types::{Index, ReplicaNumber};
 
 /// How long a leader waits for missing reports before it decides with those that it has.
 const REPORT_TIMEOUT_NS: u64 = 10_000_000_000;
 
-/// How long it waits before it asks for them again.
+/// How long a leader waits before it repeats its request for the missing reports.
 const REQUEST_INTERVAL_NS: u64 = 50_000_000;
 
-/// A hash over everything that applying produced.
+/// An effect chain: the hash of everything that a machine has produced up to some index.
 pub(crate) type Chain = [u8; 16];
 
-/// What a leader has received from other members.
+/// The chains that a leader has received from other members.
 #[derive(Debug, Default)]
 pub(crate) struct ChainReports {
-    /// Chains at entries that are not applied here yet. Only the newest of each member is kept.
+    /// The reports for indexes that the leader has not applied yet. Only the newest report of each member is kept.
     pub(super) early: Vec<(ReplicaNumber, Index, Chain)>,
-    /// The last index at which a member's chain was equal to this replica's.
+    /// For each member, the highest index at which its chain was equal to the leader's.
     equal: Vec<(ReplicaNumber, Index)>,
     pub(super) difference: Option<Difference>,
-    /// The index whose chains were last asked for, and when.
+    /// The index for which the leader last requested chains, and the time of that request.
     last_request: Option<(Index, u64)>,
 }
 
-/// A difference between replicas that is not decided yet.
+/// The chains at an index where a member differs from the leader, collected until a verdict is reached.
 #[derive(Debug)]
 pub(super) struct Difference {
     pub(super) index: Index,
@@ -35,11 +40,11 @@ pub(super) struct Difference {
 /// The decision about the chains at one index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Too few chains are known.
+    /// Too few chains are known to decide.
     Wait,
-    /// A majority has this chain. Replicas with another one must stop.
+    /// A majority of the voters has this chain. Replicas with a different chain must stop their machines.
     Majority(Chain),
-    /// No chain has a majority.
+    /// No chain has a majority, although all voters have reported or the timeout has passed.
     NoMajority,
 }
 
@@ -50,12 +55,12 @@ fn set<T>(reports: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, report: T)
 }
 
 impl ChainReports {
-    /// Is a difference not decided yet?
+    /// Returns whether a difference has been found and is still undecided.
     pub(crate) fn is_disputed(&self) -> bool {
         self.difference.is_some()
     }
 
-    /// Compares a member's `chain` with this replica's `own` at the same index.
+    /// Compares a member's `chain` with the leader's `own` chain at the same index, and records the result.
     pub(crate) fn compare(
         &mut self,
         from: ReplicaNumber,
@@ -71,14 +76,15 @@ impl ChainReports {
             if let Some(known) = &mut self.difference
                 && index >= known.index
             {
-                // The replica was rebuilt in the meantime.
+                // The member agrees again, so its machine must have been replaced since it reported a different chain.
                 known.others.retain(|(member, _)| *member != from);
             }
             return;
         }
         match &mut self.difference {
             Some(known) if known.index == index => set(&mut known.others, from, chain),
-            // Its chain is known already, or the leader will ask for it.
+            // Ignore a difference at another index if the member's chain at the disputed index is already known, or the
+            // leader will request it.
             Some(known) if index < known.index || known.has(from) => {}
             known => {
                 let since_ns = known.as_ref().map_or(now_ns, |known| known.since_ns);
@@ -92,8 +98,9 @@ impl ChainReports {
         }
     }
 
-    /// Is it time to ask for the chains of the difference? If each answer led to new questions for all members, they
-    /// would multiply without end.
+    /// Returns whether the chains at the disputed index should be requested now, and if so records the request.
+    /// Requests are rate limited: if each response triggered new requests to all members, the messages would multiply
+    /// without end.
     pub(super) fn take_due_request(&mut self, now_ns: u64) -> bool {
         let index = self.difference.as_ref().map(|it| it.index);
         let is_recent = |(at, at_ns)| Some(at) == index && now_ns < at_ns + REQUEST_INTERVAL_NS;
@@ -104,7 +111,8 @@ impl ChainReports {
         true
     }
 
-    /// Had this member the same results up to an index?
+    /// Returns whether `voter` has reported the same chain as the leader at `up_to` or later, which proves that its
+    /// results up to there were the same.
     pub(super) fn is_equal(&self, voter: ReplicaNumber, up_to: Index) -> bool {
         let mut equal = self.equal.iter();
         equal.any(|(member, index)| *member == voter && *index >= up_to)

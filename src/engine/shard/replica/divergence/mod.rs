@@ -1,18 +1,26 @@
-//! Finds replicas that produced different results from the same entries, and stops the minority.
+//! Detects replicas that produced different results from the same entries, and stops the machines of the minority.
+//!
+//! Raft only makes the logs equal. A nondeterministic or faulty state machine can still give each replica a different
+//! state. So each replica maintains an *effect chain*: a running hash of the outputs, events and timer changes of its
+//! machine. Followers report their chains to the leader, which compares them with its own:
 //!
 //! ```text
-//!   follower   idle, or past a multiple of 4,096 ── Mine(index, chain) ──> leader
-//!   leader     the chain differs from its own: asks the others ── WhatIsYours ──> all
-//!                a majority has one chain     members with another one receive NotYours and stop; so does the leader
-//!                no chain has a majority      all stop, once all have answered or the leader has waited long enough
+//!   follower   is idle, or has passed a multiple of 4,096 ── Mine(index, chain) ──> leader
+//!   leader     finds a different chain, and asks ── WhatIsYours ──> the other voters
+//!                a majority has one chain    members with another chain get NotYours and stop (the leader too,
+//!                                            if its own chain differs)
+//!                no chain has a majority     all voters stop, once all have answered or after a timeout
 //! ```
 //!
-//! A chain covers all earlier entries. If two replicas have equal chains at some index, they were equal at every
-//! earlier one, and a replica that has diverged never becomes equal again. So it is not necessary to compare every
-//! index.
+//! A chain depends on all earlier entries. If two replicas have equal chains at some index, their chains were equal at
+//! every earlier index, and a machine that has diverged never becomes equal again. So it is enough to compare some
+//! indexes.
 //!
-//! Equal chains prove that all outputs were equal, so this needs no work from authors of machines. It costs forty bytes
-//! when a group becomes idle, and the same from time to time while it is busy.
+//! Equal chains prove that all outputs were equal, so the authors of machines need not implement anything for this
+//! check. It costs forty bytes when a group becomes idle, and the same from time to time while the group is busy.
+//!
+//! A leader may have to send a member its state before a majority has confirmed its chain. Its own chain then does not
+//! count until enough other voters, the *witnesses*, have confirmed it. See `witnesses`.
 
 mod chains;
 mod witnesses;
@@ -29,22 +37,26 @@ use witnesses::Witnesses;
 
 pub(crate) use chains::ChainReports;
 
-/// A group with a trickle of entries is far from the next multiple of 4,096, and its leader has moved on before a
-/// report of the last entry arrives. So a multiple of 64 is reported this often.
+/// How often a follower also reports its chain at the latest multiple of 64.
+///
+/// A group with a slow, steady trickle of entries needs these reports. It takes long to reach the next multiple of
+/// 4,096, and a report for the last applied entry arrives when the leader has applied more and no longer knows its own
+/// chain at that index.
 const SAMPLE_INTERVAL_NS: u64 = 10_000_000_000;
 
-/// What a replica knows about the effect chain of its machine.
+/// The state that a replica needs to report its machine's effect chain, and to have it confirmed.
 #[derive(Debug, Default)]
 pub(crate) struct OwnChain {
     /// The last index whose chain was reported to the leader.
     reported: Index,
-    /// When a multiple of 64 was last reported.
+    /// When the chain at a multiple of 64 was last reported.
     sampled_ns: u64,
     /// The applied index at the last check. If it is the same at the next check, the group is idle.
     checked: Index,
-    /// Did the machine stop because most replicas have a different chain?
+    /// Whether the machine was stopped because a majority has a different chain.
     is_outvoted: bool,
-    /// `None` also after a restart, until they are recalled from the hard state.
+    /// The voters whose confirmation is awaited, after this replica has sent an unconfirmed state. After a restart this
+    /// is `None` until `restore_witnesses` has recreated it from the hard state.
     witnesses: Option<Witnesses>,
 }
 
@@ -54,7 +66,8 @@ impl OwnChain {
     }
 }
 
-/// A follower reports its chain, and a leader decides about the differences that it has heard of.
+/// The periodic work on chains. A follower reports its chain, a leader decides the differences that it knows of, and
+/// the sender of an unconfirmed state asks its witnesses.
 impl Task for OwnChain {
     fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
         group.must_report_chain()
@@ -73,7 +86,7 @@ impl Task for OwnChain {
 }
 
 impl Group {
-    /// Has this follower applied entries that it has not reported to its leader?
+    /// Returns whether this replica is a follower whose chain counts, and has applied entries since its last report.
     fn must_report_chain(&self) -> bool {
         !self.is_leading()
             && !self.awaits_witness()
@@ -82,9 +95,9 @@ impl Group {
             && self.machine.host.applied_index() > self.machine.chain.reported
     }
 
-    /// Reports the chain to the leader: at the newest multiple in the history, and at the very last entry once the
-    /// group is idle. Entries in between are not reported, because the leader moves on and would not remember its
-    /// own chain there.
+    /// Reports the chain to the leader: at the latest multiple of 4,096, or at the last applied entry once the group is
+    /// idle. Every `SAMPLE_INTERVAL_NS`, also reports it at the latest multiple of 64. Other indexes are not reported,
+    /// because the leader does not remember its own chain there once it has applied more.
     fn report_chain<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.must_report_chain() {
             return;
@@ -115,7 +128,8 @@ impl Group {
         }
     }
 
-    /// Has this replica passed on a state that is not confirmed yet? Until it is, its chain counts for nothing.
+    /// Returns whether this replica's machine is running, and has a state that was sent to a member and is still
+    /// unconfirmed. Until the confirmation, the replica does not report its chain.
     pub(crate) fn awaits_witness(&self) -> bool {
         let is_unconfirmed = match &self.machine.chain.witnesses {
             Some(witnesses) => witnesses.copied_to(),
@@ -124,7 +138,9 @@ impl Group {
         self.machine.state.is_running() && is_unconfirmed.is_some()
     }
 
-    /// Do the hard state and the witnesses differ? A stopped machine passes its checkpoint on, too, but recalls nobody.
+    /// Returns whether `witnesses` and the hard state's `copied_to` disagree, so that one must be updated from the
+    /// other. A replica with a stopped machine can send its checkpoint too, so it saves its witnesses. But it does not
+    /// need to restore them.
     fn must_save_witnesses(&self) -> bool {
         let saved = self.replica.hard_state().copied_to;
         match &self.machine.chain.witnesses {
@@ -133,7 +149,8 @@ impl Group {
         }
     }
 
-    /// After a restart, it is not known who had confirmed which checkpoint. So the newest one needs a whole majority.
+    /// Recreates `witnesses` from the hard state after a restart. It is no longer known which voters had confirmed
+    /// which checkpoint, so a full majority must confirm the newest checkpoint.
     fn restore_witnesses(&mut self) {
         if self.machine.chain.witnesses.is_none()
             && let Some(copied_to) = self.replica.hard_state().copied_to
@@ -153,7 +170,8 @@ impl Group {
         }
     }
 
-    /// Is there a witness to ask, or one to forget?
+    /// Returns whether an awaited witness is connected and can be asked, or is no longer a member and can be dropped
+    /// from the list.
     fn can_reach_witness<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_reached = |voter: &ReplicaNumber| {
             let node = self.routing().node_of(*voter);
@@ -162,7 +180,8 @@ impl Group {
         self.awaits_witness() && self.machine.chain.awaited().iter().any(is_reached)
     }
 
-    /// Asks the awaited voters for their chains, since they report to a leader only.
+    /// Asks the awaited witnesses for their chains, because voters send unrequested reports only to the leader. First
+    /// drops the witnesses that are no longer voters, and updates the hard state.
     fn ask_witnesses<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_running = self.machine.state.is_running();
         if is_running {
@@ -192,7 +211,8 @@ impl Group {
         }
     }
 
-    /// The connection to a node is new. If the leader is there, the last report may be lost, so it is sent again.
+    /// Called when a new connection to `node` is established. If the leader is on that node, the last report may have
+    /// been lost, so the chain is reported again. Awaited witnesses are asked again too.
     pub(crate) fn report_chain_again<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -206,7 +226,7 @@ impl Group {
         }
     }
 
-    /// Another member sent a message about its chain, or about this replica's.
+    /// Handles a member's message about chains: a report, a request for this replica's chain, or the leader's verdict.
     fn on_chain_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -255,17 +275,19 @@ impl Group {
             }
             ChainSays::Nobodys => self.stop_without_majority(context, message.index),
         }
-        // Other members may still have to be asked, although nothing more is applied.
+        // Other members may still have to be asked for their chains, even if no further entry is applied.
         self.schedule_housekeeping(context);
     }
 
-    /// Are there chains to compare, or is a difference not decided yet?
+    /// Returns whether this replica is a leader with reports that it has yet to compare, or with an undecided
+    /// difference.
     fn has_divergence(&self) -> bool {
         let state = self.leader_state();
         state.is_some_and(|state| !state.chains.early.is_empty() || state.chains.is_disputed())
     }
 
-    /// Decides which replicas must stop, once enough is known.
+    /// Decides a difference on the leader, once enough chains are known. If the verdict is against the leader too,
+    /// stops its machine and hands leadership over.
     fn settle_divergence<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.has_divergence() {
             return;
@@ -292,7 +314,7 @@ impl Group {
         self.stop_diverged(context, message);
     }
 
-    /// One of the replicas may be right, but it is not known which.
+    /// Stops the machine because no chain has a majority. One of the replicas may be right, but it is not known which.
     fn stop_without_majority<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -314,7 +336,7 @@ impl Group {
     }
 }
 
-/// Compares the chains that a peer sent with those of the replicas here.
+/// Passes each message in a peer's frame of chain messages to the replica that it is addressed to.
 pub(crate) fn on_chains<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -334,8 +356,8 @@ pub(crate) fn on_chains<S: Environment>(
     end_if_outvoted(groups, context);
 }
 
-/// What this node knows about the cluster comes from its replica of group 0. If that replica diverged from the
-/// majority, nothing here can be relied on.
+/// Stops the shard if its replica of group 0 (the cluster's metadata group) has diverged from the majority. The node's
+/// knowledge of the cluster comes from that replica, so none of it can be trusted.
 pub(crate) fn end_if_outvoted<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|system| system.machine.chain.is_outvoted) {
@@ -344,7 +366,8 @@ pub(crate) fn end_if_outvoted<S: Environment>(groups: &Groups, context: &mut Sha
 }
 
 impl Leader<'_> {
-    /// A member reported its chain. `own` is the chain here at the same index, if it is known.
+    /// Handles a member's report of its chain. `own` is the leader's chain at the same index, if it is known. A report
+    /// for an index that the leader has not applied yet is stored for later.
     fn on_chain_report(&mut self, message: &ChainWord, own: Option<Chain>, now_ns: u64) {
         let (from, chains) = (message.envelope.from, &mut self.state.chains);
         if let Some(own) = own {
@@ -355,8 +378,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Decides about a difference, and tells the members that must stop. If too few chains are known, it asks for the
-    /// others and returns `None`.
+    /// Decides a difference, and notifies the members that must stop. If too few chains are known, requests the missing
+    /// ones and returns `None`.
     fn decide_divergence<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -393,7 +416,8 @@ impl Leader<'_> {
         Some((verdict, self.state.chains.difference.take()?))
     }
 
-    /// Compares the chains that arrived before their entry was applied here.
+    /// Compares the reports that arrived before the leader had applied their index, if it has applied that index by
+    /// now.
     fn compare_early<S: Environment>(&mut self, context: &ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let early = &mut self.state.chains.early;
@@ -409,9 +433,12 @@ impl Leader<'_> {
         }
     }
 
-    /// Returns whether the checkpoint `at` may be sent to a member. Most voters must have the results that led to it:
-    /// if this machine is wrong, it would soon have a majority. If they are overdue, the state goes without their word,
-    /// and this replica gives up its vote until they have spoken.
+    /// Returns whether the checkpoint at index `at` may be sent to the member `to`.
+    ///
+    /// Normally a majority of the voters must first confirm the chain at `at`, and this function asks those that have
+    /// not. Otherwise a wrong state could gain a majority by being copied. If the confirmations are overdue, the
+    /// checkpoint is sent without them, once the hard state durably records that fact. This replica's chain then does
+    /// not count until the witnesses have confirmed it.
     pub(crate) fn confirm_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -448,7 +475,7 @@ impl Leader<'_> {
 }
 
 impl Routing<'_> {
-    /// Sends a message about a chain to another member. Returns whether that was possible.
+    /// Sends a message about a chain to another member. Returns whether the message could be sent.
     fn send_chain<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -468,7 +495,8 @@ impl Routing<'_> {
     }
 }
 
-/// The chain at the applied index. A host that only stands in for a machine has that index, but no chain.
+/// Returns the chain at the applied index, or `None` if `host` is only a placeholder for a machine. A placeholder has
+/// an applied index, but no chain.
 pub(crate) fn applied_chain(host: &Host) -> Option<Chain> {
     let is_stand_in = host
         .stopped()
@@ -476,7 +504,7 @@ pub(crate) fn applied_chain(host: &Host) -> Option<Chain> {
     (!is_stand_in).then(|| host.chain())
 }
 
-/// The chain of a replica at an index, if it is still remembered.
+/// Returns the local replica's chain at `index`, if that chain is still remembered.
 fn chain_at<S: Environment>(
     context: &ShardContext<S>,
     group: GroupId,

@@ -1,26 +1,31 @@
-//! The voters that a replica waits for after it has passed on a state that no majority had confirmed.
+//! Tracks the voters that must still confirm a state which this replica has sent to a member without a majority's
+//! confirmation. These voters are the *witnesses*.
 //!
-//! A group with one voter away and one far behind can go on only if the leader sends its state unconfirmed. The copy
-//! then agrees with the leader, right or wrong, and the two would outvote the voter that comes back. So the sender
-//! gives up its own vote until enough of the absent voters have the same results. Its hard state names the member
-//! that has the copy, so a restart gives no vote back.
+//! Replicas detect a faulty state machine by comparing their *effect chains*, the hashes of all results so far. The
+//! chain of the majority wins. But suppose that one of three voters is down, and another is far behind. The group can
+//! continue only if the leader sends its state unconfirmed. The receiver then agrees with the leader, whether the
+//! leader is right or wrong, and the two would form a majority against the voter that returns.
+//!
+//! So the sender's own chain does not count until enough of the absent voters have reported the same chain. The
+//! sender's Raft hard state names the member that received the copy, so that this restriction survives a restart.
 
 use margay_types::{Index, ReplicaNumber};
 
-/// The voters that can still confirm a state.
+/// The voters whose confirmation of a sent state is awaited.
 #[derive(Debug)]
 pub(super) struct Witnesses {
-    /// The member that has the copy.
+    /// The member that received the state.
     copied_to: ReplicaNumber,
-    /// The index of the newest state that was passed on.
+    /// The index of the newest state that was sent.
     at: Index,
     awaited: Vec<ReplicaNumber>,
-    /// How many of them make a majority with the voters that have confirmed it.
+    /// The number of further confirmations that are needed for a majority.
     missing_count: usize,
 }
 
 impl Witnesses {
-    /// Waits for `missing_count` of the `silent` voters. The one that gets the copy is no witness.
+    /// Starts to wait for `missing_count` confirmations from the `silent` voters, which have not confirmed the state
+    /// yet. The receiver of the state cannot be a witness.
     pub(super) fn new(
         copied_to: ReplicaNumber,
         at: Index,
@@ -36,17 +41,18 @@ impl Witnesses {
         }
     }
 
-    /// The member that has the copy, while a witness is awaited.
+    /// Returns the member that received the state, or `None` if no witness is awaited any more.
     pub(super) fn copied_to(&self) -> Option<ReplicaNumber> {
         (!self.awaited.is_empty()).then_some(self.copied_to)
     }
 
-    /// The voters whose chains are wanted.
+    /// Returns the voters whose chains are awaited.
     pub(super) fn awaited(&self) -> &[ReplicaNumber] {
         &self.awaited
     }
 
-    /// A voter has the same chain at `index`.
+    /// Records that `voter` has the same chain as this replica at `index`. This counts only if the voter is awaited,
+    /// and `index` is not before the state that was sent.
     pub(super) fn confirm(&mut self, voter: ReplicaNumber, index: Index) {
         if index < self.at || !self.awaited.contains(&voter) {
             return;
@@ -56,7 +62,7 @@ impl Witnesses {
         self.retain(|other| is_short && other != voter);
     }
 
-    /// Stops waiting for the voters that cannot confirm anything any more.
+    /// Stops waiting for the voters for which `may_confirm` returns `false`.
     pub(super) fn retain(&mut self, may_confirm: impl Fn(ReplicaNumber) -> bool) {
         self.awaited.retain(|voter| may_confirm(*voter));
     }

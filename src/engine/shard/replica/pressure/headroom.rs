@@ -1,11 +1,14 @@
-//! Room for the next checkpoints of large states. Only a checkpoint frees old entries, and it is written while they
-//! are still there. So a log whose free space is smaller than its states cannot shrink.
+//! Checks whether the disk has enough free space for the next checkpoints of large states.
+//!
+//! Only a checkpoint lets the log free old entries, and the checkpoint is written while those entries are still on
+//! disk. So a log can no longer shrink once its free space is smaller than the states of its groups. This file
+//! periodically compares the two sizes:
 //!
 //! ```text
-//!   room, in sizes of the states
-//!   below 1.5     checkpoints come early, while they fit
-//!   below 1.25    `health` has a reason
-//!   below 1       with `log.reserve_checkpoints`, the log is at its soft mark
+//!   free space / size of the states
+//!   below 1.5     checkpoints are taken early, while they still fit
+//!   below 1.25    `health` reports a warning
+//!   below 1       with `log.reserve_checkpoints`, the log refuses ordinary commands (its soft mark)
 //! ```
 
 use crate::codes::Code;
@@ -18,19 +21,20 @@ use crate::storage::{Disk, Log, SpaceLevel};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::HealthReason;
 
-/// What the next checkpoints of a shard need, and what its disk has.
+/// The space that the next checkpoints of a shard need, and the space that its disk has.
 #[derive(Debug, Default)]
 pub(crate) struct Headroom {
     needed_bytes: u64,
 
-    /// By how much the log could grow when the disk was last asked.
+    /// The bytes by which the log could grow, according to the last measurement of the disk.
     free_bytes: Option<u64>,
-    /// The tick of the last look, and the bytes that the log had written then.
+    /// The tick of the last update, and the total bytes that the log had written by then.
     last_update: (u64, u64),
 }
 
 impl Headroom {
-    /// Periodic: weighs the states again, when the log has grown or some time has passed.
+    /// Estimates the size of the next checkpoints again, if the log has grown by half a segment or
+    /// `HEADROOM_POLL_TICKS` have passed. Called periodically.
     pub(crate) fn update<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -45,7 +49,8 @@ impl Headroom {
         self.last_update = (tick, log.written_bytes());
         self.needed_bytes = groups.values().map(|it| it.next_checkpoint_bytes()).sum();
         log.reserve_for_checkpoints(disk::reserve_bytes(self.needed_bytes, grown_bytes));
-        // Smaller ones fit into the reserve that each log has.
+        // Checkpoints of up to one segment fit into the reserve that every log has, so they need no measurement of the
+        // disk.
         if self.needed_bytes > log.segment_bytes() || log.checkpoint_reserve_bytes() > 0 {
             ask_for_free_bytes(context);
         } else {
@@ -53,13 +58,13 @@ impl Headroom {
         }
     }
 
-    /// The log can grow by this many bytes.
+    /// Records a new measurement of the bytes by which the log can grow.
     pub(crate) fn on_free_bytes(&mut self, bytes: u64) {
         self.free_bytes = Some(bytes);
     }
 
-    /// The bytes that checkpoints can take before the log refuses commands, if that is less than `percent` of what
-    /// they need.
+    /// Returns the bytes that checkpoints can use before the log refuses commands, if that is less than `percent` of
+    /// the bytes they need. Returns `None` if the checkpoints fit into one segment, or if the log is already full.
     fn space_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
         let space_bytes =
             disk::usable_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
@@ -70,12 +75,12 @@ impl Headroom {
             .then_some(space_bytes)
     }
 
-    /// Is there room for checkpoints that the log does not need?
+    /// Returns whether there is enough space for optional checkpoints, which are not needed to shrink the log.
     pub(crate) fn is_ample<D: Disk>(&self, log: &Log<D>) -> bool {
         log.space_level() == SpaceLevel::Free && self.space_below(log, 125).is_none()
     }
 
-    /// The groups that should take a checkpoint now, because a later one may not fit.
+    /// Returns the groups that should take a checkpoint now, because a later one may not fit.
     pub(crate) fn early_holders<D: Disk>(&self, groups: &Groups, log: &Log<D>) -> Vec<GroupId> {
         let Some(space_bytes) = self.space_below(log, 150) else {
             return Vec::new();
@@ -92,7 +97,7 @@ impl Headroom {
         })
     }
 
-    /// That the states have nearly outgrown the disk.
+    /// Returns a warning for `health` if the states have nearly outgrown the disk.
     pub(crate) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let space_bytes = self.space_below(&context.log, 125)?;
         let text = format!(
@@ -109,7 +114,8 @@ impl Headroom {
     }
 }
 
-/// The answer comes to [`Headroom::on_free_bytes`].
+/// Starts to measure in the background by how much the log can grow. The result is passed to
+/// [`Headroom::on_free_bytes`].
 pub(crate) fn ask_for_free_bytes<S: Environment>(context: &ShardContext<S>) {
     let (free, inbox) = (context.log.free_bytes(), context.cold.clone());
     context.log.disk().spawn(Box::pin(async move {

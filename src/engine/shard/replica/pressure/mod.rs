@@ -1,8 +1,8 @@
-//! What replicas do when disk or memory is short. `capacity` has the arithmetic.
+//! Decides what replicas do when disk space or memory is short. The calculations are in `shard::capacity`.
 //!
 //! ```text
 //!   space      the log is full                        memory      memory is short
-//!   headroom   the next checkpoints may not fit       repacking   memory is full of holes
+//!   headroom   the next checkpoints may not fit       repacking   memory is fragmented
 //! ```
 
 pub(crate) mod headroom;

@@ -1,11 +1,14 @@
-//! Shards report to each other whether they accept commands, so that groups can avoid full logs and full memory.
+//! Lets shards report to their peers whether they accept commands, so that groups can work around full logs and full
+//! memory.
 //!
 //! ```text
 //!   the leader's log is full        a member with space takes over, if a quorum has space
 //!   no quorum has space             commands are refused at once, because they could not be committed
 //! ```
 //!
-//! Before rules 2, nodes do not exchange these reports, and a leader considers only its own log.
+//! A log fills up in stages. At its *soft mark* it refuses ordinary commands, and at its *hard mark* it also refuses
+//! entries from leaders. Before version 2 of the cluster's rules, nodes do not exchange these reports, and a leader
+//! considers only its own log.
 
 use crate::codes::Code;
 use crate::limits::{FULL_MEMORY_HAND_OVER_NS, RECENTLY_FULL_NS};
@@ -20,12 +23,12 @@ use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
 use margay_wire::admin::HealthReason;
 use margay_wire::peer::room;
 
-/// What a shard has last told its peers about its log.
+/// Whether a shard had log space and memory at the last check. Its peers are notified of each change.
 #[derive(Debug)]
 pub(crate) struct SpaceStatus {
     is_free: bool,
     has_memory: bool,
-    /// When that last changed.
+    /// When `is_free` or `has_memory` last changed.
     changed_ns: Option<u64>,
 }
 
@@ -40,18 +43,18 @@ impl Default for SpaceStatus {
 }
 
 impl SpaceStatus {
-    /// Did the log accept commands at the last check?
+    /// Returns whether the log had space for commands at the last check.
     pub(crate) fn is_free(&self) -> bool {
         self.is_free
     }
 
-    /// Did the memory, too?
+    /// Returns whether both the log and memory had space for commands at the last check.
     pub(crate) fn takes_commands(&self) -> bool {
         self.is_free && self.has_memory
     }
 
-    /// Checks whether the log has become full, or has space again. Informs peers and operators of a change. While the
-    /// log is full, leaders here hand over to nodes with space.
+    /// Checks whether the log or memory has become full, or has space again. Notifies the peers of a change, and logs a
+    /// change of the log's state. While either is full, the leaders on this shard hand over to nodes with space.
     pub(crate) fn check<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -75,7 +78,8 @@ impl SpaceStatus {
                 },
             });
         }
-        // Replicas have the same state, so memory fills on all of them at about the same time.
+        // Wait before handing over for lack of memory. Replicas have the same state, so the other members' memory may
+        // be about to fill up too.
         let is_lasting = self
             .changed_ns
             .is_none_or(|it| context.now_ns - it >= FULL_MEMORY_HAND_OVER_NS);
@@ -88,14 +92,15 @@ impl SpaceStatus {
         }
     }
 
-    /// Is the log full, or was it a moment ago? On a full disk it has room whenever it reuses a segment.
+    /// Returns whether the log or memory is full, or was full recently. A single sample would mislead, because a log on
+    /// a full disk briefly has space whenever it reuses a segment.
     pub(crate) fn was_lately_full<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_recent = |at_ns: u64| context.now_ns - at_ns < RECENTLY_FULL_NS;
         let is_full = !self.takes_commands() || !takes_commands(&context.log);
         is_full || self.changed_ns.is_some_and(is_recent)
     }
 
-    /// Tells one peer, or all, whether the log here accepts commands.
+    /// Reports whether this shard accepts commands to the peer `to`, or to all peers if `to` is `None`.
     pub(crate) fn send<S: Environment>(&self, context: &mut ShardContext<S>, to: Option<PeerId>) {
         if context.versions.rules() > Rules::FIRST {
             context
@@ -105,18 +110,18 @@ impl SpaceStatus {
     }
 }
 
-/// Does the log accept commands?
+/// Returns whether the log has space for ordinary commands.
 fn takes_commands<D: Disk>(log: &Log<D>) -> bool {
     log.space_level() == SpaceLevel::Free
 }
 
 impl Group {
-    /// Has the node reported that its log accepts commands of this group?
+    /// Returns whether `node` has reported that its shard for this group accepts commands.
     fn has_reported_space<S: Environment>(&self, context: &ShardContext<S>, node: NodeId) -> bool {
         context.peers.has_space(node, self.id()) == Some(true)
     }
 
-    /// Hands over leadership because this log is full, if the group can continue without it.
+    /// Hands over leadership because this shard's log or memory is full, if a quorum of other members has space.
     fn hand_over_if_full<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let lacks_state = |number| {
             self.leader_state()
@@ -141,7 +146,7 @@ impl Group {
     }
 }
 
-/// A peer reported whether its log accepts commands.
+/// Records a peer's report of whether it accepts commands.
 pub(crate) fn on_peer_space<S: Environment>(
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -153,8 +158,11 @@ pub(crate) fn on_peer_space<S: Environment>(
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Makes space for entries from a leader. Returns whether they may be accepted. At the hard mark, the rest of the
-    /// log is reserved for the writes that free space. Entries of group 0 count as such: they can delete keyspaces.
+    /// Makes space in the log for entries from a leader. Returns whether the entries may be accepted, which also
+    /// requires that the log's format allows them.
+    ///
+    /// From the hard mark on, the rest of the log is reserved for writes that free space. Entries of group 0 (the
+    /// metadata group) may use that reserve, because they can delete keyspaces.
     pub(crate) fn make_space_for_append(
         &mut self,
         group: GroupId,
@@ -172,8 +180,8 @@ impl<S: Environment> ShardContext<S> {
 }
 
 impl Leader<'_> {
-    /// Is there space for a command in this log and in the logs of a quorum? Full members do not matter while the
-    /// others are a quorum.
+    /// Returns whether this shard and a quorum of the group have space for a command. Full members do not matter while
+    /// the others are a quorum.
     #[inline(always)]
     pub(crate) fn has_space_for_commands<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if !takes_commands(&context.log)
@@ -182,14 +190,15 @@ impl Leader<'_> {
         {
             return false;
         }
-        // If no log is full, only the reachability of a quorum would remain to be checked, and that is not done here.
+        // If no peer is full, skip the quorum check. It would only test reachability, which is not this function's job.
         !context.peers.is_any_full()
             || self.replica.is_true_of_quorum(|number| {
                 number == self.replica.number() || self.may_have_space(context, number)
             })
     }
 
-    /// Is the member reachable, and has it not reported a full log?
+    /// Returns whether the member is connected, has not reported that it is full, and has not dropped the group's state
+    /// for lack of memory.
     fn may_have_space<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -204,8 +213,9 @@ impl Leader<'_> {
     }
 }
 
-/// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
-/// While a group is damaged, no segment is freed, whatever the other groups need.
+/// Returns a warning for `health` if the log is full. The text names the groups that still need the oldest segment, and
+/// the member that lags most in each. Damaged groups are named first, because no segment is freed while a group is
+/// damaged.
 pub(crate) fn little_space_reason<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -254,7 +264,8 @@ pub(crate) fn little_space_reason<S: Environment>(
     Some(reason(context.facts.shard, Code::LittleSpace, None, text))
 }
 
-/// The member that is furthest behind. Known only if this replica leads.
+/// Describes the member that is furthest behind, not counting passive (non-voting) members. Returns `None` if no member
+/// is behind, or if this replica is not the leader.
 fn laggard(group: &Group) -> Option<String> {
     let least = group
         .replica

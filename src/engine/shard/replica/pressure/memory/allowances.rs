@@ -1,4 +1,9 @@
-//! Keeps checkpoints within their allowances, so that one slows only its own group.
+//! Limits the memory that a checkpoint takes while it is written, so that the checkpoint slows down only its own group.
+//!
+//! While a checkpoint is written, every part of the state that changes exists twice. So each checkpoint gets an
+//! *allowance* of memory when it begins. If memory use grows by more than the allowance, the group is *slowed*: its
+//! leader admits few commands that grow the state, and a follower pauses applying. `MemoryAllowance` has the
+//! arithmetic.
 
 use crate::limits::MemoryUse;
 use crate::shard::capacity::memory_allowance::{CheckpointPace, MemoryAllowance};
@@ -6,7 +11,7 @@ use crate::shard::replica::Groups;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 
-/// The checkpoints that a shard is writing.
+/// The allowance and the current pace of each checkpoint that a shard is writing.
 #[derive(Debug, Default)]
 pub(super) struct CheckpointAllowances {
     is_any_slowed: bool,
@@ -33,13 +38,15 @@ impl CheckpointAllowances {
         self.is_any_slowed && self.pace(group) == CheckpointPace::Slowed
     }
 
+    /// Charges a command to the rate limit of a slowed group. Returns whether the command may be admitted.
     pub(super) fn take(&mut self, group: GroupId, payload_bytes: usize, now_ns: u64) -> bool {
         self.writing
             .get_mut(&group)
             .is_none_or(|it| it.0.take(payload_bytes as u64, now_ns))
     }
 
-    /// Returns the groups that are slowed now, or no longer.
+    /// Updates the pace of each checkpoint, and forgets those that have ended. Returns the groups that have just become
+    /// slowed, or have just ceased to be.
     pub(super) fn on_tick(&mut self, groups: &Groups, used_bytes: u64) -> Vec<GroupId> {
         let mut changed = Vec::new();
         self.writing.retain(|id, (allowance, pace)| {
@@ -47,7 +54,7 @@ impl CheckpointAllowances {
             let now = group.map_or(CheckpointPace::Usual, |it| {
                 allowance.pace(used_bytes, it.memory_bytes())
             });
-            // It stays slowed to the end, so that it does not waver at the bound.
+            // A group stays slowed until its checkpoint ends, so that it does not flap around the limit.
             let now = if group.is_some() { now.max(*pace) } else { now };
             if (std::mem::replace(pace, now) == CheckpointPace::Slowed)
                 != (now == CheckpointPace::Slowed)

@@ -1,14 +1,18 @@
-//! A node refuses growth before the kernel ends it.
+//! Monitors the node's memory use, and stops its growth before the kernel kills the process.
+//!
+//! On each tick, a shard compares the memory use of the process with its limit. The thresholds are called *marks*:
 //!
 //! ```text
-//!   80 %  low         `health` has a reason
-//!   90 %  full        as on a full disk: leaders hand over, or refuse what grows the state (`space`, `admission`)
-//!   94 %  exhausted   caches shrink, followers apply nothing; later the largest state is dropped (`unloading`)
-//!   97 %  critical    so do leaders
+//!   80 %  low         `health` reports a warning
+//!   90 %  full        as on a full disk, leaders hand over, or refuse commands that grow the state
+//!                     (`space`, `admission`)
+//!   94 %  exhausted   caches shrink, and followers stop applying entries; if that lasts, the largest state
+//!                     is dropped from memory (`unloading`)
+//!   97 %  critical    leaders stop applying too, and their states can be dropped as well
 //! ```
 //!
-//! No mark changes what an entry comes to: it is refused before it is appended, or applied later. Group 0 is exempt,
-//! so keyspaces can always be deleted.
+//! No mark changes the result of an entry. A command is either refused before it is appended, or applied later. Group
+//! 0, the cluster's metadata group, is exempt, so that keyspaces can always be deleted.
 
 mod allowances;
 mod reserve;
@@ -34,22 +38,23 @@ use reserve::MemoryReserve;
 
 pub(crate) use unloading::ReloadState;
 
-/// A command is heavy if it takes this share of the limit.
+/// A command is *heavy* if applying it takes at least the memory limit divided by this number.
 const HEAVY_SHARE: u64 = 1_000;
-/// A state that has lost this share of the node's limit is worth a checkpoint.
+/// The memory limit divided by this number is the size from which a state counts as large. A state must also shrink by
+/// that much to be worth a new checkpoint.
 const SHRUNK_SHARE: u64 = 20;
 
-/// What a shard knows of the memory of its process.
+/// A shard's view of the memory use of its process.
 #[derive(Debug)]
 pub(crate) struct MemoryMonitor {
     mark: MemoryMark,
     in_flight_bytes_max: usize,
     usage: Option<MemoryUse>,
-    /// While memory is exhausted: the tick at which the next state is unloaded.
+    /// The earliest tick at which the next state may be dropped. `None` unless memory is exhausted.
     unload_tick: Option<u64>,
-    /// Does a group that is led here have a state which too few members hold?
+    /// Whether this shard leads a group in which fewer than a quorum have the state in memory.
     has_lone_holder: bool,
-    /// What the last heavy command would take, and the ticks since it was admitted.
+    /// The estimated memory of the last heavy command, and the ticks since that command was admitted.
     heavy: Option<(u64, u64)>,
     reserve: MemoryReserve,
     allowances: CheckpointAllowances,
@@ -77,7 +82,8 @@ impl MemoryMonitor {
         self.mark >= MemoryMark::Full
     }
 
-    /// May a group that is led here refuse commands for lack of memory, though no peer says that it is full?
+    /// Returns whether a group that this shard leads may be refusing commands for lack of memory, even if no peer has
+    /// reported that it is full.
     pub(crate) fn may_block_a_group(&self) -> bool {
         self.is_full() || self.has_lone_holder
     }
@@ -86,14 +92,16 @@ impl MemoryMonitor {
         self.mark == MemoryMark::Exhausted
     }
 
+    /// Returns whether memory use has reached `MEMORY_TIGHT_PERCENT`, or would reach it with another command like the
+    /// most recent heavy one.
     pub(crate) fn is_tight(&self) -> bool {
         let heavy_bytes = self.heavy.map_or(0, |(bytes, _)| bytes);
         self.usage
             .is_some_and(|it| it.bytes_below(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
     }
 
-    /// Returns whether a command may take so much more than its own size now. Near the marks, a heavy one waits until
-    /// the last one shows in the measure.
+    /// Returns whether to admit a command that will take `bytes` of memory beyond its own size. Near the full mark, a
+    /// heavy command is not admitted until the previous one has had time to show in the measurement.
     #[cold]
     pub(crate) fn admit_growth(&mut self, bytes: u64) -> bool {
         let Some(usage) = self
@@ -112,19 +120,21 @@ impl MemoryMonitor {
         !must_wait
     }
 
-    /// Would the node stay below the full mark with so much more?
+    /// Returns whether the node would stay below the full mark if it used `bytes` more.
     #[cold]
     pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         self.usage
             .is_none_or(|it| it.bytes_below(MEMORY_FULL_PERCENT) >= bytes)
     }
 
-    /// A group has started, or has replaced its machine.
+    /// Called when a group has started, or has replaced its machine, to check whether that machine needs a memory
+    /// reserve.
     pub(crate) fn on_new_machine(&mut self, group: &Group) {
         self.reserve.on_new_machine(group);
     }
 
-    /// A group has frozen its state.
+    /// Gives a checkpoint that has just begun its allowance: the memory that it may take while it is written. Group 0
+    /// and tiny states are not limited.
     pub(crate) fn on_checkpoint(&mut self, group: GroupId, state_bytes: u64) {
         if let Some(usage) = self
             .usage
@@ -137,17 +147,18 @@ impl MemoryMonitor {
         }
     }
 
+    /// Returns whether the group's checkpoint should be written at full speed, to free its memory sooner.
     pub(crate) fn must_hurry(&self, group: GroupId) -> bool {
         self.mark > MemoryMark::Free || self.allowances.pace(group) > CheckpointPace::Usual
     }
 
-    /// Has the checkpoint of this group taken all the memory that it may?
+    /// Returns whether the group is slowed, because its checkpoint has used up its allowance of memory.
     #[inline]
     pub(crate) fn is_slowed(&self, group: GroupId) -> bool {
         self.allowances.is_slowed(group)
     }
 
-    /// Returns whether such a group may take a command that grows its state.
+    /// Returns whether a slowed group may admit a command that grows its state. Such commands are rate limited.
     #[cold]
     pub(crate) fn admit_slowed(
         &mut self,
@@ -166,22 +177,23 @@ impl MemoryMonitor {
         self.usage.is_some_and(|it| it.bytes_below(percent) == 0)
     }
 
-    /// The most bytes that the commands under way in one group may have.
+    /// Returns the limit on the total size of one group's commands in flight.
     pub(crate) fn in_flight_bytes_max(&self) -> usize {
         self.in_flight_bytes_max
     }
 
-    /// What the node keeps free, and nothing may grow into.
+    /// Returns the bytes that the node keeps free for timers and caches. States must not grow into this reserve.
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.reserve.bytes()
     }
 
-    /// As of the last tick.
+    /// Returns the memory use that was measured at the last tick.
     pub(crate) fn usage(&self) -> Option<MemoryUse> {
         self.usage
     }
 
-    /// What operators should know. The memory is that of the whole node, so only its first shard tells.
+    /// Returns a warning for operators if a mark has been reached. All shards share the node's memory, so only the
+    /// first shard returns the warning.
     pub(crate) fn notice(&self, shard: ShardId) -> Option<Notice> {
         let (code, effect) = match self.mark {
             MemoryMark::Free => return None,
@@ -206,7 +218,7 @@ impl MemoryMonitor {
         })
     }
 
-    /// `it uses 470 of 512 MiB (91 %)`.
+    /// Returns a text such as `it uses 470 of 512 MiB of memory (91 %)`.
     fn usage_text(&self) -> String {
         let MemoryUse {
             used_bytes,
@@ -232,7 +244,7 @@ impl MemoryMonitor {
         )
     }
 
-    /// Returns whether the mark has changed.
+    /// Records a new measurement, and returns whether the mark has changed.
     fn measure(&mut self, usage: MemoryUse) -> bool {
         let mark = marks::next_mark(self.mark, usage, self.reserve.bytes());
         self.heavy = self
@@ -245,14 +257,16 @@ impl MemoryMonitor {
     }
 }
 
-/// What a leader knows of whether a quorum has the state of its group in memory.
+/// Tracks on a leader whether a quorum of its group still has the state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct StateHolders {
-    /// The looks in a row that have found too few. One alone may have met a restart.
+    /// The number of consecutive checks that found too few members with the state. One such check is not enough,
+    /// because a member may just have been restarting.
     misses: u8,
-    /// Does a member that drops the state gain much room?
+    /// Whether the state is so large that a member frees much memory by dropping it.
     is_large: bool,
-    /// The members that were making their machines at the last look. They have dropped nothing.
+    /// The members that were building their machines at the last check. They apply nothing, but have not dropped the
+    /// state.
     builders: Vec<ReplicaNumber>,
 }
 
@@ -261,7 +275,8 @@ impl StateHolders {
         self.misses > 1
     }
 
-    /// Has the member dropped a large state? Then it has room again, but not for this group.
+    /// Returns whether the member has dropped this group's large state. Such a member has free memory again, but not
+    /// enough for this group.
     pub(crate) fn has_dropped(&self, replica: &Replica, number: ReplicaNumber) -> bool {
         self.is_large && has_no_machine(replica, number) && !self.builders.contains(&number)
     }
@@ -278,6 +293,7 @@ impl StateHolders {
     }
 }
 
+/// Returns whether the member `number` has reported to `leader` that its machine does not apply entries.
 fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
     number != leader.number()
         && leader
@@ -285,7 +301,7 @@ fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
             .any(|it| it.number == number && !it.applies && it.sticky_ticks.is_some())
 }
 
-/// Each tick: looks at the memory, and acts on its marks.
+/// Measures the memory use, and acts on the mark that it has reached. Called on each tick.
 pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let Some(usage) = context.log.disk().memory() else {
         return;
@@ -324,7 +340,8 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
     } else if context.memory.is_exhausted() {
         unload_largest(groups, context, usage);
     }
-    // Leaders go on below their own mark. Followers that must still wait pause again.
+    // Resume all groups, because leaders may apply again once memory is below the critical mark. Followers that must
+    // still wait will pause again.
     if is_relieved || (was_critical && !context.memory.is_above(MEMORY_CRITICAL_PERCENT)) {
         groups
             .values_mut()
@@ -338,8 +355,11 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
     }
 }
 
-/// Drops the largest state of this shard, when that has been the choice of the node for a while. So what another shard
-/// has just dropped shows first.
+/// Reports this shard's largest states to the other shards, and drops its largest eligible state if the node's choice
+/// falls on this shard.
+///
+/// That choice must have stood for `UNLOAD_TICKS`. The delay lets memory that another shard has just freed show in the
+/// measurement first.
 fn unload_largest<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -389,8 +409,10 @@ fn broadcast_largest<S: Environment>(context: &mut ShardContext<S>, largest: Lar
     }
 }
 
-/// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
-/// and a member that has no room for that would never be offered the new one.
+/// Updates which members hold the group's state, and triggers a new checkpoint if the state has shrunk.
+///
+/// Without the new checkpoint, a restart would need enough memory for the old state. And a member with too little
+/// memory for the old state would never be offered the smaller one.
 fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
     group.classify_state_size(&context.memory);
     if let Some(leader) = group.as_leader() {
@@ -421,14 +443,16 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
 }
 
 impl Group {
-    /// Does exhausted memory hold up this replica? A leader goes on to the last mark, because somebody must serve
-    /// the deletions. A new one, too: to read a state in takes a little more than to hold it.
+    /// Returns whether this replica must pause while memory is exhausted.
+    ///
+    /// A leader continues up to the critical mark, because some replica must serve the deletions that free memory. This
+    /// includes a new leader that is still loading its state, which takes a little more memory than holding the state.
     pub(crate) fn must_wait_for_memory(&self, memory: &MemoryMonitor) -> bool {
         self.id() != GroupId::SYSTEM
             && (!self.is_leading() || memory.is_above(MEMORY_CRITICAL_PERCENT))
     }
 
-    /// A new leader is held up only by the last mark.
+    /// Called when this replica becomes leader. Resumes applying, because a leader pauses only at the critical mark.
     pub(crate) fn review_memory_as_leader<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -447,7 +471,8 @@ impl Group {
         }
     }
 
-    /// About the memory of its state. A machine that is being rebuilt has only a part of that yet.
+    /// Returns the approximate memory size of the group's state. A machine that is being rebuilt has only a part of its
+    /// state, so the size is then estimated from the checkpoint and the log.
     pub(crate) fn memory_bytes(&self) -> u64 {
         let fullness = self
             .machine

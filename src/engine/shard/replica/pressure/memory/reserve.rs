@@ -1,10 +1,12 @@
-//! The memory that a node keeps free for the timers of its machines, and for the caches of its logs.
+//! Computes the memory that a node keeps free for the timers of its state machines, and for the caches of its logs.
 //!
-//! A command that needs too much memory is refused. A timer, such as the expiry of a lease with a million keys, cannot
-//! be. So the node counts as full while there is just enough room for it.
+//! A command that needs too much memory is refused. A timer cannot be refused, and it may need much memory, for example
+//! when a lease with a million keys expires. So a machine can request a reserve, and the node counts as full while that
+//! reserve is still free.
 //!
-//! An exhausted node gives up those caches before any state. They are its margin for the buffers of a checkpoint, which
-//! on a small node are more than the gap between two marks. So no state may grow into their place.
+//! A node whose memory is exhausted shrinks the caches of its logs before it drops any state. The caches are its safety
+//! margin for the buffers of a checkpoint, which on a small node are larger than the gap between two memory thresholds.
+//! So the memory that the caches gave up is added to the reserve, and states cannot grow into it.
 
 use crate::limits::{MemoryMark, RESERVE_TICKS, SHRINK_TICKS};
 use crate::shard::replica::{Group, Groups};
@@ -12,26 +14,28 @@ use crate::storage::{Disk, Log};
 use margay_types::GroupId;
 use std::collections::BTreeSet;
 
-/// More than any host has, and little enough for the sum of all shards.
+/// The cap on one shard's reserve. It is more than any computer has, but small enough that the sum over all shards
+/// cannot overflow.
 const SHARD_BYTES_MAX: u64 = 1 << 48;
 
 #[derive(Debug, Default)]
 pub(super) struct MemoryReserve {
-    /// The groups whose machines ask for one. Only they are looked at often.
+    /// The groups whose machines request a reserve. Only these groups are polled at the short interval.
     groups: BTreeSet<GroupId>,
-    /// While the cache is kept small: the memory that the log had before.
+    /// The memory that the log used before its cache was shrunk. `None` unless the cache is being kept small.
     log_bytes: Option<u64>,
     shard_bytes: u64,
     node_bytes: u64,
 }
 
 impl MemoryReserve {
-    /// What all shards of the node keep free.
+    /// Returns the total reserve of all shards of the node.
     pub(super) const fn bytes(&self) -> u64 {
         self.node_bytes
     }
 
-    /// A fast writer could fill the node before the next look at all groups.
+    /// Starts to poll a new machine at once if it requests a reserve. Otherwise a fast writer could fill the node's
+    /// memory before the next scan of all groups.
     pub(super) fn on_new_machine(&mut self, group: &Group) {
         if requested_bytes(group).is_some() {
             self.groups.insert(group.id());

@@ -1,13 +1,17 @@
-//! A replica whose state does not fit votes and stores, but has no machine. Its group can be moved or deleted, and the
-//! other groups of the node have the memory.
+//! Drops a replica's state machine when its state does not fit into memory, and loads the state again when it may fit.
+//!
+//! An *unloaded* replica still votes and stores entries, but applies nothing. Its group can still be moved or deleted,
+//! and the other groups of the node can use the memory.
 //!
 //! ```text
-//!   exhausted memory, a start, a refill ──> unloaded ─┬─ there is room ───────────> reads its own checkpoint
-//!                                                     └─ the leader's state fits ─> is refilled
+//!   memory is exhausted, or the state does not fit at startup or when received from the leader
+//!       └──> unloaded ─┬─ enough memory is free ────> reads its own checkpoint
+//!                      └─ the leader's state fits ──> receives that state
 //! ```
 //!
-//! Only reading a state tells what it needs: small keys take many times their encoded size. So a replica tries, gives
-//! up at the mark, and tries again only with clearly more room for each byte, or after a pause that grows.
+//! The memory that a state needs is known only after decoding it, because small keys take many times their encoded
+//! size. So a replica tries to load the state, and gives up if memory becomes exhausted. It tries again only with
+//! clearly more free memory per encoded byte, or after a growing backoff.
 
 use crate::codes::Code;
 use crate::limits::RELOAD_PAUSE_NS;
@@ -21,10 +25,10 @@ use margay_machine::Host;
 use margay_raft::Configuration;
 use margay_types::Index;
 
-/// How a replica gets back a state that it has dropped.
+/// Tracks a replica's attempts to load a state that it has dropped.
 #[derive(Debug, Default)]
 pub(crate) struct ReloadState {
-    /// Only from when the state is dropped, until it has caught up again.
+    /// Present from the first attempt, or from when the state is dropped, until the replica has caught up again.
     attempts: Option<Box<ReloadAttempts>>,
 }
 
@@ -33,8 +37,9 @@ impl ReloadState {
         self.attempts.is_some()
     }
 
-    /// An offered state was too large, or is installed and may yet turn out to be. A stream that ends for another
-    /// reason says nothing about the memory.
+    /// Records an attempt to load a state that was sent to this replica. Called when that state proved too large, or
+    /// was installed and may yet prove too large. A transfer that ends for another reason is not recorded, because it
+    /// says nothing about memory.
     pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, free_bytes: u64, at_ns: u64) {
         if free_bytes < u64::MAX {
             LoadAttempt::new(state_bytes, free_bytes, at_ns)
@@ -43,18 +48,19 @@ impl ReloadState {
     }
 }
 
-/// What a replica has tried in order to get a machine again.
+/// A replica's latest attempts to load a state.
 #[derive(Debug, Default)]
 struct ReloadAttempts {
-    /// With its own checkpoint.
+    /// The latest attempt with the replica's own checkpoint.
     own: Option<LoadAttempt>,
-    /// With a state of the leader.
+    /// The latest attempt with a state that the leader offered.
     offered: Option<LoadAttempt>,
     retry_ns: u64,
     is_reading: bool,
 }
 
-/// An unloaded replica reads its checkpoint when that may fit. One that has caught up forgets its attempts.
+/// An unloaded replica reads its own checkpoint when the state may fit. A replica that has caught up again forgets its
+/// attempts.
 impl Task for ReloadState {
     const PREVENTS_QUIESCENCE: bool = false;
 
@@ -88,7 +94,8 @@ impl Group {
         matches!(self.machine.state, MachineState::Unloaded(_))
     }
 
-    /// Drops the machine, without a line in the log. Returns false while entries are read for it.
+    /// Drops the machine to free its memory, without logging a notice. Does nothing and returns `false` while entries
+    /// are being read for the machine.
     pub(crate) fn unload<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         if self.is_loading() {
             return false;
@@ -101,7 +108,7 @@ impl Group {
         true
     }
 
-    /// Drops the machine, to be built from the newest checkpoint as after a start.
+    /// Drops the machine, so that it is built again from the newest checkpoint, as after a restart.
     pub(crate) fn drop_for_build<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         assert!(
             !self.is_leading() && !self.is_writing_checkpoint(),
@@ -115,21 +122,21 @@ impl Group {
 
     fn drop_machine<S: Environment>(&mut self, context: &mut ShardContext<S>, host: Host) {
         let stopped = host.stopped().cloned().expect("it has no machine");
-        // The checkpoint has a share in the state.
+        // A checkpoint in progress shares data with the state, and would keep that data in memory.
         self.cancel_checkpoint(context);
         self.end_reads(context);
         self.replace_host(context, host, self.machine.applied_configuration.clone());
         self.stop_serving(context, MachineState::of(stopped));
     }
 
-    /// The replica has no machine for lack of memory.
+    /// Schedules the first attempt to reload. Called when the replica is left without a machine for lack of memory.
     pub(crate) fn on_unloaded<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.reload_state.attempts.get_or_insert_default().retry_ns =
             context.now_ns + RELOAD_PAUSE_NS;
         self.schedule_visit(context);
     }
 
-    /// Is a state of the leader worth its transfer?
+    /// Returns whether a state that the leader offers is likely enough to fit to be worth its transfer.
     pub(crate) fn may_offered_state_fit<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -143,7 +150,7 @@ impl Group {
         )
     }
 
-    /// Is the own checkpoint worth reading, or is it being read?
+    /// Returns whether the replica's own checkpoint is being read, or is likely enough to fit to be worth reading.
     pub(crate) fn may_own_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (attempt, before) = (
             self.attempt(context, self.state_bytes_at_checkpoint()),
@@ -153,7 +160,8 @@ impl Group {
             || attempt.is_worth_trying(before.and_then(|it| it.own))
     }
 
-    /// Puts off reading the own checkpoint, which would be in the way of a state that the replica cannot do without.
+    /// Postpones reading the replica's own checkpoint. Called after such a read, and when the read would interfere with
+    /// receiving a state that the replica cannot do without.
     pub(crate) fn delay_reload<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(attempts) = &mut self.reload_state.attempts {
             attempts.retry_ns = context.now_ns + RELOAD_PAUSE_NS;
@@ -199,7 +207,8 @@ impl Group {
         }
     }
 
-    /// The own checkpoint was read. The state of the leader may have come first.
+    /// Handles the result of decoding the replica's own checkpoint. The result is discarded if a state from the leader
+    /// has been installed in the meantime.
     pub(crate) fn on_reloaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -231,7 +240,8 @@ impl Group {
         }
     }
 
-    /// Goes on with a machine that was made from the own checkpoint.
+    /// Installs a machine that was restored from the replica's own checkpoint. Does nothing if `base` is `None`, or if
+    /// that machine has stopped.
     pub(crate) fn load_host<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -240,7 +250,8 @@ impl Group {
         let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
             return;
         };
-        // A start that left the checkpoint on disk has not seen which entries it keeps.
+        // If startup did not decode the checkpoint, its live set (the log entries that are part of its state) is not
+        // known yet.
         self.on_live_set_found(context, Some(host.live().cloned().unwrap_or_default()));
         self.replace_host(context, host, configuration);
         self.resume_log_time(context);
@@ -250,7 +261,7 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// What operators should know of an unloaded replica.
+    /// Returns a warning for operators if this replica has no machine for lack of memory.
     pub(crate) fn unloaded_notice<S: Environment>(
         &self,
         context: &ShardContext<S>,

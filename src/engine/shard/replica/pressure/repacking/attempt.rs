@@ -1,4 +1,8 @@
-//! The way of one replica to where it may drop its machine.
+//! Takes one replica through the preparations for *repacking*: dropping its state machine and building it again from a
+//! checkpoint, to defragment memory.
+//!
+//! The replica needs a recent checkpoint, must verify that the checkpoint can be read, and needs its leader's consent.
+//! A leader lets its followers repack first, and then hands leadership over, so that it can repack as a follower.
 
 use crate::limits::{REPACK_TIMEOUT_NS, STREAM_REPEAT_NS};
 use crate::shard::parts::Environment;
@@ -10,23 +14,25 @@ use margay_wire::peer::{KeptSays, Repack};
 use std::cell::OnceCell;
 use std::rc::Rc;
 
-/// A leader takes its own turn when no follower has asked for this long.
+/// A leader starts its own repacking only when no follower has asked for consent for this long.
 const FOLLOWERS_FIRST_NS: u64 = 1_000_000_000;
 
-/// The outcome of reading a checkpoint back.
+/// The result of verifying a checkpoint. The cell is empty while the read is in flight.
 type VerifyResult = Rc<OnceCell<Result<(), StorageError>>>;
 
 #[derive(Debug)]
 pub(super) struct RepackAttempt {
     group: GroupId,
-    /// The replay behind an older checkpoint would make the same holes again.
+    /// The lowest acceptable index of the checkpoint. Replaying the log after an older checkpoint would fragment memory
+    /// in the same way again.
     checkpoint_min: Index,
     verified: Option<(Index, VerifyResult)>,
-    /// When anything last went on.
+    /// When the attempt last made progress. The attempt is abandoned `REPACK_TIMEOUT_NS` later.
     progress_ns: u64,
-    /// Until then, a leader waits for its followers.
+    /// Until this time, a leader waits so that its followers can repack first.
     yields_until_ns: u64,
-    /// The leader keeps others from repacking for longer than this.
+    /// The time until which the leader's consent is valid. The leader keeps other members from repacking for longer
+    /// than that.
     admitted_until_ns: u64,
 }
 
@@ -80,7 +86,8 @@ impl RepackAttempt {
         {
             return RepackAction::Skip;
         }
-        // The machine goes back to the checkpoint, and the members that it has applied stay.
+        // The machine will go back to the checkpoint, but the applied configuration will not. So the checkpoint must
+        // include that configuration.
         self.checkpoint_min = self
             .checkpoint_min
             .max(group.machine.applied_configuration.0);
@@ -105,7 +112,8 @@ impl RepackAttempt {
         (self.progress_ns, self.yields_until_ns) = (now_ns, now_ns + FOLLOWERS_FIRST_NS);
     }
 
-    /// The checkpoint was decoded on trial when it was written, so its hash tells whether it can be read.
+    /// Starts to read the newest checkpoint from disk, unless that was done already, and returns the cell for the
+    /// result. Checking the hash is enough, because the checkpoint was test-decoded when it was written.
     fn verify<S: Environment>(
         &mut self,
         group: &Group,

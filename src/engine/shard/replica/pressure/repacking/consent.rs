@@ -1,4 +1,8 @@
-//! Whether a leader lets a member go without its machine for a while.
+//! Decides whether a leader lets a member *repack*: drop its state machine and build it again from a checkpoint, to
+//! defragment memory.
+//!
+//! The member applies nothing in the meantime. So the leader consents only if the rest of the group can serve without
+//! that member.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
@@ -6,17 +10,19 @@ use margay_raft::MemberProgress;
 use margay_types::ReplicaNumber;
 use margay_types::mutant::{self, Mutant};
 
-/// What a leader says to a member that wants to repack.
+/// A leader's decision on a member's request to repack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Consent {
     Given,
-    /// Something is under way that ends by itself.
+    /// The member should ask again, because the obstacle is temporary.
     Later,
     Refused,
 }
 
-/// Given where the member could be stopped, too. Full memory does not count against that: the member goes on storing,
-/// and the others have the same holes.
+/// Decides whether `member` may repack. Consent is given only if the group could also tolerate stopping that member.
+///
+/// Full memory on other members is no reason to refuse. The member keeps storing entries while it repacks, and the
+/// memory of the others is fragmented in the same way.
 pub(super) fn decide<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
@@ -54,7 +60,8 @@ pub(super) fn decide<S: Environment>(
             && node_of(number).is_some_and(|node| !context.nodes.is_shedding(node))
             && (number == own || others().any(|it| it.number == number && is_ready(&it)))
     };
-    // What keeps one member from getting its machine back would do the same to the next.
+    // If a reachable member does not apply, it may have failed to rebuild its machine. The next member would fail in
+    // the same way.
     let are_all_applying = serves(group, context) && others().filter(is_up).all(|it| it.applies);
     match are_all_applying && group.is_settled() && replica.is_true_of_quorum(stays) {
         true => Consent::Given,
@@ -62,7 +69,8 @@ pub(super) fn decide<S: Environment>(
     }
 }
 
-/// Does the machine run, and is nothing known to be missing of what would build it again?
+/// Returns whether this replica's machine is running normally, and none of the data that is needed to build it again is
+/// known to be lost or damaged.
 pub(super) fn serves<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
     group.machine.state.is_running()
         && !(group.is_set_aside()
@@ -73,7 +81,8 @@ pub(super) fn serves<S: Environment>(group: &Group, context: &ShardContext<S>) -
         && !context.log.has_damaged_segments()
 }
 
-/// What a member can see for itself, before it takes a checkpoint in vain.
+/// Returns whether a quorum without this replica is connected. A member checks this itself, so that it does not take a
+/// checkpoint for a request that is bound to be refused.
 pub(super) fn is_possible<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
     group.replica.is_true_of_quorum(|number| {
         let node = group.routing().node_of(number);

@@ -1,14 +1,18 @@
-//! A node whose memory is full of holes builds its machines again from their checkpoints, as a start does.
+//! Defragments a node's memory by building its state machines again from their checkpoints, as a restart would. This is
+//! called *repacking*.
+//!
+//! After many deletions, the remaining values are scattered over pages that the allocator cannot release. The unused
+//! parts of those pages are called *holes*. When there are many holes, the shard repacks its states one after another:
 //!
 //! ```text
-//!   many holes ─> for each state: new checkpoint ─> read back ─> the leader admits ─> dropped ─> built ─> replayed
+//!   take a checkpoint ─> verify it ─> get the leader's consent ─> drop the machine ─> build it ─> replay the log
 //! ```
 //!
-//! The replica votes and stores all the time. Replicas have the same holes, so a leader admits one at a time, and hands
-//! over before its own turn.
+//! The replica votes and stores entries throughout. All replicas of a group have the same holes, so a leader consents
+//! to one member at a time. A leader hands leadership over before it repacks its own state.
 //!
-//! States share pages, so dropping one may free none. The thread that builds it again therefore gets the holes of the
-//! shard, among them those that the state has just left.
+//! States share pages, so dropping one state may free no page. The thread that builds the state again may therefore
+//! allocate from the shard's holes, including those that the dropped state has just left.
 
 mod attempt;
 mod consent;
@@ -27,29 +31,30 @@ use margay_types::{GroupId, Index, Rules};
 use margay_wire::peer::{Envelope, KeptSays, Repack};
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Decides when a shard repacks its states, and runs the passes over them.
 #[derive(Debug, Default)]
 pub(crate) struct Repacker {
     fragmentation: Fragmentation,
     pass: Option<RepackPass>,
-    /// The states that the last pass had to leave out, and the checkpoints that they need.
+    /// The groups that the last pass had to skip, each with the lowest checkpoint index that it needs.
     skipped: BTreeMap<GroupId, Index>,
 }
 
-/// One way through the states of a shard.
+/// One pass over the states of a shard.
 #[derive(Debug, Default)]
 struct RepackPass {
-    /// With the index that each had applied when the holes were found.
+    /// The groups that are still to be repacked, each with the index that it had applied when the holes were detected.
     waiting: BTreeMap<GroupId, Index>,
     attempt: Option<RepackAttempt>,
     skipped: BTreeMap<GroupId, Index>,
-    /// The replica that does not serve again yet.
+    /// The group whose machine was dropped, until it serves again.
     dropped: Option<GroupId>,
     state_count: usize,
 }
 
 impl Repacker {
-    /// Periodic. `may_begin` is false while the node stops, or has no room on its disk for checkpoints.
+    /// Starts, continues or ends a pass. Called periodically. `may_begin` is false while the node is stopping, or has
+    /// no disk space for extra checkpoints.
     pub(crate) fn maintain<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -76,7 +81,8 @@ impl Repacker {
             return;
         }
         if (pass.attempt.is_some() || !pass.waiting.is_empty()) && !fragmentation::is_low(usage) {
-            // Reading takes a little, and only a state that shares no pages is sure to free that much.
+            // Loading a state takes some extra memory. Dropping a state is sure to free that much only if no other
+            // state shares its pages.
             let has_memory = !context.memory.is_tight() || pass.state_count == 1;
             let may_begin = may_begin && has_memory && context.versions.rules() >= Rules::KEEPING;
             pass.advance(groups, context, builds, may_begin);
@@ -106,7 +112,7 @@ impl Repacker {
         });
     }
 
-    /// A member asks this leader, or the leader answers.
+    /// Handles a member's request for consent on the leader, or the leader's response on the member.
     pub(crate) fn on_message<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -129,7 +135,8 @@ impl Repacker {
                     Repack::Admitted(asked_ns)
                 }
                 (Consent::Later, _) => Repack::Later,
-                // Nor does an older leader answer.
+                // A refusal is not sent. The member times out, as it does with a leader of an older release, which
+                // never responds.
                 (Consent::Given | Consent::Refused, _) => return,
             };
             group.send_kept(context, envelope.from, &KeptSays::Repack(answer));
@@ -142,7 +149,7 @@ impl Repacker {
         }
     }
 
-    /// What an operator can do about holes that stay.
+    /// Returns advice for the operator if memory is short, and the last pass had to skip a state.
     pub(crate) fn advice(&self, usage: Option<MemoryUse>) -> Option<Notice> {
         let usage = usage.filter(|it| it.mark() > MemoryMark::Free)?;
         Some(Notice {

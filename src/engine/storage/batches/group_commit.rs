@@ -1,19 +1,22 @@
-//! Keeps track of the writes in progress, of what is durable, and of what the next witness must contain.
+//! Tracks a log's writes in flight, which batches are durable, and what the next witness must contain.
 //!
-//! A synchronous write costs nearly the same for one record as for a thousand. So only a few writes are in progress at
-//! a time, and whatever arrives meanwhile forms the next batch. There is no timer:
+//! A synchronous write costs nearly the same for one record as for a thousand. So only a few writes are in flight at a
+//! time, each in a *write slot*. The records that arrive meanwhile form the next batch. This needs no timer:
 //!
 //! ```text
 //!     appends   a b c   d e f g   h
-//!     writes    [ a ]   [b c]  [d e f g] ...     one write in flight; the next takes what waited
+//!     writes    [ a ]   [b c]  [d e f g] ...     one write in flight; the next takes the records that waited
 //! ```
 //!
+//! A *witness* is a record that describes earlier batches which have become durable. It lets recovery distinguish a
+//! torn write from a durable batch that was damaged later.
+//!
 //! Invariants:
-//! * Writes start in order of their sequence. They may complete in any order.
-//! * Durable batches form a contiguous prefix. A batch is reported only after all earlier writes have returned.
-//! * A batch is *covered* when a durable batch names it as durable. Only then may the data that could repair it be
-//!   removed.
-//! * A failed or short write is final.
+//! * Writes start in the order of their batches' sequence numbers. They may complete in any order.
+//! * Durable batches form a contiguous prefix. A batch is reported only after all earlier writes have completed.
+//! * A batch is *covered* once a later durable batch records it as durable. Only then may the data that could repair it
+//!   be removed.
+//! * A failed or short write is not retried, and the log writes nothing after it.
 
 use crate::limits::WITNESSED_BATCHES_MAX;
 use crate::storage::format::witness::{Witness, WitnessItem};
@@ -22,12 +25,12 @@ use margay_types::GroupId;
 use margay_types::mutant::{self, Mutant};
 use std::collections::VecDeque;
 
-/// The kind of a write. Only ordinary ones take a write slot and need a witness afterwards.
+/// The kind of a write. Only an ordinary write occupies a write slot and needs a witness afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteKind {
-    /// The batch has records.
+    /// The batch contains records.
     Ordinary,
-    /// The batch has only a witness. It is written because the shard is idle.
+    /// The batch contains only a witness. It is written because the shard is idle.
     IdleWitness,
 }
 
@@ -48,19 +51,20 @@ pub(crate) struct DurableBatch {
     pub(crate) groups: Vec<(GroupId, WriteId)>,
 }
 
-/// The writes of a log.
+/// The writes in flight of one log, and how far its batches are durable and covered.
 #[derive(Debug)]
 pub(crate) struct GroupCommit {
     writes_max: usize,
     in_flight: VecDeque<InFlightWrite>,
     durable: u64,
     covered: u64,
-    /// Durable batches that no submitted witness contains yet.
+    /// The durable batches that no submitted witness describes yet.
     unwitnessed: Vec<(WriteKind, WitnessItem)>,
 }
 
 impl GroupCommit {
-    /// The state after a restart: the restart batch is durable, and all batches up to `covered` are covered.
+    /// Creates the state after a restart. The batch `restart`, which recovery wrote, is durable. All batches up to
+    /// `covered` are covered.
     pub(crate) fn new(writes_max: usize, restart: WitnessItem, covered: u64) -> Self {
         assert!(
             covered < restart.sequence,
@@ -76,17 +80,17 @@ impl GroupCommit {
         }
     }
 
-    /// The last durable batch. All batches before it are durable, too.
+    /// Returns the sequence of the last durable batch. All earlier batches are durable too.
     pub(crate) fn durable(&self) -> u64 {
         self.durable
     }
 
-    /// The last covered batch: a durable batch names it and everything before it as durable.
+    /// Returns the sequence of the last covered batch. All earlier batches are covered too.
     pub(crate) fn covered(&self) -> u64 {
         self.covered
     }
 
-    /// Is a write slot free for a batch with records?
+    /// Returns whether a write slot is free for a batch with records.
     pub(crate) fn has_slot(&self) -> bool {
         let ordinary = self
             .in_flight
@@ -95,24 +99,24 @@ impl GroupCommit {
         ordinary.count() < self.writes_max
     }
 
-    /// Is any write in progress?
+    /// Returns whether any write is in flight.
     pub(crate) fn is_writing(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
-    /// Sequence of the newest batch whose write is in progress.
+    /// Returns the sequence of the newest batch whose write is in flight.
     pub(crate) fn newest_in_flight(&self) -> Option<u64> {
         self.in_flight.back().map(|write| write.item.sequence)
     }
 
-    /// Is there a durable batch with records that no witness contains?
+    /// Returns whether there is a durable batch with records that no witness describes yet.
     pub(crate) fn wants_witness(&self) -> bool {
         self.unwitnessed
             .iter()
             .any(|(kind, _)| *kind == WriteKind::Ordinary)
     }
 
-    /// The most bytes of witness items that a batch submitted after all current writes may have to carry.
+    /// Returns an upper bound on the bytes of witness items that are needed for the batches submitted so far.
     pub(crate) fn witness_bytes_max(&self) -> usize {
         let unwitnessed = self
             .unwitnessed
@@ -125,7 +129,8 @@ impl GroupCommit {
         unwitnessed.chain(in_flight).sum()
     }
 
-    /// Returns the witness for the batch that is about to be submitted.
+    /// Takes the witness for the batch that is about to be submitted. Returns `None` if no batch has become durable
+    /// since the previous witness.
     pub(crate) fn take_witness(&mut self) -> Option<Witness> {
         let items: Vec<WitnessItem> = self.unwitnessed.drain(..).map(|(_, item)| item).collect();
         assert!(
@@ -140,7 +145,8 @@ impl GroupCommit {
         })
     }
 
-    /// Notes that a write has started.
+    /// Records that the write of the batch `item` has started. `groups` lists the groups' writes to report when the
+    /// batch is durable.
     pub(crate) fn on_submitted(
         &mut self,
         kind: WriteKind,
@@ -166,16 +172,17 @@ impl GroupCommit {
         });
     }
 
-    /// The witness item of a batch whose write is in progress.
+    /// Returns the witness item of batch `sequence`, if its write is in flight.
     pub(crate) fn in_flight(&self, sequence: u64) -> Option<&WitnessItem> {
         let mut items = self.in_flight.iter().map(|write| &write.item);
         items.find(|item| item.sequence == sequence)
     }
 
-    /// Notes that a write succeeded. Returns the batches that became durable by it, in order.
+    /// Records that the write of batch `sequence` succeeded. Returns the batches that became durable as a result, in
+    /// order.
     ///
     /// # Panics
-    /// If no such write is in progress.
+    /// Panics if no write of that batch is in flight.
     pub(crate) fn on_completed(&mut self, sequence: u64) -> Vec<DurableBatch> {
         let mut writes = self.in_flight.iter_mut();
         let write = writes.find(|write| write.item.sequence == sequence && !write.is_completed);

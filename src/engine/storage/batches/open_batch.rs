@@ -1,15 +1,20 @@
-//! A batch that still takes records, and the steps that seal it.
+//! Assembles a batch in memory, and seals it for writing. A batch holds the records that one disk write makes durable.
 //!
-//! Records can be lent as soon as they are appended. The header, the directory and the witness are written last, when
-//! the hash of the previous batch is known, and which batches became durable meanwhile:
+//! The leader sends entries to its followers before they are written. So a record can be lent (shared without a copy)
+//! as soon as it is appended. The other parts of the batch are added last, when the batch is *sealed*:
+//!
+//! * The *header* contains the hash of the previous batch's header.
+//! * The *directory* lists the records in *runs*. A run is either adjacent entries of one group and term with
+//!   consecutive indexes, or a single other record.
+//! * The *witness* describes the earlier batches that have become durable in the meantime.
 //!
 //! ```text
 //!  ┌ segment header ┐┌ header ┐┌ record ┐┌ record ┐ ...      open: the headers are still missing
 //!  ┌ segment header ┐┌ header ┐┌ record ┐┌ record ┐┌ directory ┐┌ witness ┐┌ padding ┐   sealed
 //! ```
 //!
-//! An open batch always keeps room for its directory and for the largest witness that it may have to carry, so sealing
-//! cannot fail. Recovery builds its restart batch in the same way.
+//! An open batch always reserves space for its directory and for the largest witness that it may have to carry, so
+//! sealing cannot fail. Recovery uses the same code to build the first batch after a restart.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::device::block::{Block, Slice};
@@ -22,20 +27,20 @@ use crate::storage::format::record::{RecordFields, RecordView};
 use crate::storage::format::segment::SegmentHeader;
 use crate::storage::format::witness::{Witness, WitnessItem};
 
-/// The end of a list of linked runs.
+/// Marks the end of a linked list of runs.
 pub(crate) const NO_RUN: u32 = u32::MAX;
 
-/// Is a segment header written together with the batch?
+/// The bytes that precede a batch in the same disk write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchPrefix {
-    /// Yes, because it is the first batch of its segment.
+    /// The segment header precedes the batch, because this is the first batch of its segment.
     SegmentHeader,
-    /// No, because an earlier batch has already written it.
+    /// Nothing precedes the batch. The segment header is written with an earlier batch.
     Nothing,
 }
 
 impl BatchPrefix {
-    /// Bytes in front of the batch's own header.
+    /// Returns the number of bytes in front of the batch's own header.
     #[must_use]
     pub const fn bytes(self) -> usize {
         match self {
@@ -45,12 +50,12 @@ impl BatchPrefix {
     }
 }
 
-/// The values that are known only when the batch is sealed.
+/// The values for a batch's header, which the caller supplies when it seals the batch.
 #[derive(Clone, Copy, Debug)]
 pub struct SealContext {
     /// Id of the log.
     pub log_id: u32,
-    /// Recovery epoch of this process life.
+    /// The recovery epoch, which distinguishes this run of the process from earlier runs.
     pub recovery_epoch: u64,
     /// The segment to which the batch is written.
     pub segment: SegmentName,
@@ -58,11 +63,11 @@ pub struct SealContext {
     pub offset: u32,
     /// Size of the segment, for the segment's header.
     pub segment_bytes: u64,
-    /// The last durable batch. All batches before it are durable, too.
+    /// The sequence of the last durable batch. All earlier batches are durable too.
     pub durable_sequence: u64,
     /// Hash of the previous batch's header.
     pub previous: HeaderHash,
-    /// The exact size that the batch must have, if the next batch already has a place after it.
+    /// The exact size that the batch must have. Set if the offset of the next batch has already been fixed.
     pub length: Option<usize>,
 }
 
@@ -75,26 +80,26 @@ pub struct SealedBatch {
     pub write_offset: u64,
     /// The bytes of the batch alone.
     pub bytes: Slice,
-    /// Describes the batch for a later witness. The next batch repeats the hash in it.
+    /// The description of this batch for a later witness. It includes the header hash to which the next batch chains.
     pub item: WitnessItem,
     /// The runs of the batch, in order of their offsets.
     pub runs: Vec<Run>,
-    /// For every run, the number of the next run of the same index item, or [`NO_RUN`].
+    /// For each run, the number of the next run with entries of the same group and term, or [`NO_RUN`].
     pub(crate) next_runs: Vec<u32>,
 }
 
-/// The place of an appended record.
+/// The location of an appended record within its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AppendedRecord {
     /// Offset from the start of the batch.
     pub(crate) offset: u32,
-    /// Bytes of the record.
+    /// Size of the record in bytes.
     pub(crate) bytes: u32,
     /// Number of the run that contains the record.
     pub(crate) run: u32,
 }
 
-/// A batch that takes records.
+/// A batch that is being filled with records, and has not been sealed yet.
 #[derive(Debug)]
 pub struct OpenBatch {
     block: Block,
@@ -102,7 +107,7 @@ pub struct OpenBatch {
     /// Offset of the batch's header in the block.
     start: usize,
     sequence: u64,
-    /// The largest size that the batch may reach, with everything included.
+    /// The maximum size of the batch, including its header, directory, witness and padding.
     bytes_max: usize,
     witness_bytes_max: usize,
     runs_max: usize,
@@ -111,11 +116,11 @@ pub struct OpenBatch {
 }
 
 impl OpenBatch {
-    /// Starts a batch at the end of `block`. Without the segment header, it takes at most `bytes_max` bytes. It keeps
-    /// `witness_bytes_max` of them free for a witness.
+    /// Starts a batch after the bytes that `block` already contains. The batch may grow to `bytes_max` bytes, not
+    /// counting the segment header. Of these, `witness_bytes_max` are reserved for a witness.
     ///
     /// # Panics
-    /// If the block has less room than that.
+    /// Panics if the block has too little free space for the prefix and `bytes_max` bytes.
     #[must_use]
     pub fn new(
         mut block: Block,
@@ -149,7 +154,7 @@ impl OpenBatch {
         }
     }
 
-    /// Limits the directory to `runs_max` runs, fewer than the format allows.
+    /// Limits the directory to `runs_max` runs, which may be fewer than the format allows.
     #[must_use]
     pub(crate) fn with_runs_max(self, runs_max: usize) -> Self {
         assert!(
@@ -167,7 +172,8 @@ impl OpenBatch {
         self
     }
 
-    /// Bytes of a written batch with one record and a witness.
+    /// Returns the size on disk of a batch with one record of `record_bytes` bytes and a witness of `witness_bytes`
+    /// bytes.
     #[must_use]
     pub fn bytes_min(record_bytes: usize, witness_bytes: usize) -> usize {
         let directory = directory::directory_bytes(1);
@@ -175,13 +181,13 @@ impl OpenBatch {
             .next_multiple_of(WRITE_UNIT_BYTES)
     }
 
-    /// Sequence of the batch.
+    /// Returns the sequence number of the batch.
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// The runs so far.
+    /// Returns the runs of the records appended so far.
     #[must_use]
     pub fn runs(&self) -> &[Run] {
         &self.runs
@@ -191,56 +197,59 @@ impl OpenBatch {
         &self.next_runs
     }
 
-    /// Is the batch still without records?
+    /// Returns whether the batch has no records yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
 
-    /// Bytes of the records so far.
+    /// Returns the total size of the records appended so far.
     #[must_use]
     pub fn records_bytes(&self) -> usize {
         self.block.written_bytes() - self.start - BATCH_HEADER_BYTES
     }
 
-    /// Is there room for a record of `record_bytes` bytes, including padding?
+    /// Returns whether another record fits. `record_bytes` is its size, including padding.
     #[must_use]
     pub fn has_space(&self, record_bytes: usize) -> bool {
         self.runs.len() < self.runs_max && self.bytes_with(record_bytes, 1) <= self.bytes_max
     }
 
-    /// Is there room for a record of `record_bytes`, and for another of `reserved_bytes` after it? With 0, only the
-    /// first one counts.
+    /// Returns whether a record of `record_bytes` fits, followed by a record of `reserved_bytes`. If `reserved_bytes`
+    /// is 0, only the first record must fit.
     pub(crate) fn has_space_for_two(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
         let runs = if reserved_bytes == 0 { 1 } else { 2 };
         self.runs.len() + runs <= self.runs_max
             && self.bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
     }
 
-    /// The same for a head record. What is kept may be two records, so the directory keeps a run for each.
+    /// Returns whether a head record (a periodic copy of a group's term, vote and log position) of `record_bytes` fits,
+    /// and leaves `reserved_bytes` free. The reserved bytes may be used for two records, so the directory must have
+    /// space for two more runs.
     pub(crate) fn has_space_for_head(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
         self.has_space_for_two(record_bytes, reserved_bytes)
             && (reserved_bytes == 0 || self.runs.len() + 3 <= self.runs_max)
     }
 
-    /// Size of the batch if it is sealed now with the largest witness.
+    /// Returns the size that the batch would have if it were sealed now with the largest witness.
     #[must_use]
     pub fn closed_bytes(&self) -> usize {
         self.bytes_with(0, 0)
     }
 
-    /// Does the directory have no room for another run?
+    /// Returns whether the directory has reached its maximum number of runs.
     pub(crate) fn is_directory_full(&self) -> bool {
         self.runs.len() >= self.runs_max
     }
 
-    /// Splits off the memory that the batch does not need. The batch must not take any more records.
+    /// Splits off and returns the part of the block that the batch does not need. No more records may be appended
+    /// afterwards.
     pub(crate) fn split_off_unused(&mut self) -> Block {
         let end = self.start + self.closed_bytes();
         self.block.split_off(end)
     }
 
-    /// Size of the directory if the batch is sealed now.
+    /// Returns the size that the directory would have if the batch were sealed now.
     #[must_use]
     pub fn directory_bytes(&self) -> usize {
         directory::directory_bytes(self.runs.len())
@@ -255,7 +264,7 @@ impl OpenBatch {
     /// Appends a record. Its payload consists of `pieces`, each of which is copied once.
     ///
     /// # Panics
-    /// If there is no room.
+    /// Panics if the record does not fit.
     pub fn append(&mut self, fields: &RecordFields, pieces: &[&[u8]]) {
         self.append_pieces(fields, pieces);
     }
@@ -281,7 +290,7 @@ impl OpenBatch {
         self.add_to_runs(fields, at, bytes)
     }
 
-    /// Appends an encoded record from elsewhere, byte for byte.
+    /// Appends a record that is already encoded, byte for byte.
     pub(crate) fn append_encoded(&mut self, record: &RecordView<'_>) -> AppendedRecord {
         let bytes = record.bytes().len();
         assert!(
@@ -292,7 +301,8 @@ impl OpenBatch {
         self.add_to_runs(record.fields(), at, bytes)
     }
 
-    /// Appends as many of these entries as fit, and returns them. They must continue the last run.
+    /// Appends as many of `entries` as fit, and returns those that were appended. The entries must continue the last
+    /// run.
     pub(crate) fn extend_run<'a, 'b>(
         &mut self,
         entries: &'a [RecordView<'b>],
@@ -331,7 +341,8 @@ impl OpenBatch {
         }
     }
 
-    /// Links run `later` to run `earlier`, because both belong to the same index item.
+    /// Makes run `later` the successor of run `earlier`. The links let a reader find a group's consecutive entries
+    /// without scanning the runs of other groups.
     pub(crate) fn link_runs(&mut self, earlier: u32, later: u32) {
         let link = self
             .next_runs
@@ -340,16 +351,17 @@ impl OpenBatch {
         *link = later;
     }
 
-    /// Lends `bytes` bytes of the batch, from `offset` on.
+    /// Returns `bytes` bytes of the batch, starting at `offset`, without copying them.
     pub(crate) fn lend(&self, offset: u32, bytes: u32) -> Slice {
         let start = self.start + offset as usize;
         self.block.slice(start..start + bytes as usize)
     }
 
-    /// Adds the header, the directory and the witness. Returns the unused part of the block, too.
+    /// Completes the batch by adding the header, the directory and the witness. Returns the sealed batch and the unused
+    /// part of the block.
     ///
     /// # Panics
-    /// If the batch becomes larger than it may.
+    /// Panics if the batch would exceed its maximum size, or the exact length that `context` requires.
     #[must_use]
     pub fn seal(
         mut self,

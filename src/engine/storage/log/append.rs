@@ -1,8 +1,14 @@
-//! Appends records to the open batch. An entry costs one copy, one checksum and a few numbers in memory.
+//! Appends entries, hard states and other records to the open batch, and creates and removes the groups of a log.
 //!
-//! Each entry of a group must directly follow the group's last one; anything else is a bug in the caller, and panics.
-//! The index grows by one item per group and batch. Each batch remembers, for every group, the latest write that ends
-//! in it.
+//! The *open batch* collects records in memory until they are written together. Appending an entry costs one copy, one
+//! checksum and the update of a few numbers. The in-memory index of entries grows by one item per group, term and
+//! batch, not by one per entry.
+//!
+//! Each entry must directly follow the last entry of its group. Any other index is a bug in the caller, and panics.
+//!
+//! A group's Raft core labels each of its writes with a `WriteId`. For every group, a batch remembers the latest write
+//! whose last record it contains. The log reports that write when the batch is durable. Later the batch becomes
+//! *covered*, which means that a later durable batch records it as durable.
 
 use crate::storage::batches::open_batch::{AppendedRecord, NO_RUN};
 use crate::storage::contents::{GroupContents, RecordAddress, ReplicaIdentity, StoredCheckpoint};
@@ -24,26 +30,26 @@ use margay_types::{GroupId, Index, LogTime, Term};
 /// An entry that this replica creates as leader.
 #[derive(Clone, Copy, Debug)]
 pub struct NewEntry<'a> {
-    /// The group that it belongs to.
+    /// The group to which the entry belongs.
     pub group: GroupId,
     /// Term and index of the entry.
     pub position: Position,
-    /// What the entry contains, such as a command or a configuration.
+    /// The kind of the entry, such as a command or a configuration.
     pub kind: EntryKind,
-    /// Log time of the group at this entry.
+    /// The log time (the group's replicated clock) at this entry.
     pub log_time: LogTime,
     /// The payload in pieces. Each piece is copied once.
     pub payload: &'a [&'a [u8]],
 }
 
 impl<D: Disk> Log<D> {
-    /// Appends an entry that this replica created. The payload is copied once.
+    /// Appends an entry that this replica created, and returns the sequence of its batch. The payload is copied once.
     ///
     /// # Errors
-    /// If the log has failed, or there is no room for a write that cannot wait; see [`StorageError`].
+    /// Fails if the log has already failed, or has no memory or segment left for the record; see [`StorageError`].
     ///
     /// # Panics
-    /// If the entry does not directly follow the group's last one.
+    /// Panics if the entry does not directly follow the group's last entry.
     pub fn append_entry(
         &mut self,
         entry: &NewEntry<'_>,
@@ -63,10 +69,10 @@ impl<D: Disk> Log<D> {
         Ok(self.on_entry(&fields, appended, write))
     }
 
-    /// Appends the group's term and vote.
+    /// Appends the group's term and vote, and returns the sequence of the batch that contains them.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub fn save_hard_state(
         &mut self,
         group: GroupId,
@@ -87,11 +93,11 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Appends what a replica remembers of the other members. It replaces what was written before, and is repeated in
-    /// every segment.
+    /// Appends a replica's *recollections*: what it remembers of the terms and acknowledgements of the other members.
+    /// The record supersedes the group's previous recollections, and the log repeats it in every segment.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub fn save_recollections(
         &mut self,
         group: GroupId,
@@ -107,7 +113,7 @@ impl<D: Disk> Log<D> {
     /// Appends a record that removes the group's entries from index `from` on.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub fn truncate(
         &mut self,
         group: GroupId,
@@ -129,10 +135,10 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Appends a record of the parts of entries that were released.
+    /// Appends a record of release marks. Each mark names a released part of an entry, and the entry that released it.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub fn write_marks(
         &mut self,
         group: GroupId,
@@ -150,13 +156,15 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Creates a replica. It may send its first message once the returned batch is durable.
+    /// Creates a replica by appending its `created` record. The replica may send its first message once the returned
+    /// batch is durable.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     ///
     /// # Panics
-    /// If the log already has this group, the id is the log's own, or there are already [`Self::groups_max`] groups.
+    /// Panics if the log already has this group or [`Self::groups_max`] groups, or if the id is `GroupId::LOG`, which
+    /// is reserved for the log's own records.
     pub fn create_group(
         &mut self,
         group: GroupId,
@@ -196,14 +204,14 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Creates a replica in the place of an earlier one of the same group, which may be damaged. One batch has both the
-    /// end of the old replica and the birth of the new one, so after a crash there is always exactly one of them.
+    /// Replaces the group's existing replica, which may be damaged, with a new replica. The removal and the creation go
+    /// into the same batch, so exactly one of the two replicas exists after a crash.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     ///
     /// # Panics
-    /// If there are already [`Self::groups_max`] groups, and this one is not among them.
+    /// Panics if the log already has [`Self::groups_max`] groups, and `group` is not among them.
     pub fn replace_group(
         &mut self,
         group: GroupId,
@@ -220,10 +228,11 @@ impl<D: Disk> Log<D> {
         Ok(created)
     }
 
-    /// An operator let the group continue without its quorum, so it is another one for its clients.
+    /// Records a forced recovery, in which an operator let the group continue without its quorum. `number` is the
+    /// group's new recovery number, by which clients distinguish the recovered group from the original.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub fn recover_group(&mut self, group: GroupId, number: u32) -> Result<(), StorageError> {
         let meta = MetaRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
         self.append_meta(meta, &[], Waiter::Nobody)?;
@@ -232,10 +241,10 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Removes a replica for good. Its records are no longer needed once the returned batch is covered.
+    /// Removes a replica permanently. Its records are no longer needed once the returned batch is covered.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub fn remove_group(&mut self, group: GroupId) -> Result<Sequence, StorageError> {
         let meta = MetaRecord::new(RecordKind::GroupRemoved, group);
         let address = self.append_meta(meta, &[], Waiter::Nobody)?;
@@ -254,14 +263,14 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Notes that the newest record cancels records in older segments. Its segment must then outlive those: without
-    /// this record, recovery would bring the cancelled ones back.
+    /// Marks the current segment as containing a record that cancels older records, such as a truncation. The segment
+    /// must then outlive all older segments. Otherwise recovery would bring the cancelled records back.
     pub(super) fn note_cancellation(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.has_cancellations = true;
     }
 
-    /// Appends a record that is not an entry, and returns its place.
+    /// Appends a record that is not an entry, and returns its address.
     pub(super) fn append_meta(
         &mut self,
         meta: MetaRecord,
@@ -279,7 +288,7 @@ impl<D: Disk> Log<D> {
         Ok(self.address_of(appended))
     }
 
-    /// The place in the segment that a record of the open batch will have.
+    /// Returns the address that a record of the open batch will have in its segment.
     fn address_of(&self, appended: AppendedRecord) -> RecordAddress {
         let open = self.open.as_ref().expect("a record was just placed in it");
         RecordAddress {
@@ -290,6 +299,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
+    /// Updates the group's last position and its index for an entry that was just added to the open batch.
     #[inline(always)]
     pub(super) fn on_entry(
         &mut self,
@@ -346,7 +356,8 @@ impl<D: Disk> Log<D> {
         Sequence(address.sequence)
     }
 
-    /// Notes the entries that stay when a checkpoint replaces their neighbours.
+    /// Does the extra bookkeeping for the two kinds of entries that can outlive a checkpoint: configurations, and
+    /// commands that the state machine may keep as part of its state.
     #[cold]
     #[inline(never)]
     fn on_other_entry(&mut self, fields: &RecordFields, address: RecordAddress) {
@@ -366,12 +377,16 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Notes that the open batch holds a record of `write`, so that the write is reported when this batch is durable.
+    /// Records that the open batch contains a record of `write`, so that the write is reported when the batch is
+    /// durable.
     ///
-    /// A write can continue from one batch to the next. It is durable only when its last record is, so the earlier
-    /// batch must not report it. That batch has not been submitted yet, because nothing is submitted between the
-    /// records of one write. Removing the write there changes the places of other groups' writes. That does no harm:
-    /// at most one write continues from a batch, so those places are not used again.
+    /// A write can span two batches. It is durable only when its last record is, so it is removed from the `waiting`
+    /// list of the earlier batch. That batch has not been submitted yet, because nothing is submitted between the
+    /// records of one write.
+    ///
+    /// The `swap_remove` moves another group's element within that list, which makes that group's `write_slot` stale.
+    /// This is harmless: at most one write continues beyond a batch, so the other slots of that list are not used
+    /// again.
     #[inline(always)]
     fn note_write(&mut self, id: GroupId, write: WriteId) {
         let open = self.open.as_mut().expect("the write is in it");
@@ -403,7 +418,8 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// Header of a record that is not an entry, without its origin. The open batch adds that.
+/// The header fields of a record that is not an entry. The `time` field is missing, because `fields` sets it to the
+/// sequence of the batch that receives the record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MetaRecord {
     kind: RecordKind,

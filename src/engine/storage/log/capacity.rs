@@ -1,19 +1,28 @@
-//! How much room the log has, and which records may use it.
+//! Tracks how much space the log has left, and decides which records may use it.
 //!
-//! The log has three marks. They count ready spare segments, including the reserve, once no more can be made:
+//! A log on a full disk must still be able to store votes, and to write the checkpoints that free space. So it refuses
+//! less important records first. It also holds back one *spare* (an empty, preallocated segment) as its *reserve*.
+//!
+//! The log reports how full it is by three watermarks, or *marks*. Once no more segments can be created, the mark
+//! follows from the number of ready spares, including the reserve:
 //!
 //! ```text
 //!   3 or more   free      everything is accepted
 //!   2           soft      leaders refuse ordinary commands
-//!   1           hard      followers refuse appends, because only the reserve is left
-//!   0           reserve   the reserve is in use for hard states, heads, checkpoints and restarts
+//!   1           hard      followers refuse appends (except in group 0), because only the reserve is left
+//!   0           reserve   the reserve is in use for hard states, head records, checkpoints and restarts
 //! ```
 //!
-//! With kept entries the soft mark comes earlier, so that there is room to release them, and to copy the rest. So it
-//! does in a log that reserves room for its next checkpoints.
+//! *Head records* repeat each group's term, vote and log position in every segment, so that older segments can be
+//! freed.
 //!
-//! The index of entries has its own limit. While a member is away, the index grows with every batch, and it must fit
-//! into memory again at the next start. Near its limit, the log also reports the soft mark, and then the hard one.
+//! The soft mark comes earlier in two cases. A log with *kept entries* (entries that a state machine retains as part of
+//! its state) needs space to release some of them, and to copy the others out of old segments. A log may also be
+//! configured to reserve space for its next checkpoints.
+//!
+//! The in-memory index of entries has its own limit. While a member is down, the index grows with every batch, and it
+//! must still fit into memory at the next start. Near that limit the log reports the soft mark, and at the limit the
+//! hard mark.
 
 use crate::limits;
 use crate::storage::batches::open_batch::OpenBatch;
@@ -23,42 +32,44 @@ use crate::storage::format::payload;
 use crate::storage::format::record;
 use crate::storage::log::Log;
 
-/// At least this many batches of small records share one block. A new batch uses the rest of a block as long as that is
-/// a quarter of the block.
+/// The minimum number of batches of small records that share one memory block. A new batch uses the rest of a block as
+/// long as at least a quarter of the block is left.
 const BATCHES_PER_BLOCK: usize = 3;
 
-/// With fewer ready spares than this, a log that cannot grow is at its soft mark.
+/// With fewer ready spares than this, a log that cannot grow has reached its soft mark.
 const FREE_SPARES_MIN: usize = 3;
 
-/// How much room the log has; see the module.
+/// How full a log is. The levels are ordered from the least to the most full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SpaceLevel {
     /// Everything is accepted.
     Free,
     /// Leaders refuse ordinary commands.
     Soft,
-    /// Followers refuse appends.
+    /// Followers refuse appends, except in group 0 (the metadata group), whose entries can delete keyspaces.
     Hard,
-    /// Even the reserve is in use.
+    /// Even the reserve, the last spare segment, is in use.
     Reserve,
 }
 
-/// What room is requested for. While another segment can be made, nothing may use the reserve except heads: a segment
-/// that is still being filled is not room yet.
+/// The kind of record for which space is requested.
+///
+/// While another segment can be created, only head records may use the reserve. Other records wait until the new
+/// segment is ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SpacePurpose {
     /// Records that can wait. They may not use the reserve.
     Ordinary,
     /// Records that free space, such as checkpoints. On a full disk they may use the whole reserve, except for the end
-    /// of the last segment, which is kept for hard states. A checkpoint may be larger than the reserve, and must not
-    /// stop the node.
+    /// of the last segment. That part is left for hard states, so that a checkpoint which is larger than the reserve
+    /// does not stop the node.
     Reclamation,
     /// Head records. They are small, and no segment can be freed without them.
     Heads,
 }
 
 impl<D: Disk> Log<D> {
-    /// The mark that the log has reached.
+    /// Returns how full the log is. The result is the higher of the levels of the disk and of the in-memory index.
     #[must_use]
     pub fn space_level(&self) -> SpaceLevel {
         self.disk_space_level().max(self.index_space_level())
@@ -76,7 +87,8 @@ impl<D: Disk> Log<D> {
     fn disk_space_level(&self) -> SpaceLevel {
         let spares = self.spares.state().borrow();
         if spares.can_make() {
-            // A log that outruns the filling would find the disk full only when it has used all of it.
+            // Count the segments for which the disk reported space. A log that uses segments as fast as they are
+            // created would otherwise notice a full disk only after it has used all the space.
             let is_short = spares.obtainable_count() < FREE_SPARES_MIN + self.added_reserve;
             return if is_short {
                 SpaceLevel::Soft
@@ -92,9 +104,10 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Is there room, in memory and on disk, for records of `bytes` bytes? Drops old batches from memory to make it.
-    /// Leaves enough memory and the reserve for hard states. Called before appending anything that can wait: a
-    /// proposal, a received append, a checkpoint.
+    /// Returns whether records of `bytes` bytes fit in memory and on disk. Evicts old batches from the cache if
+    /// necessary. The reserve, and enough memory for hard states, stay untouched.
+    ///
+    /// Call this before appending a record that can be postponed or refused, such as a proposal or a received entry.
     #[must_use]
     pub fn make_space(&mut self, bytes: usize) -> bool {
         self.index_items < self.index_items_max
@@ -102,22 +115,25 @@ impl<D: Disk> Log<D> {
             && self.make_memory_space(bytes)
     }
 
-    /// The same as [`Self::make_space`], but may use the reserve. Called before writing a checkpoint or marks, which
-    /// will free segments.
+    /// Returns whether records of `bytes` bytes fit, like [`Self::make_space`], but may use the reserve on a full disk
+    /// and ignores the limit of the index. Call this before writing records that help to free space, such as a
+    /// checkpoint.
     #[must_use]
     pub fn make_space_using_reserve(&mut self, bytes: usize) -> bool {
         self.has_segment_space(bytes, SpacePurpose::Reclamation) && self.make_memory_space(bytes)
     }
 
-    /// The same for entries that mend a replica. A damaged replica keeps segments from being freed, so they may use
-    /// half of the reserve. If that is not enough, its replacement needs the rest.
+    /// Returns whether `bytes` bytes of entries that repair a replica fit. A damaged replica prevents segments from
+    /// being freed, so its repair may use half of the reserve. The other half is needed to replace the replica if the
+    /// repair does not fit.
     #[must_use]
     pub fn make_space_for_repair(&mut self, bytes: usize) -> bool {
         let leaves_half = self.bytes_left_with_reserve() >= bytes as u64 + self.segment_bytes / 2;
         self.make_space(bytes) || (leaves_half && self.make_space_using_reserve(bytes))
     }
 
-    /// How many bytes of checkpoints still fit, including the reserve, if nothing else is written.
+    /// Returns how many bytes of checkpoints still fit, including the reserve, if nothing else is written. Returns
+    /// `u64::MAX` while another segment can be created or recycled.
     #[must_use]
     pub fn bytes_left_with_reserve(&self) -> u64 {
         let spares = self.spares.state().borrow();
@@ -129,38 +145,43 @@ impl<D: Disk> Log<D> {
         tail + spares.ready_count() as u64 * self.segment_bytes
     }
 
-    /// The next checkpoints need this many bytes. If the options say so, the log keeps spares for them.
+    /// Informs the log that the next checkpoints need `bytes` bytes. The log keeps extra spares for them if
+    /// `LogOptions::reserves_checkpoints` is set and they need more than half a segment.
     pub fn reserve_for_checkpoints(&mut self, bytes: u64) {
         let is_wanted = self.options.reserves_checkpoints && bytes > self.segment_bytes / 2;
         // The end of a segment stays empty if the next record does not fit.
         let usable_bytes = self.segment_bytes - self.options.record_bytes_max as u64;
         let segments = usize::try_from(bytes.div_ceil(usable_bytes)).unwrap_or(usize::MAX);
-        // Sessions and deletions fill some segments past the soft mark before a checkpoint is worth it.
+        // Add a margin. Past the soft mark, sessions and deletions still write entries, and they fill some segments
+        // before a checkpoint is worthwhile.
         let segments =
             segments.min(self.options.segments_max) + limits::SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT;
         self.checkpoint_reserve = if is_wanted { segments } else { 0 };
         self.adjust_reserve();
     }
 
-    /// The log can grow by this many bytes, as [`Self::free_bytes`] has just found. `u64::MAX` if nobody asks any more.
+    /// Informs the log that it can grow by `bytes` bytes, as measured by [`Self::free_bytes`]. The caller passes
+    /// `u64::MAX` to discard the last measurement.
     pub fn on_free_bytes(&mut self, bytes: u64) {
         let segments = usize::try_from(bytes / self.segment_bytes).unwrap_or(usize::MAX);
         self.spares.state().borrow_mut().on_space_for(segments);
     }
 
-    /// The size of those spares.
+    /// Returns the total size of the spares that the log wants to keep for the next checkpoints.
     #[must_use]
     pub fn checkpoint_reserve_bytes(&self) -> u64 {
         self.checkpoint_reserve as u64 * self.segment_bytes
     }
 
-    /// The size of all spares that are ready.
+    /// Returns the total size of the spares that are ready for use.
     #[must_use]
     pub fn spare_bytes(&self) -> u64 {
         self.spares.state().borrow().ready_count() as u64 * self.segment_bytes
     }
 
-    /// How many bytes fit before the soft mark: into the segments that the log has, and into those that it can make.
+    /// Returns how many bytes can be written before the log reaches its soft mark. The first number counts the space in
+    /// existing segments, the second the space in segments that can still be created. Both are 0 once the mark is
+    /// reached.
     pub fn bytes_before_soft_mark(&self) -> impl Future<Output = (u64, u64)> + use<D> {
         let (free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
         let is_free = self.space_level() == SpaceLevel::Free;
@@ -178,14 +199,15 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Makes room for head records or a witness. They may be all that is still missing before the oldest segment can be
-    /// freed.
+    /// Returns whether a head record or a witness (a record that confirms that earlier batches are durable) fits. Both
+    /// may use the reserve, because freeing the oldest segment may depend only on them.
     pub(super) fn make_space_for_heads(&mut self) -> bool {
         let bytes = record::record_bytes(payload::HEAD_BYTES);
         self.has_segment_space(bytes, SpacePurpose::Heads) && self.make_memory_space(bytes)
     }
 
-    /// Do records of `bytes` bytes fit into the part of this segment and of the spares that `purpose` may use?
+    /// Returns whether records of `bytes` bytes fit into the space that `purpose` may use, in the current segment or in
+    /// a spare.
     #[inline(always)]
     fn has_segment_space(&self, bytes: usize, purpose: SpacePurpose) -> bool {
         let fits =
@@ -208,9 +230,11 @@ impl<D: Disk> Log<D> {
         has_space && self.failure().is_none()
     }
 
-    /// Must the open batch wait for the spare that is being made? After the batch, the segment must keep room for all
-    /// records that may be written without asking until the spare is ready. Hard states that wait together take a
-    /// fraction of the room that they would take in separate batches.
+    /// Returns whether the write of the open batch must wait until a new spare is ready.
+    ///
+    /// Some records, such as hard states, are appended without a prior call to `make_space`. Until a spare is ready,
+    /// the end of the segment must stay free for them. Delaying the write collects them in one batch, which takes a
+    /// fraction of the space of separate batches.
     pub(super) fn waits_for_spare(&self) -> bool {
         let Some(open) = &self.open else { return false };
         let end = self.tail_offset + open.batch.closed_bytes() as u64;
@@ -219,7 +243,8 @@ impl<D: Disk> Log<D> {
         is_near_end && spares.ready_count() == 0 && spares.can_make()
     }
 
-    /// The most bytes of the segment that are used when records of `bytes` bytes join the open batch.
+    /// Returns an upper bound on the segment space that the open batch and further records of `bytes` bytes need
+    /// together.
     fn most_bytes_with(&self, bytes: usize) -> u64 {
         let batches = bytes / self.options.batch_bytes_max + 1;
         let directory = directory_bytes(self.options.runs_max());
@@ -231,7 +256,8 @@ impl<D: Disk> Log<D> {
         (open + bytes + batches * (frame + self.heads_bytes_max())) as u64
     }
 
-    /// Drops old batches until there is memory for records of `bytes` bytes. Returns whether there is.
+    /// Evicts old batches from the cache until there is memory for records of `bytes` bytes. Returns whether it
+    /// succeeded.
     fn make_memory_space(&mut self, bytes: usize) -> bool {
         let fits = self
             .open
@@ -251,9 +277,12 @@ impl<D: Disk> Log<D> {
         true
     }
 
-    /// Called when the number of groups changes. Reserves memory, and the end of the last segment, for records that are
-    /// written without asking. When a node fails, every group may write a few small records at once, and full
-    /// directories close their batches early. The reservation is at most a quarter of the pool and half of a segment.
+    /// Recomputes how much memory, and how much of the end of the last segment, is reserved for records that are
+    /// appended without a prior call to `make_space`. Called when the number of groups changes.
+    ///
+    /// When a node fails, every group may write a few small records at once, such as votes. A batch can list only a
+    /// limited number of such records in its directory, so they may need many batches. The reservation is limited to
+    /// about a quarter of the memory pool, and to half of a segment.
     pub(super) fn update_reservations(&mut self) {
         let records = self.groups.len() * limits::RESERVED_RECORDS_PER_GROUP;
         let runs = self.options.runs_max();

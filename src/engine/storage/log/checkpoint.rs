@@ -1,13 +1,19 @@
-//! Checkpoints in the log. A replica writes the chunks at its own pace, and then one pointer that makes the checkpoint
-//! valid.
+//! Stores checkpoints (snapshots of a group's state) in the log.
+//!
+//! A state can be large, so a replica writes it in *chunks*, at its own pace. It then writes one *pointer* record,
+//! which makes the checkpoint valid:
 //!
 //! ```text
-//!   chunk 0   chunk 1   ...   chunk n-1   pointer(C, n, hashes)
-//!   └── live until the next pointer of the group is covered ──┘
+//!   chunk 0   chunk 1   ...   chunk n-1   pointer(index, n, hashes)
+//!   └── needed until the group's next pointer is covered ──┘
 //! ```
 //!
-//! The `created` record of a replica is its checkpoint 0. A checkpoint that arrives as a stream is written in the same
-//! way. Its pointer says what happens to the log that the replica had before.
+//! A record is *covered* once a later durable batch confirms that the record's batch is durable.
+//!
+//! Until a replica has written a checkpoint, its `created` record serves as the checkpoint at index 0.
+//!
+//! A checkpoint can also arrive from outside as a *stream* (Raft's `InstallSnapshot`). Installing it is called a
+//! *refill*. It is written in the same way, and its pointer also says whether the replica's later entries stay.
 
 use crate::limits;
 use crate::storage::batches::open_batch::NO_RUN;
@@ -26,14 +32,14 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};
 
 impl<D: Disk> Log<D> {
-    /// Writes the next chunk of the checkpoint at `at`. The first chunk of another checkpoint discards an unfinished
-    /// one.
+    /// Appends the next chunk of the group's checkpoint at index `at`. The first chunk of a new checkpoint discards any
+    /// unfinished checkpoint of the group.
     ///
     /// # Errors
-    /// If the log has failed, or there is no room. Call [`Log::make_space_using_reserve`] first.
+    /// Fails if the log has failed or is out of space. Call [`Log::make_space_using_reserve`] first.
     ///
     /// # Panics
-    /// If this is not the next chunk, or it is larger than a chunk may be.
+    /// Panics if `header` does not have the next chunk number, or if `bytes` exceeds the maximum chunk size.
     pub fn write_chunk(
         &mut self,
         group: GroupId,
@@ -91,7 +97,7 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Discards an unfinished checkpoint, so that its chunks no longer keep segments in use.
+    /// Discards the group's unfinished checkpoint, so that its chunks no longer keep segments in use.
     pub fn drop_chunks(&mut self, group: GroupId) {
         let unfinished = self.groups.expect_mut(group).next_checkpoint.take();
         self.checkpoint_bytes -= unfinished.as_ref().map_or(0, |next| next.bytes);
@@ -100,15 +106,16 @@ impl<D: Disk> Log<D> {
         self.ledger.drop(UseKind::Checkpoint, segments);
     }
 
-    /// Writes the pointer of a checkpoint. The checkpoint is valid when the pointer is durable. When the pointer is
-    /// covered, the entries that the checkpoint replaces may be freed. `configuration` is the index of the
+    /// Completes a checkpoint by appending its pointer. The checkpoint is valid once the pointer is durable. The
+    /// entries that it replaces may be freed once the pointer is covered. `configuration` is the index of the
     /// configuration in force at the checkpoint.
     ///
     /// # Errors
-    /// As for [`Log::write_chunk`].
+    /// Fails if the log has failed or is out of space, like [`Log::write_chunk`].
     ///
     /// # Panics
-    /// If chunks are missing, the checkpoint is older than the previous one, or its floor differs from [`Log::floor`].
+    /// Panics if chunks are missing, if the checkpoint is older than the previous checkpoint, or if `pointer.floor`
+    /// differs from [`Log::floor`].
     pub fn write_pointer(
         &mut self,
         group: GroupId,
@@ -118,14 +125,15 @@ impl<D: Disk> Log<D> {
         self.append_pointer(group, pointer, configuration, Waiter::Nobody)
     }
 
-    /// Writes the pointer of a checkpoint that came as a stream. It replaces the log up to there, and `pointer.tail`
-    /// says whether later entries stay. `write` is reported when the pointer is durable.
+    /// Completes a checkpoint that arrived as a stream, by appending its pointer. The checkpoint replaces the group's
+    /// entries up to its index, and `pointer.tail` says whether later entries stay. `write` is reported when the
+    /// pointer is durable.
     ///
     /// # Errors
-    /// As for [`Log::write_chunk`].
+    /// Fails if the log has failed or is out of space, like [`Log::write_chunk`].
     ///
     /// # Panics
-    /// If chunks are missing.
+    /// Panics if chunks are missing.
     pub fn write_refill(
         &mut self,
         group: GroupId,
@@ -135,21 +143,23 @@ impl<D: Disk> Log<D> {
     ) -> Result<Sequence, StorageError> {
         let from = pointer.at.index.next();
         if pointer.tail == TailAction::Cut && self.last(group).index >= from {
-            // The pointer says so, too. But once a later one has taken its place, damage in it is ignored.
+            // The pointer also records this cut. But once a later pointer supersedes it, recovery ignores damage to the
+            // old pointer, so the cut needs a record of its own.
             let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
             self.append_meta(meta, &[], Waiter::Nobody)?;
             self.note_cancellation();
         }
         let pointer = CheckpointPointer {
-            // Behind every batch with an entry that the state replaces.
+            // This sequence is greater than that of every batch with an entry that the checkpoint replaces.
             first_origin: self.next_sequence,
             ..*pointer
         };
         self.append_pointer(group, &pointer, configuration, Waiter::Core(write))
     }
 
-    /// How many refills the group's replica has had. Its checkpoints repeat the number, because recovery ranks them by
-    /// it.
+    /// Returns the *stream epoch* of the group's replica: the number of streamed checkpoints that it has installed.
+    /// Each checkpoint stores this number, because recovery orders checkpoints by stream epoch first, and then by
+    /// index.
     #[must_use]
     pub fn stream_epoch(&self, group: GroupId) -> u64 {
         if mutant::is(Mutant::RefillUncounted) {
@@ -233,7 +243,8 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Replaces the log up to the checkpoint of a stream. `pointer` says whether later entries stay.
+    /// Removes the entries that a streamed checkpoint replaces from the in-memory index. `pointer.tail` says whether
+    /// the entries after the checkpoint stay.
     fn install_stream(
         &mut self,
         id: GroupId,
@@ -259,14 +270,15 @@ impl<D: Disk> Log<D> {
         self.retire_entries(sequence, removed);
     }
 
-    /// The batch with the pointer of the group's newest checkpoint.
+    /// Returns the sequence of the batch that contains the pointer of the group's newest checkpoint, or else its
+    /// `created` record.
     #[must_use]
     pub fn pointer_sequence(&self, group: GroupId) -> Sequence {
         Sequence(self.groups.expect(group).checkpoint.address.sequence)
     }
 
-    /// The pointer of the group's newest checkpoint, durable or not. `None` while the `created` record is the
-    /// checkpoint.
+    /// Returns the pointer of the group's newest checkpoint, which may not be durable yet. Returns `None` while the
+    /// replica has only its `created` record.
     #[must_use]
     pub fn checkpoint(&self, group: GroupId) -> Option<&CheckpointPointer> {
         self.groups.expect(group).checkpoint.pointer.as_ref()

@@ -1,6 +1,10 @@
-//! Segments whose data is damaged although the replicas are whole. They are emptied like any others: new checkpoints
-//! take the place of what is there, and members that need old entries get the state. Kept entries are copied out, and
-//! damaged ones come from other members. Then the file is written anew.
+//! Tracks segments that turn out to be damaged or deleted while their replicas keep running, and selects segments for
+//! the *scrub*, which rereads the log to find damage early.
+//!
+//! The log must stop depending on a damaged segment, so the segment is emptied like any other. New checkpoints replace
+//! its records, and members that need its old entries receive a checkpoint instead. *Kept entries*, which a state
+//! machine retains as part of its state, are copied to a new segment, or fetched from other members if they are
+//! damaged. The segment is then freed, and its file can be overwritten.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -13,22 +17,26 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// A segment, for a check. Its file is not reused meanwhile.
+/// A segment for the scrub to read and verify. The segment's file is not reused while this value exists.
 #[derive(Clone, Debug)]
 pub struct ScrubTarget {
     pub(in crate::storage) directory: PathBuf,
     pub(in crate::storage) log_id: u32,
     pub(in crate::storage) segment_bytes: u64,
-    /// The segment.
+    /// The number and generation of the segment.
     pub name: SegmentName,
-    /// Sequence of its first batch.
+    /// The sequence of the first batch in the segment.
     pub first_sequence: u64,
     pub(in crate::storage) last_sequence: u64,
     _pin: Rc<()>,
 }
 
 impl<D: Disk> Log<D> {
-    /// The first segment that begins behind this batch, or else the oldest one. `None` if there is none.
+    /// Returns the next segment to scrub: the first segment that begins after batch `after_sequence`, or else the
+    /// oldest segment.
+    ///
+    /// Segments that are held for the repair of a damaged group are skipped. So are segments whose first batch is not
+    /// yet confirmed as durable by a later batch. Returns `None` if no segment qualifies.
     #[must_use]
     pub fn next_to_scrub(&self, after_sequence: u64) -> Option<ScrubTarget> {
         let covered = self.commit.covered();
@@ -49,8 +57,10 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Finds the segments and spares that have no file. An open file outlives its name, so nothing else fails before
-    /// the next start. One that is removed meanwhile may be among them.
+    /// Returns the segments and spare segments whose files are missing from the log's directory.
+    ///
+    /// A deleted file stays usable while it is open, so nothing else would notice the deletion before the next start.
+    /// The result may include a segment that the log itself removes while the directory is being listed.
     pub fn find_missing(&self) -> impl Future<Output = Vec<SegmentName>> + use<D> {
         let used = self.segments.iter().filter(|it| !it.live.is_held);
         let mut names: Vec<SegmentName> = used.map(|it| it.live.name).collect();
@@ -66,7 +76,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// The file of a segment was deleted. Returns whether that is news about data.
+    /// Records that the file of a segment was deleted. Returns `true` if the segment holds batches and was not already
+    /// known to be damaged.
     pub fn on_missing(&mut self, name: SegmentName) -> bool {
         let was_damaged = self.is_segment_damaged(name);
         self.spares.state().borrow_mut().on_file_deleted(name);
@@ -75,7 +86,7 @@ impl<D: Disk> Log<D> {
         !was_damaged && self.is_segment_damaged(name)
     }
 
-    /// Data in this segment is damaged. It must not be needed any more.
+    /// Marks a segment as damaged, so that the log stops depending on it. Does nothing if the segment is not in use.
     pub fn mark_damaged(&mut self, name: SegmentName) {
         let mut segments = self.segments.iter();
         if segments.any(|segment| segment.live.name == name) {
@@ -83,19 +94,21 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Is a damaged segment still needed, or would a start still look for one?
+    /// Returns whether a damaged or deleted segment is still in use, or may still be listed in the manifest on disk. In
+    /// the second case, the next start would still look for the segment.
     #[must_use]
     pub fn has_damaged_segments(&self) -> bool {
         !self.damaged_segments.is_empty() || !self.spares.state().borrow().unlisting.is_empty()
     }
 
-    /// Is this segment known to be damaged?
+    /// Returns whether the segment is known to be damaged.
     #[must_use]
     pub fn is_segment_damaged(&self, name: SegmentName) -> bool {
         self.damaged_segments.contains(&name.number)
     }
 
-    /// The damaged segment that made a read fail, unless it is known already.
+    /// Returns the damaged segment that caused the read error `error`. Returns `None` if the error does not indicate
+    /// damage, or if the segment is already marked as damaged or is no longer in use.
     #[must_use]
     pub fn newly_damaged(&self, error: &StorageError) -> Option<SegmentName> {
         let number = error.damaged_segment()?;
@@ -103,7 +116,7 @@ impl<D: Disk> Log<D> {
         names.find(|name| name.number == number && !self.damaged_segments.contains(&number))
     }
 
-    /// Does the group need anything in a damaged segment?
+    /// Returns whether a damaged segment contains part of the group's log or checkpoints.
     #[must_use]
     pub fn uses_damaged_segment(&self, group: GroupId) -> bool {
         let state = self.groups.expect(group);
@@ -112,7 +125,8 @@ impl<D: Disk> Log<D> {
             && segments.any(|number| self.damaged_segments.contains(&number))
     }
 
-    /// Groups that should take a checkpoint because of damaged segments.
+    /// Returns the groups that should take a checkpoint to stop depending on a damaged segment. Such a segment contains
+    /// either part of the group's checkpoint, or entries after that checkpoint.
     pub(super) fn damaged_segment_holders(&self) -> Vec<GroupId> {
         if self.damaged_segments.is_empty() {
             return Vec::new();

@@ -1,4 +1,5 @@
-//! Lends entries from memory. On the hot path, followers and machines receive entries this way.
+//! Looks up entries in the batches that are still in memory, and shares them without copying. On the hot path, the
+//! entries that are sent to followers or applied to state machines come from here, so that no disk read is needed.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::log::Log;
@@ -10,23 +11,26 @@ use margay_types::{GroupId, Index};
 /// The result of a request for entries in memory.
 #[derive(Clone, Debug)]
 pub enum EntryLookup {
-    /// The entries from the first on, as many as were requested and fit.
+    /// The requested entries, starting with the first. Later entries are missing if they exceed the size limit or are
+    /// not in memory.
     Memory(CachedEntries),
-    /// The first entry is not in memory. Read it with [`Log::load`].
+    /// The first requested entry is not in memory. Read it with [`Log::load`].
     OnDisk,
-    /// The log does not have the first entry: it was released or never appended.
+    /// The log does not have the first requested entry. It was never appended, or was released after a checkpoint.
     Absent,
 }
 
 impl<D: Disk> Log<D> {
-    /// What appending and lending entries of this group read first. For prefetching.
+    /// Returns the memory that appending or looking up an entry of this group reads first, so that the caller can
+    /// prefetch it.
     #[inline]
     pub(crate) fn prefetch_target(&self, group: GroupId) -> Option<&impl Sized> {
         self.groups.find(group).map(|group| &group.tail)
     }
 
-    /// Lends the group's entries from `first` to `last`, at most `bytes_max` bytes but at least one entry. They may not
-    /// be durable yet.
+    /// Returns the group's entries from `first` to `last` inclusive, as far as they are in memory. The result is
+    /// limited to `bytes_max` bytes, except that the first entry may exceed the limit. The entries may not be durable
+    /// yet.
     #[must_use]
     pub fn entries(
         &self,
@@ -59,7 +63,7 @@ impl<D: Disk> Log<D> {
         EntryLookup::Memory(entries)
     }
 
-    /// The batch of an item, if it is in memory.
+    /// Returns access to the batch that contains the entries of `item`, if that batch is in memory.
     fn lender(&self, item: &IndexItem) -> Option<BatchLender<'_>> {
         let holds = |pending: &&PendingBatch| pending.batch.sequence() == item.sequence;
         if let Some(open) = self.open.as_ref().filter(holds) {

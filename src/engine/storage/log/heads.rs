@@ -1,8 +1,12 @@
-//! Head records repeat the term, vote and position of every group in every segment.
+//! Writes *head records*, which repeat the term, vote and log position of every group in every segment.
 //!
-//! They are added to batches that are written anyway, a few at a time, until every group of the log has one in the
-//! current segment. So no hard state is older than two segments, and the oldest segment can be freed. In front of each
-//! is a record of what the replica remembers of the other members, if it remembers anything.
+//! A group may not vote for a long time. Without head records, the old segment with its last hard state could not be
+//! freed. With them, older segments are not needed for hard states once a newer segment has a head record of every
+//! group.
+//!
+//! Head records are added, a limited number at a time, to batches that are written anyway, until every group has a head
+//! record in the current segment. If a replica has *recollections* (what it remembers of the other members), a record
+//! with them precedes its head record.
 
 use crate::limits;
 use crate::storage::device::disk::Disk;
@@ -14,9 +18,11 @@ use crate::storage::log::append::MetaRecord;
 use margay_types::GroupId;
 
 impl<D: Disk> Log<D> {
-    /// Adds a few head records to the open batch, unless every group already has one in this segment. Leaves room for a
-    /// record of `reserved_bytes`. Called when a batch opens, because under load it is full when it is written, and
-    /// again just before it is written.
+    /// Adds a limited number of head records to the open batch, unless every group already has one in the current
+    /// segment. Leaves `reserved_bytes` of the batch free for the record that the caller is about to append.
+    ///
+    /// Called when a batch opens, because under load the batch is full by the time it is written. Called again just
+    /// before an open batch is submitted.
     pub(super) fn add_heads(&mut self, reserved_bytes: usize) {
         let head_bytes = record::record_bytes(payload::HEAD_BYTES);
         for _ in 0..self.heads_per_batch() {
@@ -57,7 +63,7 @@ impl<D: Disk> Log<D> {
         self.finish_heads();
     }
 
-    /// The most bytes of head records that the next batch may take in addition to what is appended.
+    /// Returns an upper bound on the bytes that head records and recollections add to the next batch.
     pub(super) fn heads_bytes_max(&self) -> usize {
         let missing = self.heads_from.map_or(0, |_| self.heads_per_batch());
         let recollections = match self.recollection_bytes_max {
@@ -68,8 +74,8 @@ impl<D: Disk> Log<D> {
         missing.min(self.groups.len()) * head_bytes
     }
 
-    /// Number of head records per batch. It is large enough to reach all groups within half of the fewest batches that
-    /// fill a segment.
+    /// Returns the number of head records to add per batch. The number is large enough to reach all groups within the
+    /// first half of a segment, even if every batch has the maximum size.
     fn heads_per_batch(&self) -> usize {
         let batches = self.segment_bytes / self.options.batch_bytes_max as u64;
         let batches = usize::try_from(batches).unwrap_or(usize::MAX);
@@ -77,7 +83,8 @@ impl<D: Disk> Log<D> {
         share.max(limits::HEADS_PER_BATCH)
     }
 
-    /// If no group is left without a head record in the last segment, notes the batch that completed them.
+    /// Checks whether every group has a head record in the current segment. If so, records the sequence of the batch
+    /// that completes these head records.
     pub(super) fn finish_heads(&mut self) {
         let Some(from) = self.heads_from else { return };
         if self.groups.from(from).next().is_some() {

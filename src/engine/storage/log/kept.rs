@@ -1,8 +1,12 @@
-//! Entries that stay when a checkpoint has replaced their neighbours, because a machine keeps them.
+//! Finds, reads and garbage-collects *kept entries*: log entries that a state machine retains as part of its state.
+//! They must stay on disk after a checkpoint has replaced the entries around them.
 //!
-//! The log does not know which ones live. Every entry that may be kept holds its segment until the shard sweeps it
-//! away, by the live set of a covered checkpoint. Any intact record with the right [`EntryId`] counts: the original, or
-//! a copy, wherever and whenever it was written.
+//! The log does not know which entries a machine still keeps. So every entry that may be kept holds its segment until
+//! the shard *sweeps* it. A sweep removes the entries that are not in the *live set*, the list of kept entries in a
+//! checkpoint. That checkpoint must be *covered*: a later durable batch must confirm that the checkpoint is durable.
+//!
+//! Any intact record with the right [`EntryId`] is a valid instance of a kept entry. It may be the original or a copy,
+//! wherever and whenever it was written.
 
 use crate::limits::{KEPT_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX};
 use crate::storage::contents::RecordAddress;
@@ -21,15 +25,15 @@ use std::ops::Range;
 /// Kept entries that were read from disk.
 #[derive(Clone, Debug, Default)]
 pub struct LoadedKeptEntries {
-    /// The intact records, in the order in which they were asked for.
+    /// The intact records, in the order in which they were requested.
     pub bytes: Vec<u8>,
-    /// The entries that the log does not have, or cannot read.
+    /// The requested entries that the log does not have, has not made durable yet, or cannot read.
     pub missing: Vec<EntryId>,
-    /// The segments in which some could not be read.
+    /// The segments in which a requested entry was damaged or unreadable.
     pub damaged: Vec<SegmentName>,
 }
 
-/// An entry to read, and where it goes in the result.
+/// An entry to read, with its offset `at` in the result buffer.
 #[derive(Clone, Copy)]
 struct EntryToRead {
     address: KeptAddress,
@@ -50,24 +54,28 @@ struct CoalescedRead<F> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Notes an entry that was just appended, and may be kept.
+    /// Records the address of a newly appended entry that the state machine may keep.
     pub(super) fn on_keeping_entry(&mut self, group: GroupId, id: EntryId, at: RecordAddress) {
         let address = KeptAddress::new(id, at.segment, at.offset, at.length);
         self.kept.put(group, address, &mut self.ledger);
     }
 
-    /// The groups that have had entries which may be kept.
+    /// Returns the groups that have, or have had, entries that their state machine may keep.
     pub fn keeping_groups(&self) -> impl Iterator<Item = GroupId> {
         self.kept.groups().map(|(id, _)| id)
     }
 
-    /// The numbers of the segments that such entries hold.
+    /// Returns the numbers of the segments that hold entries which a state machine may keep.
     pub fn kept_segments(&self) -> impl Iterator<Item = u32> {
         let numbers = self.segments.iter().map(|own| own.live.name.number);
         numbers.filter(|number| self.kept.usage(*number).bytes > 0)
     }
 
-    /// The last batch with the pointer of this group or with copies. Unlike an idle witness, it will be covered.
+    /// Returns the newest batch that contains the group's checkpoint pointer, or copies of kept entries that are not
+    /// covered yet.
+    ///
+    /// A caller can wait until this batch is covered. That does not hold for the newest batch of the log: an idle log
+    /// ends with a batch that only confirms earlier batches, and nothing covers that batch.
     #[must_use]
     pub fn newest_for_kept(&self, group: GroupId) -> Sequence {
         let copies = Sequence(self.kept.newest_relocation().unwrap_or(0));
@@ -83,20 +91,23 @@ impl<D: Disk> Log<D> {
         addresses.get(id)
     }
 
-    /// The size of an entry, if the log has it. It may turn out to be damaged when it is read.
+    /// Returns the size of a kept entry's record, if the log has the entry. The record may still turn out to be damaged
+    /// when it is read.
     #[must_use]
     pub fn kept_bytes(&self, group: GroupId, id: EntryId) -> Option<usize> {
         Some(self.kept_address(group, id)?.length() as usize)
     }
 
-    /// The greatest index among the entries of a group that may be kept.
+    /// Returns the greatest index among the group's entries that may be kept.
     #[must_use]
     pub fn last_kept(&self, group: GroupId) -> Option<Index> {
         Some(self.kept.addresses(group)?.last()?.id().index)
     }
 
-    /// Reclaims some hundred entries from `first` on, except those that are needed, for which it asks in order. Returns
-    /// where to go on. The caller judges by a checkpoint that is covered.
+    /// Examines up to a few hundred of the group's kept entries, starting at `first`, and forgets those for which
+    /// `is_needed` returns `false`. Returns the id at which to continue, or `None` at the end.
+    ///
+    /// `is_needed` is called in ascending order of ids. It must base its answer on a checkpoint that is covered.
     pub fn sweep(
         &mut self,
         group: GroupId,
@@ -107,7 +118,9 @@ impl<D: Disk> Log<D> {
             .sweep_page((group, first), &mut self.ledger, is_needed)
     }
 
-    /// Reads kept entries, sorted by their places. The future fails only if the shard stops.
+    /// Reads the kept entries `ids`. The disk reads are sorted by address, and neighbouring entries share a read.
+    ///
+    /// Entries that cannot be read are listed in the result. The future fails only if the shard stops.
     pub fn load_kept(
         &self,
         group: GroupId,
@@ -144,7 +157,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Plans the reads. Also returns the entries whose segments are lost.
+    /// Combines the wanted entries into reads. Also returns the entries whose segment the log no longer has.
     fn plan_kept_reads(
         &self,
         mut wanted: Vec<EntryToRead>,
@@ -171,7 +184,8 @@ impl<D: Disk> Log<D> {
 }
 
 impl LoadedKeptEntries {
-    /// Takes the places of entries that could not be read out of the bytes.
+    /// Removes the gaps that were reserved for the unreadable entries `bad` from `bytes`, and adds these entries to
+    /// `missing`.
     fn remove_unreadable(&mut self, mut bad: Vec<EntryToRead>) {
         if bad.is_empty() {
             return;
@@ -207,7 +221,10 @@ impl<F: Clone> CoalescedRead<F> {
         is_near
     }
 
-    /// If the whole cannot be read, each entry is read alone: an unreadable sector must damage only the records on it.
+    /// Reads the entries into `out`, and adds those that are damaged or unreadable to `bad`.
+    ///
+    /// If the combined read fails, each entry is read separately, so that an unreadable sector affects only the records
+    /// on it.
     async fn load<D: Disk<File = F>>(
         &self,
         disk: &D,

@@ -1,14 +1,16 @@
-//! Reads entries and chunks back from disk, for slow followers, for replay and for streams.
+//! Reads entries and checkpoint chunks from disk: for slow followers, for replay, and to send a checkpoint to another
+//! member.
 //!
-//! The index points to a part of a segment that also contains records of other groups. Every wanted record is checked,
-//! and must have exactly the expected group, index and term. A segment is pinned while it is read.
+//! The in-memory index has one *item* for the entries of a group and term in one batch. An item points to a range of a
+//! segment, which may also contain records of other groups. Every wanted record is verified, and must have exactly the
+//! expected group, index and term. A segment's file is not reused while it is being read.
 //!
-//! Items that are close together are read at once, including what is between them. Otherwise, a log of small batches
-//! would need one disk access per batch, and a follower that was away would never catch up.
+//! Items that are close together are fetched by a single read, including the bytes between them. Otherwise a log of
+//! small batches would need one disk access per batch, and a follower that has been down would never catch up.
 //!
 //! ```text
-//!   segment   ..[ entries ]header,heads[ entries ]header[ entries ]......far......[ entries ]..
-//!               └──────────────── one stretch ───────────────────┘               └─ another ─┘
+//!   segment   ..[ entries ]other records[ entries ]...[ entries ]......far......[ entries ]..
+//!               └────────────────── one read ───────────────────┘               └─ another ─┘
 //! ```
 
 use crate::limits::{LOAD_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX};
@@ -25,7 +27,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Entries read from disk: whole records in index order.
+/// Entries that were read from disk, as complete records in index order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadedEntries {
     /// The records, one after the other.
@@ -34,7 +36,7 @@ pub struct LoadedEntries {
     pub last: Index,
 }
 
-/// Items that are close enough together for a single read.
+/// Index items that are close enough together for a single read.
 struct CoalescedRead<F> {
     span: SegmentSpan<F>,
     items: Vec<IndexItem>,
@@ -48,7 +50,8 @@ impl<F: Clone> CoalescedRead<F> {
         }
     }
 
-    /// Adds the item if it is close enough after the others. Returns whether it was added.
+    /// Adds `item` to this read if it follows closely in the same segment, and the read does not become too large.
+    /// Returns whether the item was added.
     fn try_extend(&mut self, item: IndexItem) -> bool {
         let end = self.span.offset + self.span.length;
         let Some(gap) = item.offset.checked_sub(end) else {
@@ -64,8 +67,11 @@ impl<F: Clone> CoalescedRead<F> {
         true
     }
 
-    /// Reads the wanted entries. Returns whether there may be more. If the whole stretch cannot be read, each item is
-    /// read alone: an unreadable sector must damage only the records on it.
+    /// Reads the items, and appends their wanted entries to `loaded`. Returns whether the caller should continue with
+    /// the next read.
+    ///
+    /// If the combined read fails, each item is read separately, so that an unreadable sector affects only the items on
+    /// it.
     async fn load<D: Disk<File = F>>(
         &self,
         disk: &D,
@@ -107,23 +113,24 @@ impl<F: Clone> CoalescedRead<F> {
     }
 }
 
-/// Reads the chunks of a checkpoint, one after the other.
+/// Reads the chunks of a checkpoint in order.
 pub struct ChunkReader<D: Disk> {
     disk: D,
     group: GroupId,
     at: Index,
     number: u32,
     left: VecDeque<SegmentSpan<D::File>>,
-    /// The hash of the chunks so far, and that which the pointer has for all.
+    /// The running hash of the chunks read so far, and the expected hash of all chunks. The expected hash comes from
+    /// the checkpoint's pointer (its final record), so this is `None` for an unfinished checkpoint.
     hashes: Option<(Box<Xxh3>, [u8; 16])>,
 }
 
 impl<D: Disk> ChunkReader<D> {
-    /// The next chunk; `None` after the last.
+    /// Reads the next chunk. Returns `None` after the last chunk.
     ///
     /// # Errors
-    /// If it cannot be read, or another record is in its place. The last one also fails if the chunks are not those
-    /// that the pointer names.
+    /// Fails if the chunk is unreadable or damaged, or if a different record is at its address. Reading the last chunk
+    /// also fails if the hash of all chunks differs from the hash in the checkpoint's pointer.
     pub async fn next(&mut self) -> Option<Result<Vec<u8>, StorageError>> {
         let span = self.left.pop_front()?;
         let number = self.number;
@@ -160,11 +167,12 @@ async fn read_chunk<D: Disk>(
 }
 
 impl<D: Disk> Log<D> {
-    /// Reads the group's entries from `first` to `last`, as many as `bytes_max` allows but at least one. Only durable
-    /// entries are read.
+    /// Reads the group's entries from `first` to `last` inclusive. Only durable entries are read. The result is limited
+    /// to `bytes_max` bytes, except that the first entry may exceed the limit.
     ///
-    /// The future returns [`StorageError::Absent`] if the log does not have the first entry, [`StorageError::Record`]
-    /// if an entry is damaged, and [`StorageError::Misplaced`] if another record is in its place.
+    /// The future returns [`StorageError::Absent`] if the log does not have the first entry on disk,
+    /// [`StorageError::Record`] if an entry is damaged, and [`StorageError::Misplaced`] if a different record is at an
+    /// entry's address.
     pub fn load(
         &self,
         group: GroupId,
@@ -180,7 +188,8 @@ impl<D: Disk> Log<D> {
         self.load_items((group, first, last), &mut items, bytes_max)
     }
 
-    /// The same, with places of a group that this log may not know.
+    /// Reads the entries from `first` to `last` at the addresses that `items` gives. The group may be a damaged group
+    /// that this log does not know.
     ///
     /// The future returns the same errors as [`Log::load`].
     pub(in crate::storage) fn load_items(
@@ -204,7 +213,7 @@ impl<D: Disk> Log<D> {
             bytes_max,
         };
         let disk = self.disk.clone();
-        // Only on a disk with limits is that worth its memory.
+        // The cache is worth its memory only on a disk with configured I/O limits.
         let read_cache = disk.budget().map(|_| self.read_cache.clone());
         async move {
             let mut loaded = LoadedEntries {
@@ -246,8 +255,8 @@ impl<D: Disk> Log<D> {
         self.load_chunk_at((group, at), number, address)
     }
 
-    /// Reads a chunk at `address`, which recovery reported. The chunk may belong to a damaged group that this log does
-    /// not know.
+    /// Reads chunk `number` of the group's checkpoint at index `at` from `address`. Recovery may have reported the
+    /// address for a damaged group that this log does not know.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
     pub fn load_chunk_at(
@@ -270,7 +279,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Reads the chunks of the checkpoint that is being written, which has no pointer yet. They must be durable.
+    /// Returns a reader for the chunks of the checkpoint that the group has begun to write, but has not completed with
+    /// a pointer. The chunks must be durable.
     #[must_use]
     pub fn read_unfinished(&self, group: GroupId) -> ChunkReader<D> {
         let next = self.groups.expect(group).next_checkpoint.as_ref();
@@ -285,7 +295,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Reads the newest checkpoint of a group. `None` if it has none, or that is not durable yet.
+    /// Returns a reader for the chunks of the group's newest checkpoint. Returns `None` if the group has no checkpoint,
+    /// or if its newest checkpoint is not durable yet.
     #[must_use]
     pub fn read_newest_checkpoint(&self, group: GroupId) -> Option<ChunkReader<D>> {
         let checkpoint = &self.groups.expect(group).checkpoint;
@@ -303,7 +314,8 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Reads the `created` record of the group's replica, while that is its checkpoint.
+    /// Reads the `created` record of the group's replica. That record serves as the checkpoint until the replica has
+    /// written a real checkpoint, and is not available afterwards.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
     pub fn load_created(
@@ -361,7 +373,7 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// The entries to pick from the spans.
+/// The group, the last index and the size limit of a request for entries.
 #[derive(Clone, Copy)]
 struct LoadRequest {
     group: GroupId,
@@ -369,7 +381,8 @@ struct LoadRequest {
     bytes_max: usize,
 }
 
-/// The entries to pick, and the place of the present span for errors.
+/// Extracts the requested records from the bytes of one read. `span` is the segment number and the offset to report in
+/// errors.
 #[derive(Clone, Copy)]
 struct EntryPicker {
     group: GroupId,
@@ -388,7 +401,8 @@ impl EntryPicker {
         }
     }
 
-    /// For the single record at the start of a span. It belongs to the checkpoint at `at`.
+    /// Creates a picker for the single record at the start of `span`, which belongs to the group's checkpoint at index
+    /// `at`.
     fn one<F>(group: GroupId, at: Index, span: &SegmentSpan<F>) -> Self {
         Self {
             group,
@@ -398,13 +412,14 @@ impl EntryPicker {
         }
     }
 
-    /// Reads the single record, which starts after `skipped` bytes that were only read for alignment.
+    /// Parses a single record. It starts after `skipped` bytes, which were read only for alignment.
     fn parse<'a>(&self, bytes: &'a [u8], skipped: usize) -> Result<RecordView<'a>, StorageError> {
         let bytes = bytes.get(skipped..).unwrap_or_default();
         RecordView::parse(bytes).map_err(|cause| self.damaged(self.last, cause))
     }
 
-    /// Picks the wanted entries of an item from the bytes of its span. Returns whether there may be more.
+    /// Appends the wanted entries of `item` to `loaded`, skipping all other records in `bytes`. Returns whether the
+    /// caller should continue with the next item.
     fn take(
         &self,
         item: &IndexItem,

@@ -1,24 +1,47 @@
-//! The log of a shard. It takes records of all the shard's groups and makes them durable, many in one write.
+//! The log of a shard. It stores the records of all the shard's Raft groups, and makes them durable.
 //!
-//! One turn of the shard:
+//! A separate durable write for each group would be too expensive. So the records of all groups are collected in a
+//! *batch*, and each batch is one disk write. Only a few writes are in flight at a time, each in a *write slot*.
+//! Batches are stored in *segments*, which are files of a fixed size. A *spare* is an empty segment that is ready for
+//! use.
+//!
+//! The shard calls the log in this order:
 //!
 //! ```text
-//!  make_room ─ append_* ── ... ── append_*   the open batch grows; its entries can be sent at once (`entries`)
-//!                 submit                     starts a write if a slot is free
-//!                   ...
-//!  on_written                                reports which groups' writes are now durable
-//!  on_idle                                   writes a batch with only a witness when nothing else is written
-//!  tend                                      called now and then: frees segments, starts filling spares
+//!  make_space, append_*   the open batch grows; its entries can be sent at once (`entries`)
+//!  submit                 starts a write if a slot is free
+//!  on_written             reports which groups' writes have become durable
+//!  on_idle                writes a batch with only a witness when there is nothing else to write
+//!  reclaim_segments       called periodically: frees segments, and starts preparing spares
 //! ```
 //!
-//! Invariants:
-//! * The records of a group are in the order in which they were appended. Batches are in order of their sequence.
-//! * A batch never spans segments. The place of every batch is known when it opens.
-//! * Nothing is written before the restart batch of this process life is durable. Recovery sees to that.
-//! * After a failed write, nothing more is written, and every call returns the cause.
+//! Three more terms are used throughout this folder:
+//! * A *witness* is a record that describes earlier batches which have become durable. It lets recovery distinguish a
+//!   torn write from a durable batch that was damaged later.
+//! * A batch is *covered* once a later durable batch records it as durable.
+//! * A *head record* repeats a group's term, vote and log position in each segment, so that older segments can be
+//!   freed.
 //!
-//! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `capacity`, `reclamation`,
-//! `entry_lookup`, `load`, `received`, `pinned`, `kept`, `relocation`, `repair` and `damaged_segments`.
+//! Invariants:
+//! * The records of a group are stored in the order in which they were appended. Batches are stored in the order of
+//!   their sequence numbers.
+//! * A batch never spans segments. Its segment and offset are fixed when it opens.
+//! * The log writes nothing before the *restart batch* is durable. Recovery writes that batch at each start, before it
+//!   creates the `Log`.
+//! * After a failed write, nothing more is written, and each further attempt to write returns the cause.
+//!
+//! The other methods of `Log` are in these modules:
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `opening` | creates the log from the result of recovery |
+//! | `append`, `received`, `checkpoint`, `heads` | append entries, hard states, checkpoints and head records |
+//! | `tail` | opens, closes and writes batches, and switches segments |
+//! | `entry_lookup`, `load`, `span` | read records from memory and from disk |
+//! | `capacity`, `reclamation` | track the free space, and free segments |
+//! | `pinned` | keeps old checkpoints readable while they are being sent |
+//! | `kept`, `relocation` | manage the entries that state machines retain as part of their state |
+//! | `repair`, `damaged_segments` | handle damaged replicas and damaged segments |
 
 pub(crate) mod append;
 pub(crate) mod capacity;
@@ -66,17 +89,20 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(super) struct Segment<F> {
     pub(super) live: LiveSegment<F>,
-    /// Shared with the reads in progress. The file is reused only after they have ended.
+    /// Each read in progress holds a clone of this `Rc`. The file is reused only after all clones have been dropped.
     pub(super) pin: Rc<()>,
-    /// The batch with the last head record of this segment. `None` until every group has a head record in it.
+    /// The sequence of the batch that completes this segment's head records. `None` until every group has a head record
+    /// in the segment.
     pub(super) heads_complete: Option<u64>,
-    /// The next write of the manifest will include what this segment holds.
+    /// Whether the segment's final range of batches has been recorded for the next write of the manifest (the log's
+    /// list of segments).
     pub(super) is_noted_full: bool,
-    /// How much was written to it. Known only of one that this process has filled.
+    /// The number of bytes written to the segment. It is set when this process switches to the next segment, and is 0
+    /// otherwise.
     pub(super) written_bytes: u64,
 }
 
-/// A batch with its place in the log, and the writes to report when it is durable.
+/// A batch that has not been submitted yet, with its location and the writes to report when it is durable.
 #[derive(Debug)]
 pub(super) struct PendingBatch {
     pub(super) batch: OpenBatch,
@@ -85,16 +111,17 @@ pub(super) struct PendingBatch {
     pub(super) waiting: Vec<(GroupId, WriteId)>,
 }
 
-/// The batches that wait, if the first could be written now.
+/// A summary of the batches that have not been submitted yet, for the shard to decide when to write them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadyBatches {
-    /// Of all their records.
+    /// The total size of the records in these batches.
     pub(crate) bytes: u64,
     pub(crate) is_full: bool,
     pub(crate) newest: Sequence,
 }
 
-/// The log of a shard; see the module.
+/// The log of a shard. It stores the entries, hard states and checkpoints of all the shard's groups, and makes many
+/// records durable with one write.
 pub struct Log<D: Disk> {
     pub(super) disk: D,
     pub(super) options: LogOptions,
@@ -103,35 +130,39 @@ pub struct Log<D: Disk> {
     pub(super) segment_bytes: u64,
     pub(super) pool: Pool,
     pub(super) groups: GroupLogs,
-    /// In order of use. Batches are written to the last one.
+    /// The segments that hold batches, oldest first. New batches go into the last segment.
     pub(super) segments: VecDeque<Segment<D::File>>,
     pub(super) spares: Spares<D>,
     pub(super) ledger: SegmentLedger,
     pub(super) kept: KeptEntries,
-    /// Spares that kept entries and large states add to the reserve.
+    /// The number of extra spares that the log keeps for copying kept entries and for large checkpoints. Kept entries
+    /// are entries that a state machine retains as part of its state.
     pub(super) added_reserve: usize,
-    /// Those of them that the next checkpoints need.
+    /// The number of spares that the next checkpoints need. It is included in `added_reserve`.
     pub(super) checkpoint_reserve: usize,
-    /// Bytes that were copied to free segments, in this process life.
+    /// The bytes of kept entries that were copied to free segments since the process started.
     pub(super) relocated_bytes: u64,
-    /// Recovery found damage, so segments are freed oldest first for the rest of this process life.
+    /// Whether segments must be freed oldest first until the process exits. Set if recovery found a lost segment whose
+    /// batches it could not identify.
     pub(super) frees_in_order: bool,
     /// Numbers of segments with damaged data.
     pub(super) damaged_segments: BTreeSet<u32>,
-    /// Numbers of listed segments that lost all their batches.
+    /// The numbers of the segments that the manifest lists, but that have lost all their batches.
     pub(super) lost_segments: Vec<u32>,
     /// Bytes of all groups' checkpoints, including those still being written.
     pub(super) checkpoint_bytes: u64,
-    /// Bytes of the largest record of recollections, without its header.
+    /// The size of the largest payload of recollections (what a replica remembers of the other members).
     pub(super) recollection_bytes_max: usize,
-    /// Number of items in the indexes of all groups, and its limit.
+    /// The total number of items in the entry indexes of all groups.
     pub(super) index_items: usize,
     pub(super) index_items_max: usize,
     pub(super) commit: GroupCommit,
     pub(super) memory: BatchCache,
-    /// Blocks of the pool reserved for records that are written without a call to [`Log::make_room`].
+    /// The number of blocks of `pool` that are reserved for records which are appended without a prior call to
+    /// [`Log::make_space`].
     pub(super) reserved_blocks: usize,
-    /// Bytes reserved for the same records at the end of the last segment, while no spare is ready.
+    /// The bytes at the end of the last segment that are reserved, while no spare is ready, for records which are
+    /// appended without a prior call to `make_space`.
     pub(super) reserved_tail_bytes: u64,
     pub(super) open: Option<PendingBatch>,
     /// Full batches that wait for a write slot, oldest first.
@@ -141,10 +172,11 @@ pub struct Log<D: Disk> {
     pub(super) next_sequence: u64,
     /// Offset in the last segment at which the next batch opens.
     pub(super) tail_offset: u64,
-    /// Bytes of all batches of this process life.
+    /// The total size of the batches submitted since the process started.
     pub(super) written_bytes: u64,
     pub(super) last_hash: HeaderHash,
-    /// The next group to get a head record in this segment. `None` when every group has one.
+    /// The lowest group id that may still lack a head record in the last segment. `None` once every group has a head
+    /// record there.
     pub(super) heads_from: Option<GroupId>,
     pub(super) failure: Option<StorageError>,
     read_cache: span::ItemReadCache,
@@ -152,74 +184,77 @@ pub struct Log<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Id of this log.
+    /// Returns the id of this log.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.log_id
     }
 
-    /// The disk that holds this log. Cold work beside the log uses it, too.
+    /// Returns the disk that holds this log. The shard also uses it for background I/O outside the log.
     #[must_use]
     pub fn disk(&self) -> &D {
         &self.disk
     }
 
-    /// The sizes and limits of this log.
+    /// Returns the sizes and limits of this log.
     #[must_use]
     pub fn options(&self) -> &LogOptions {
         &self.options
     }
 
-    /// The most groups that this log can hold. Their head records must fit into a fixed share of a segment.
+    /// Returns the maximum number of groups in this log. The head records of all groups must fit into a fixed share of
+    /// a segment.
     #[must_use]
     pub fn groups_max(&self) -> usize {
         groups_max(self.segment_bytes)
     }
 
-    /// Size of each segment.
+    /// Returns the size of each segment.
     #[must_use]
     pub fn segment_bytes(&self) -> u64 {
         self.segment_bytes
     }
 
-    /// Number of groups in this log.
+    /// Returns the number of groups in this log.
     #[must_use]
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    /// The last batch of the durable prefix: it and all batches before it are durable.
+    /// Returns the sequence of the last durable batch. All earlier batches are durable too.
     #[must_use]
     pub fn durable(&self) -> Sequence {
         Sequence(self.commit.durable())
     }
 
-    /// The batch with the newest record.
+    /// Returns the sequence of the newest batch, which may still be open.
     #[must_use]
     pub fn newest(&self) -> Sequence {
         Sequence(self.next_sequence - 1)
     }
 
-    /// Is any write in progress?
+    /// Returns whether any write is in flight.
     #[must_use]
     pub fn is_writing(&self) -> bool {
         self.commit.is_writing()
     }
 
-    /// The last covered batch. It and all batches before it are durable, and a later durable batch says so. If one of
-    /// them is damaged, recovery will recognise the damage.
+    /// Returns the sequence of the last covered batch. That batch and all earlier batches are durable, and a later
+    /// durable batch records this. If a covered batch is damaged, recovery recognises the damage, and does not mistake
+    /// it for a torn write.
     #[must_use]
     pub fn covered(&self) -> Sequence {
         Sequence(self.commit.covered())
     }
 
-    /// Position of the group's last entry, durable or not.
+    /// Returns the position of the group's last entry, which may not be durable yet.
     #[must_use]
     pub fn last(&self, group: GroupId) -> Position {
         self.groups.expect(group).last
     }
 
-    /// Term of an entry. `None` unless the log holds the entry or the checkpoint is at this index.
+    /// Returns the term of the group's entry at `index`. Returns `None` unless the log holds that entry, or the newest
+    /// checkpoint is at that index.
     #[must_use]
     pub fn term(&self, group: GroupId, index: Index) -> Option<Term> {
         let state = self.groups.expect(group);
@@ -227,10 +262,11 @@ impl<D: Disk> Log<D> {
         (at.index == index).then_some(at.term)
     }
 
-    /// Starts as many writes as there are batches and free slots. Called once per turn of the shard.
+    /// Starts writing the waiting batches, as far as write slots are free. The shard normally calls this once per
+    /// iteration of its event loop.
     ///
     /// # Errors
-    /// If the log has failed.
+    /// Fails if the log has failed.
     pub fn submit(&mut self) -> Result<(), StorageError> {
         self.check_not_failed()?;
         while self.commit.has_slot() {
@@ -250,7 +286,7 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// What [`Self::submit`] would begin to write now.
+    /// Describes the batches that wait to be written. Returns `None` if [`Self::submit`] would not start a write now.
     pub(crate) fn ready(&self) -> Option<ReadyBatches> {
         let is_full = !self.full.is_empty();
         let is_ready = is_full || (self.open.is_some() && !self.waits_for_spare());
@@ -266,28 +302,31 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Bytes of the records that wait for a write in progress to end, or for the interval between writes. `None` if
-    /// they can be written at once, or fill more than a batch.
+    /// Returns the size of the records in the open batch, if that batch cannot be written yet. That is the case if no
+    /// write slot is free, or if `is_in_interval` says that the minimum interval between writes has not passed.
+    ///
+    /// Returns `None` if there is no open batch, if it can be written at once, or if a full batch is waiting too.
     #[must_use]
     pub fn waiting_bytes(&self, is_in_interval: bool) -> Option<usize> {
         let waits = (is_in_interval || !self.commit.has_slot()) && self.full.is_empty();
         Some(self.open.as_ref().filter(|_| waits)?.batch.records_bytes())
     }
 
-    /// The newest batch whose write is in progress, if any.
+    /// Returns the sequence of the newest batch whose write is in flight, if any.
     #[must_use]
     pub fn newest_submitted(&self) -> Option<Sequence> {
         self.commit.newest_in_flight().map(Sequence)
     }
 
-    /// Called when a write returns. `result` is the number of bytes written, or the error. Returns the groups with
-    /// newly durable writes, each with its latest one.
+    /// Handles the completion of a disk write. `result` is the number of bytes written, or the error. Returns each
+    /// group that has newly durable writes, with the id of its latest durable write.
     ///
     /// # Errors
-    /// If this write or an earlier one failed or was short. Only what was reported before is known to be durable.
+    /// Fails if this write or an earlier write failed or was short. Only the writes that were reported before are then
+    /// known to be durable.
     ///
     /// # Panics
-    /// If no write with this token is in progress.
+    /// Panics if no write with this token is in flight.
     pub fn on_written(
         &mut self,
         token: WriteToken,
@@ -331,11 +370,12 @@ impl<D: Disk> Log<D> {
         Ok(&self.reported)
     }
 
-    /// Called when the shard has had nothing to do for `elapsed`. Writes the head records that are missing in this
-    /// segment, or else a batch with only a witness.
+    /// Lets an idle log write the head records that its last segment lacks, or else a batch with only a witness, if a
+    /// witness is due. `elapsed` is the time for which the shard has had nothing to write. Does nothing if that is less
+    /// than `LogOptions::witness_idle`.
     ///
     /// # Errors
-    /// If the log has failed or has no room.
+    /// Fails if the log has failed, or if no memory or segment is left for the batch.
     pub fn on_idle(&mut self, elapsed: Duration) -> Result<(), StorageError> {
         self.check_not_failed()?;
         let is_busy = self.commit.is_writing() || self.open.is_some() || !self.full.is_empty();
@@ -357,7 +397,7 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// The reason why the log has failed, if it has.
+    /// Returns the reason why the log has failed, or `None` if it has not failed.
     #[must_use]
     pub fn failure(&self) -> Option<StorageError> {
         self.failure
@@ -369,7 +409,7 @@ impl<D: Disk> Log<D> {
         self.failure().map_or(Ok(()), Err)
     }
 
-    /// Several batches became durable at once. Keeps one report per group, the one with its latest write.
+    /// Reduces `reported` to the latest write of each group. Needed when several batches become durable at once.
     fn dedup_reported(&mut self) {
         self.reported.sort_unstable();
         self.reported.reverse();
@@ -377,18 +417,21 @@ impl<D: Disk> Log<D> {
         self.reported.reverse();
     }
 
-    /// The memory of its batches. Most of them are written, and stay as a cache.
+    /// Returns the memory that is allocated for batches. Most of these batches have been written, and remain in memory
+    /// as a cache.
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.pool.bytes() as u64
     }
 
-    /// Gives most of that cache back. It grows again with the next writes.
+    /// Evicts most of the cached batches, and returns the free memory to the allocator. The cache grows again with
+    /// later writes.
     pub(crate) fn shrink_cache(&mut self) {
         self.evict_old_batches(self.options.retained_bytes / limits::SHRUNK_CACHE_SHARE);
         self.pool.trim();
     }
 
-    /// Drops the oldest written batches from memory until the rest is within the limit.
+    /// Evicts the oldest durable batches from the cache until it holds at most `bytes_max` bytes, or no durable batch
+    /// is left.
     fn evict_old_batches(&mut self, bytes_max: usize) {
         while self.memory.cached_bytes() > bytes_max {
             if !self.memory.evict_oldest(self.commit.durable()) {
@@ -398,7 +441,8 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// The number of groups whose head records fit into their share of a segment.
+/// Returns the maximum number of groups in a log with this segment size. Their head records must fit into a fixed share
+/// of a segment.
 fn groups_max(segment_bytes: u64) -> usize {
     let head = record::record_bytes(payload::HEAD_BYTES) as u64;
     let fitting = segment_bytes / limits::HEAD_SHARE / head;

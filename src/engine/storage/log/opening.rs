@@ -1,4 +1,4 @@
-//! Makes a log of what recovery has found.
+//! Creates a running `Log` from the segments and replicas that recovery found on disk.
 
 use crate::limits;
 use crate::storage::batches::group_commit::GroupCommit;
@@ -18,10 +18,10 @@ use margay_types::GroupId;
 use std::collections::{BTreeSet, VecDeque};
 
 impl<D: Disk> Log<D> {
-    /// Continues the log from the state that recovery returns.
+    /// Creates a log that continues from `contents`, the result of recovery.
     ///
     /// # Panics
-    /// If the head records of all groups would exceed their share of a segment, or if `contents` contradicts itself.
+    /// Panics if `contents` is inconsistent, or has more groups than a log with this segment size can hold.
     #[must_use]
     pub fn with_contents(disk: D, options: LogOptions, contents: LogContents<D>) -> Self {
         let options = options.fitted_to(contents.segment_bytes);
@@ -122,7 +122,8 @@ impl<D: Disk> Log<D> {
         )
     }
 
-    /// Adds a replica with all that it has in the log.
+    /// Adds a replica to the log's in-memory state, and marks the segments with its entries and its checkpoint as in
+    /// use.
     pub(super) fn add_group(&mut self, mut contents: GroupContents) {
         let id = contents.group;
         let recollections = contents.recollections.len();

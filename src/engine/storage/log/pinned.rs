@@ -1,4 +1,7 @@
-//! Checkpoints that stay readable after newer ones have replaced them, because a member or a backup is receiving them.
+//! Keeps checkpoints readable while they are being sent to a member or a backup.
+//!
+//! A newer checkpoint may replace the checkpoint during the transfer, and the segments of the old checkpoint could then
+//! be freed. *Pinning* the checkpoint keeps these segments in use.
 
 use crate::storage::contents::RecordAddress;
 use crate::storage::device::disk::Disk;
@@ -8,19 +11,20 @@ use crate::storage::log::Log;
 use crate::storage::memory::ledger::UseKind;
 use margay_types::{GroupId, Index};
 
-/// A checkpoint that is kept. It must be given back with [`Log::unpin_checkpoint`].
+/// A checkpoint whose chunks stay on disk even if a newer checkpoint replaces it. It must be released with
+/// [`Log::unpin_checkpoint`].
 #[derive(Debug)]
 #[must_use = "its segments stay in use until it is given back"]
 pub struct PinnedCheckpoint {
     group: GroupId,
-    /// Content of its pointer.
+    /// The checkpoint's pointer: the final record, which holds its position, number of chunks and hashes.
     pub pointer: CheckpointPointer,
     chunks: Vec<RecordAddress>,
 }
 
 impl<D: Disk> Log<D> {
-    /// Keeps the group's newest checkpoint, if that is durable. `None` also while the `created` record is the
-    /// checkpoint: then the log has all entries.
+    /// Pins the group's newest checkpoint. Returns `None` if that checkpoint is not durable yet. Also returns `None` if
+    /// the replica has no checkpoint, in which case the log still has all its entries.
     pub fn pin_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
         if self.groups.expect(group).checkpoint.address.sequence > self.commit.durable() {
             return None;
@@ -28,7 +32,8 @@ impl<D: Disk> Log<D> {
         self.pin_written_checkpoint(group)
     }
 
-    /// The same, also if it is not durable yet. It must not be read before [`Log::pointer_sequence`] is.
+    /// Pins the group's newest checkpoint, even if it is not durable yet. The checkpoint must not be read before the
+    /// batch [`Log::pointer_sequence`] is durable. Returns `None` if the replica has no checkpoint.
     pub fn pin_written_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
         let checkpoint = &self.groups.expect(group).checkpoint;
         let pointer = checkpoint.pointer?;
@@ -42,13 +47,13 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Nobody needs the checkpoint any more.
+    /// Releases a pinned checkpoint, so that the pin no longer keeps its segments in use.
     pub fn unpin_checkpoint(&mut self, pinned: PinnedCheckpoint) {
         let segments = pinned.chunks.into_iter().map(|chunk| chunk.segment);
         self.ledger.drop(UseKind::Checkpoint, segments);
     }
 
-    /// Reads one of its chunks.
+    /// Reads chunk `number` of a pinned checkpoint.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
     pub fn load_pinned(
@@ -61,7 +66,9 @@ impl<D: Disk> Log<D> {
         self.load_chunk_at((pinned.group, at), number, address)
     }
 
-    /// The effect chain of the newest checkpoint, if that is at this index.
+    /// Returns the effect chain that the group's newest checkpoint stores, if that checkpoint is at index `at`. The
+    /// effect chain is a running hash of the state machine's outputs, events and timer changes, which replicas compare
+    /// to detect divergence.
     #[must_use]
     pub fn checkpoint_effect_chain(&self, group: GroupId, at: Index) -> Option<[u8; 16]> {
         let pointer = self.groups.expect(group).checkpoint.pointer.as_ref();
@@ -69,8 +76,11 @@ impl<D: Disk> Log<D> {
         pointer.map(|pointer| pointer.effect_chain)
     }
 
-    /// Number of segments that the group's entries keep in use, if some of them are there only for members that lack
-    /// them: its newest covered checkpoint replaces these. Otherwise zero.
+    /// Measures how many segments the group keeps in use for members that lag behind.
+    ///
+    /// Returns 0 unless the group's oldest entries are needed only for such members, because a checkpoint already
+    /// replaces them. Otherwise returns the number of segments with entries of the group. If more unused segments than
+    /// that cannot be freed before those segments, returns that greater number.
     #[must_use]
     pub fn segments_for_members(&self, group: GroupId) -> usize {
         let state = self.groups.expect(group);

@@ -1,4 +1,7 @@
-//! Appends the entries that a leader has sent. They come in long runs, so the index is updated once for each.
+//! Appends the entries that a follower receives from its leader, without re-encoding them.
+//!
+//! These entries usually arrive in long *runs*: plain commands of one group and term with consecutive indexes. The
+//! in-memory index is updated for a whole run in a batch at once, instead of for every entry.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -8,10 +11,11 @@ use crate::storage::options::Sequence;
 use margay_raft::{EntryKind, WriteId};
 
 impl<D: Disk> Log<D> {
-    /// The same as [`Self::append_received`] for each of these entries.
+    /// Appends entries that were received from the leader. This is equivalent to calling [`Self::append_received`] for
+    /// each record, but faster.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub fn append_all_received(
         &mut self,
         records: &[RecordView<'_>],
@@ -29,13 +33,13 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Appends an entry received from the leader, byte for byte.
+    /// Appends an entry that was received from the leader, byte for byte. Returns the sequence of its batch.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     ///
     /// # Panics
-    /// If the record is not an entry, or does not directly follow the group's last one.
+    /// Panics if the record is not an entry, or does not directly follow the group's last entry.
     pub fn append_received(
         &mut self,
         record: &RecordView<'_>,
@@ -51,7 +55,8 @@ impl<D: Disk> Log<D> {
         Ok(self.on_entry(record.fields(), appended, write))
     }
 
-    /// Appends entries that continue the newest record, while the open batch has room. Returns how many.
+    /// Appends as many of `entries` as fit into the open batch, and returns their number. The entries must continue the
+    /// run of the last appended record.
     fn extend_run(&mut self, entries: &[RecordView<'_>]) -> usize {
         let open = self.open.as_mut().expect("the newest record is in it");
         let taken = open.batch.extend_run(entries);
@@ -71,7 +76,8 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// Do both belong to one run, with nothing to note about either?
+/// Returns whether `next` continues the run of `one`. Only plain commands qualify, because other entries may need extra
+/// bookkeeping.
 fn continues(one: &RecordView<'_>, next: &RecordView<'_>) -> bool {
     let is_plain =
         |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));

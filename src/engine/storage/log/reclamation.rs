@@ -1,14 +1,20 @@
-//! Decides which segments are still needed, and which groups need them.
+//! Frees the segments that are no longer needed, and finds the groups that should take a checkpoint to free more.
 //!
-//! Segments are freed as a whole and in any order, so a long-lived record keeps only its own segment in use. A segment
-//! is freed when all of these hold:
+//! All groups of a shard share the segments, and their records become obsolete at different times. Segments are freed
+//! as a whole and in any order, so a long-lived record normally keeps only its own segment in use.
 //!
-//! * No group has an entry, a chunk, a pointer or its `created` record in it, and whatever replaced them is
-//!   *covered*.
-//! * A later segment has the head records of all groups, also covered. They repeat the terms and votes.
-//! * It cancels nothing in an older segment that still exists. Truncations, removals, refills, recoveries, changes of
-//!   the members and marks cancel older records. So does the first batch of a process life, because remains of the life
-//!   before may follow the last batch that counts. A segment with such a record waits until all older ones are freed.
+//! The rules below use the term *covered*. A record is covered once a later durable batch confirms that the record's
+//! batch is durable. A segment is freed when all of these conditions hold:
+//!
+//! * No group needs an entry, a checkpoint record or its `created` record in the segment. The records that replaced
+//!   them are covered.
+//! * A later segment has covered *head records* of all groups. Head records repeat the groups' terms and votes.
+//! * If the segment contains a record that cancels older records, all older segments have been freed. For example, if
+//!   the segment with a truncation were freed first, recovery would bring the truncated entries back.
+//!
+//! The cancelling records are truncations, removals of replicas, checkpoints received from another member, forced
+//! recoveries, configuration entries and release marks. The first batch after a restart also cancels: it invalidates
+//! any remains of the previous run's writes that follow the last valid batch.
 //!
 //! ```text
 //!   segment    1         2          3             4         5
@@ -16,17 +22,21 @@
 //!                        free       waits for 1   free      in use
 //! ```
 //!
-//! After damage, segments are freed only oldest first for the rest of this process life. Recovery tells a freed
-//! segment from a lost one by its neighbours. A segment that is held for a damaged group stays, and so do all later
-//! ones.
+//! Recovery distinguishes a freed segment from a lost segment by its neighbours. So if recovery found a lost segment
+//! whose batches it could not identify, segments are freed only oldest first until the process exits. A segment that is
+//! *held* for the repair of a damaged group is not freed at all. If segments are freed oldest first, a held segment
+//! also blocks all later segments.
 //!
-//! Entries leave the index when their group's checkpoint covers them and the shard releases them ([`Log::release`]).
-//! A group that writes little can keep a segment in use for a long time. [`Log::entry_holders`] names such groups,
-//! and a new checkpoint of each helps. A live checkpoint needs its segments, but many small checkpoints can each keep
-//! a segment that is otherwise dead. [`Log::scattered_checkpoints`] names the groups whose checkpoints should be
-//! written again, close together.
+//! Entries stop using their segment when a covered checkpoint replaces them and the shard releases them
+//! ([`Log::release`]). Two situations call for extra checkpoints:
 //!
-//! Entries that a machine keeps hold their segments, too, until they are swept or copied: see `kept` and `copying`.
+//! * A group that writes little rarely takes a checkpoint, so its entries can keep a segment in use for a long time.
+//!   [`Log::entry_holders`] finds such groups.
+//! * Many small checkpoints can each keep an otherwise unused segment. [`Log::scattered_checkpoints`] finds the groups
+//!   whose checkpoints should be written again, close together.
+//!
+//! *Kept entries*, which a state machine retains as part of its state, also keep their segments in use, until they are
+//! garbage-collected or copied. See the modules `kept` and `relocation`.
 
 use crate::limits;
 use crate::storage::contents::LiveSegment;
@@ -44,9 +54,11 @@ use std::io;
 use std::time::Duration;
 
 impl<D: Disk> Log<D> {
-    /// Releases the group's entries up to `to`. The caller makes sure that every member it waits for has them, and
-    /// that nothing at or below `to` is pinned. Only entries that a covered checkpoint replaces are released. Returns
-    /// the index up to which that was possible.
+    /// Releases the group's entries up to index `to`, so that their segments can be freed. Entries after the newest
+    /// covered checkpoint are not released. Returns the lower of `to` and the index of that checkpoint.
+    ///
+    /// The caller must ensure that every member for which it waits has these entries, and that no transfer in progress
+    /// needs them.
     pub fn release(&mut self, group: GroupId, to: Index) -> Index {
         let state = self.groups.expect_mut(group);
         let to = to.min(state.checkpoint_covered);
@@ -62,32 +74,34 @@ impl<D: Disk> Log<D> {
         to
     }
 
-    /// Frees the room of these entries once batch `sequence` is covered.
+    /// Accounts for entries that a record in batch `sequence` removed from the index. Their segments stay in use until
+    /// that batch is covered.
     pub(super) fn retire_entries(&mut self, sequence: u64, removed: RemovedItems) {
         self.index_items -= removed.items;
         self.ledger
             .retire(sequence, UseKind::Entries, removed.segments);
     }
 
-    /// Index of the group's newest covered checkpoint.
+    /// Returns the index of the group's newest covered checkpoint.
     #[must_use]
     pub fn checkpoint_covered(&self, group: GroupId) -> Index {
         self.groups.expect(group).checkpoint_covered
     }
 
-    /// The last position up to which entries of the group were released. The next checkpoint pointer must contain it.
+    /// Returns the position up to which the group's entries have been released. The pointer (the final record) of the
+    /// next checkpoint must contain this position.
     #[must_use]
     pub fn floor(&self, group: GroupId) -> Position {
         self.groups.expect(group).floor
     }
 
-    /// The first entry of the group that the log still holds, if any.
+    /// Returns the index of the group's first entry that the log still holds, if any.
     #[must_use]
     pub fn first(&self, group: GroupId) -> Option<Index> {
         self.groups.expect(group).tail.first()
     }
 
-    /// Groups with entries or checkpoints in the oldest segment, by id.
+    /// Returns the groups that have entries or checkpoint records in the oldest segment, sorted by id.
     #[must_use]
     pub fn oldest_holders(&self) -> Vec<GroupId> {
         let oldest = self.segments.front().map(|it| it.live.name.number);
@@ -99,12 +113,12 @@ impl<D: Disk> Log<D> {
         holders.map(|(id, _)| id).collect()
     }
 
-    /// Groups that should take a checkpoint now, by id: those with entries in the oldest full segment that a checkpoint
-    /// can help to free. `applied` gives the index at which a group would take it.
+    /// Finds the oldest full segment that checkpoints would help to free, and returns the groups that should take these
+    /// checkpoints, sorted by id. `applied` returns the index at which a group would take its checkpoint.
     ///
-    /// Two kinds of entries do not count. Those that the newest checkpoint already covers wait for other members, and
-    /// those that are not applied wait for their commit. Another checkpoint would not free them, and would only use up
-    /// the reserve.
+    /// Two kinds of entries are ignored, because another checkpoint would only use up scarce space without freeing
+    /// them. Entries that the newest checkpoint already replaces remain only because other members need them. Entries
+    /// that have not been applied cannot be part of a checkpoint yet.
     #[must_use]
     pub fn entry_holders(&self, applied: impl Fn(GroupId) -> Index) -> Vec<GroupId> {
         self.oldest_reclaimable(applied)
@@ -112,6 +126,7 @@ impl<D: Disk> Log<D> {
             .unwrap_or_default()
     }
 
+    /// Returns the groups that `entry_holders` describes, together with the number of their segment.
     fn oldest_reclaimable(
         &self,
         applied: impl Fn(GroupId) -> Index,
@@ -130,14 +145,15 @@ impl<D: Disk> Log<D> {
         Some((oldest, there.map(|(_, id)| *id).collect()))
     }
 
-    /// The segments that take no more batches, oldest first, each with its uses.
+    /// Returns all segments except the current segment, oldest first, each with the counts of its uses.
     pub(super) fn full_segments(&self) -> impl Iterator<Item = (&LiveSegment<D::File>, UseCounts)> {
         let full = self.segments.len().saturating_sub(1);
         let full = self.segments.iter().take(full);
         full.map(|own| (&own.live, self.ledger.uses(own.live.name.number)))
     }
 
-    /// Number of full segments that are needed only for live checkpoints, not for entries.
+    /// Returns the number of full segments that contain checkpoint records which are still needed, but no unreleased
+    /// entries.
     #[must_use]
     pub fn checkpoint_segments(&self) -> usize {
         self.checkpoint_only_segments().count()
@@ -149,8 +165,10 @@ impl<D: Disk> Log<D> {
         held.map(|(live, _)| live.name.number)
     }
 
-    /// Groups with small checkpoints that alone keep at least `enough` segments in use. Together these checkpoints
-    /// fit into half a segment when they are written again, so this comes to an end when nobody writes.
+    /// Returns groups that should rewrite their small checkpoints, because these checkpoints keep segments in use that
+    /// contain no unreleased entries. The result is empty unless rewriting would free at least `enough` segments.
+    ///
+    /// The selected checkpoints fit into half a segment together. So an idle log does not rewrite them over and over.
     #[must_use]
     pub fn scattered_checkpoints(&self, enough: usize) -> Vec<GroupId> {
         let enough = enough.max(1);
@@ -187,7 +205,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Segments that are unused but must wait for older ones: their number, and the uses of those older ones.
+    /// Returns the number of unused segments that cannot be freed before older segments, and the uses of the older
+    /// segments that block them.
     pub(super) fn blocked_segments(&self) -> (usize, BTreeMap<u32, UseCounts>) {
         let (mut waiting, mut blockers, mut older) = (0, 0, Vec::new());
         for (live, uses) in self.full_segments() {
@@ -203,7 +222,8 @@ impl<D: Disk> Log<D> {
         (waiting, older.into_iter().collect())
     }
 
-    /// Number of unused segments that wait for older ones, if these are among them.
+    /// Returns the number of unused segments that are blocked by older segments, if any of `segments` is among the
+    /// blockers. Returns 0 otherwise.
     pub(super) fn segments_blocked_by(&self, mut segments: impl Iterator<Item = u32>) -> usize {
         let (waiting, blockers) = self.blocked_segments();
         match segments.any(|segment| blockers.contains_key(&segment)) {
@@ -212,8 +232,11 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Groups whose checkpoints keep `blocked_segments` unused segments from being freed. Empty if entries keep them,
-    /// too, or if the checkpoints are as large as the segments that wait.
+    /// Returns the groups that have checkpoints in `blockers`, the segments that prevent `waiting` unused segments from
+    /// being freed.
+    ///
+    /// The result is empty if rewriting these checkpoints is not worthwhile: if a blocker also contains unreleased
+    /// entries, or if the checkpoints are at least as large as the blocked segments.
     fn blocking_checkpoints(
         &self,
         waiting: usize,
@@ -237,11 +260,11 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Groups that should take a checkpoint, by id, because that would free room. `applied` gives the index at which
-    /// a group can take one, or zero if it cannot.
+    /// Returns the groups that should take a checkpoint to free space or to vacate a damaged segment, sorted by id.
+    /// `applied` returns the index at which a group can take a checkpoint, or zero if it cannot.
     ///
-    /// Entries may take more room than checkpoints. Otherwise large checkpoints would be written again and again to
-    /// free little.
+    /// While space is plentiful, entries may normally take several times as much space as the checkpoints before they
+    /// trigger a new checkpoint. Otherwise large checkpoints would be rewritten again and again to free little space.
     #[must_use]
     pub fn oldest_holders_for_checkpoint(
         &self,
@@ -255,9 +278,9 @@ impl<D: Disk> Log<D> {
             .trimmer
             .is_idle_after_deletions();
         let (enough, least_bytes) = match self.space_level() {
-            // A few entries of other groups must not keep the segments of deleted ones.
+            // A few entries of the remaining groups must not keep the segments of deleted groups in use.
             SpaceLevel::Free if is_idle_after_deletions => (1, self.checkpoint_bytes),
-            // Segments with entries are also full of remains of earlier checkpoints.
+            // The factor is one higher, because segments with entries also contain obsolete checkpoints.
             SpaceLevel::Free => (
                 limits::SEGMENTS_BEFORE_CHECKPOINT,
                 self.checkpoint_bytes * (limits::CHECKPOINT_TRIGGER_FACTOR + 1),
@@ -271,7 +294,8 @@ impl<D: Disk> Log<D> {
         let has_entries = |uses: UseCounts| uses.entries > 0;
         let with_entries = self.full_segments().filter(|(_, uses)| has_entries(*uses));
         let with_entries = with_entries.count();
-        // No checkpoint frees entries that a stopped machine has not applied.
+        // `stuck` counts older segments with entries that no checkpoint can free, for example because a stopped machine
+        // has not applied them. They must not trigger checkpoints.
         let is_much = |stuck: usize| {
             let stuck_bytes = stuck as u64 * self.segment_bytes;
             with_entries - stuck >= enough
@@ -299,13 +323,14 @@ impl<D: Disk> Log<D> {
         holders
     }
 
-    /// Counts again what `checkpoint_bytes` keeps as a sum.
+    /// Recomputes the running total `checkpoint_bytes` from all groups, for a debug assertion.
     fn count_checkpoint_bytes(&self) -> u64 {
         let groups = self.groups.from(GroupId::SYSTEM);
         groups.map(|(_, group)| group.bytes_of_checkpoints()).sum()
     }
 
-    /// Bytes of the segments in use, without checkpoints and without the segments that only kept entries hold.
+    /// Estimates the space that ordinary entries take. This is the size of the segments in use, minus the checkpoints
+    /// and the segments that contain kept entries but no unreleased entries.
     #[must_use]
     pub fn entry_bytes(&self) -> u64 {
         let is_kept = |uses: &UseCounts| uses.kept > 0 && uses.entries == 0;
@@ -314,38 +339,39 @@ impl<D: Disk> Log<D> {
         self.used_bytes().saturating_sub(others)
     }
 
-    /// Number of segments that hold batches.
+    /// Returns the number of segments that hold batches.
     #[must_use]
     pub fn used_segments(&self) -> usize {
         self.segments.len()
     }
 
-    /// Number of segments in the manifest, including spares. Each is an open file.
+    /// Returns the number of segments in the log's manifest, including spare segments. Each is an open file.
     #[must_use]
     pub fn listed_segments(&self) -> usize {
         self.spares.state().borrow().listed_count()
     }
 
-    /// How many segments more the log may have, if the disk has room for them.
+    /// Returns how many more segments the options allow the log to create, regardless of the free disk space.
     #[must_use]
     pub fn segments_left(&self) -> usize {
         let listed = self.listed_segments();
         self.options.segments_max.saturating_sub(listed)
     }
 
-    /// Total size of the segments that hold batches.
+    /// Returns the total size of the segments that hold batches.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.segments.len() as u64 * self.segment_bytes
     }
 
-    /// Bytes of all batches since the start of the process.
+    /// Returns the total size of the batches submitted since the process started.
     #[must_use]
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes
     }
 
-    /// How many bytes the log can still grow: the free space of the disk, limited by the largest number of segments.
+    /// Returns by how many bytes the log can still grow. This is the free space of the disk, limited by the maximum
+    /// number of segments.
     pub fn free_bytes(&self) -> impl Future<Output = io::Result<u64>> + use<D> {
         let (disk, spares) = (self.disk.clone(), self.spares.clone());
         let listed = spares.state().borrow().listed_count();
@@ -353,8 +379,8 @@ impl<D: Disk> Log<D> {
         async move { Ok(disk.free_bytes(spares.directory()).await?.min(most)) }
     }
 
-    /// No damaged group needs its records any more: new replicas have taken the places of all. Their segments can be
-    /// freed.
+    /// Allows the segments that were held for damaged groups to be freed. Call this when no damaged group needs its
+    /// records any more, because all damaged replicas have been replaced or discarded.
     pub fn release_held_segments(&mut self) {
         for segment in &mut self.segments {
             segment.live.is_held = false;
@@ -366,19 +392,22 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Tells the log that more time has passed. A quiet log needs fewer spares.
+    /// Informs the log that the time `elapsed` has passed. A log that has written little for a while keeps fewer spare
+    /// segments.
     pub fn on_time(&mut self, elapsed: Duration) {
         let trimmer = &mut self.spares.state().borrow_mut().trimmer;
         trimmer.on_time(elapsed, self.written_bytes);
     }
 
-    /// A group with about this many bytes was deleted, so its segments will not be needed again.
+    /// Informs the log that a group of about `bytes` bytes was deleted. The log can then remove the segments that the
+    /// group filled, instead of keeping them as spares.
     pub fn on_deleted(&mut self, bytes: u64) {
         let trimmer = &mut self.spares.state().borrow_mut().trimmer;
         trimmer.on_deleted(bytes, self.segment_bytes);
     }
 
-    /// Frees unused segments and has spares filled. Called now and then, and when room is short.
+    /// Frees the segments that are no longer needed, and wakes the background task that prepares spare segments. Called
+    /// periodically, and after a relocation of kept entries if space is short.
     pub fn reclaim_segments(&mut self) {
         let mut at = 0;
         while at < self.segments_with_heads_repeated() {
@@ -407,7 +436,8 @@ impl<D: Disk> Log<D> {
         self.spares.wake();
     }
 
-    /// Number of segments, from the oldest on, that have a later one with covered head records of all groups.
+    /// Returns the number of segments that precede the newest segment with covered head records of all groups. Only
+    /// these segments may be freed.
     fn segments_with_heads_repeated(&self) -> usize {
         let covered = self.commit.covered();
         let is_complete = |sequence: u64| sequence <= covered;
@@ -416,8 +446,10 @@ impl<D: Disk> Log<D> {
         behind.map_or(0, |behind| self.segments.len() - 1 - behind)
     }
 
-    /// May the segment at position `at` be freed? The next write of the manifest must say where the segment before it
-    /// ends. That shows the next start that this segment was freed and not lost.
+    /// Returns whether the segment at position `at` of `segments` may be freed.
+    ///
+    /// Unless the segment is the oldest, the next manifest must record where its predecessor ends (`is_noted_full`).
+    /// That lets recovery see that the segment was freed, and not lost.
     fn can_free(&self, at: usize) -> bool {
         let Some(segment) = self.segments.get(at) else {
             return false;
@@ -436,7 +468,8 @@ impl<D: Disk> Log<D> {
             && self.ledger.uses(name.number) == UseCounts::default()
     }
 
-    /// Called when more batches are covered than before.
+    /// Applies the changes that waited for their batch to be covered: new checkpoints, copies of kept entries, and the
+    /// end of uses of segments. Called after each successful write.
     pub(super) fn on_covered(&mut self) {
         let covered = self.commit.covered();
         let covered = if mutant::is(Mutant::ReleasedUncovered) {

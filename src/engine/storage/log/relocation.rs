@@ -1,14 +1,24 @@
-//! Copies kept entries out of a segment that is mostly garbage, so that it can be freed.
+//! Copies kept entries out of a segment that is mostly garbage, so that the segment can be freed.
+//!
+//! A *kept entry* is a log entry that a state machine retains as part of its state. It may be needed for a long time,
+//! and a single kept entry would keep its whole segment in use. So such entries are appended again, and the copies
+//! replace the originals once they are *covered*: a later durable batch confirms that they are durable.
 //!
 //! ```text
-//!   source   │ ··· 17 ······· 42 ···· │        tail   │ ... copies(17, 42) │  covered: the source is free
+//!   source   │ ··· 17 ······· 42 ···· │     current   │ ... copies(17, 42) │   once covered, the source can be freed
 //! ```
 //!
-//! A record of copies has whole entries of one group, byte for byte. It is no part of the group's tail, and cancels
-//! nothing. Entries that come from other members are stored in the same way.
+//! A record of copies contains complete entries of one group, byte for byte. It does not change the group's Raft log,
+//! and cancels no older record. Kept entries that are received from other members are stored in the same way.
 //!
-//! Copying begins when the segments that are held for kept entries are less than half alive, beyond an allowance, or
-//! when space is short. Segments that wait for all older ones count, too: for them the oldest one is copied out.
+//! Copying begins in any of these cases:
+//! * The segments that are in use only for kept entries are more than half garbage, not counting an allowance of a few
+//!   segments.
+//! * Space is short.
+//! * A segment with kept entries is damaged.
+//!
+//! Some segments can be freed only after all older segments, for example because they contain a truncation. Unused
+//! segments that are blocked in this way count as garbage too. To unblock them, the oldest segment is copied out.
 
 use crate::limits::{KEPT_ALLOWANCE_SEGMENTS, KEPT_PIECE_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::contents::LiveSegment;
@@ -26,51 +36,57 @@ use crate::storage::options::Waiter;
 use margay_types::GroupId;
 use margay_types::mutant::{self, Mutant};
 
-/// About what a kept entry adds to a checkpoint.
+/// The approximate number of bytes that each kept entry adds to a checkpoint, which lists the kept entries.
 const CHECKPOINT_BYTES_PER_ENTRY: u64 = 8;
 
-/// While space is short, so many segments are copied to free one that waits for them. At the hard mark, any number.
+/// While space is short, the number of segments' worth of entries that may be copied per blocked segment. There is no
+/// limit at `SpaceLevel::Hard` and above.
 const WAITING_COST_MAX: u64 = 4;
 
 /// A segment whose kept entries should be copied out.
 #[derive(Clone, Copy, Debug)]
 pub struct RelocationSource {
-    /// The segment.
+    /// The number and generation of the segment.
     pub name: SegmentName,
-    /// Does garbage grow faster than it is cleaned, is space short, or is the segment damaged?
+    /// Whether the copying is urgent: garbage grows faster than it is cleaned, space is short, or the segment is
+    /// damaged.
     pub is_urgent: bool,
-    /// Where the search for its entries goes on. `None` at the end.
+    /// The group and the entry at which the search for the segment's entries continues. `None` once the search is
+    /// complete.
     next: Option<(GroupId, EntryId)>,
 }
 
 impl RelocationSource {
-    /// Were all its entries found?
+    /// Returns whether `Log::search_source` has found all kept entries of the segment.
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
         self.next.is_none()
     }
 }
 
-/// Why copies are written.
+/// The reason for writing copies of kept entries. It determines whether they may use the *reserve*, the log's last
+/// spare segment.
 #[derive(Clone, Copy, Debug)]
 pub enum RelocationReason {
-    /// To free this segment.
+    /// The entries are copied out of this segment in order to free it. They may use the reserve.
     Cleaning(SegmentName),
-    /// They belong to a state that is coming in. They must leave the reserve alone.
+    /// The entries belong to a checkpoint that this replica is receiving. They must not use the reserve.
     Stream,
-    /// They take the place of damaged ones, or of a state that is much larger. They may use half of the reserve.
+    /// The entries replace damaged entries, or belong to an incoming checkpoint that lets a full log free space. They
+    /// may use half of the reserve.
     Repair,
 }
 
 impl<D: Disk> Log<D> {
-    /// The most bytes of kept entries that should be read, sent or written at a time.
+    /// Returns the maximum number of bytes of kept entries that should be read, sent or written at a time.
     #[must_use]
     pub fn kept_piece_bytes(&self) -> usize {
         let share = usize::try_from(self.segment_bytes / 2);
         KEPT_PIECE_BYTES.min(share.unwrap_or(usize::MAX))
     }
 
-    /// The next segment to copy out, among those that `is_ready`. `None` if there is no need, or no room.
+    /// Selects the next segment whose kept entries should be copied out, among the segments that `is_ready` accepts.
+    /// Returns `None` if no copying is needed, or if there is no space for the copies.
     #[must_use]
     pub fn segment_to_clean(
         &self,
@@ -100,7 +116,8 @@ impl<D: Disk> Log<D> {
         let waiting = self.blocked_segments().0;
         let held = (sources.len() + waiting).saturating_sub(KEPT_ALLOWANCE_SEGMENTS);
         let excess = (held as u64 * self.segment_bytes).saturating_sub(2 * live_bytes);
-        // To reach one waiting segment, all kept entries may have to be copied.
+        // Unblocking a single segment may require copying all kept entries, because all older segments must be freed
+        // first.
         let is_cheap = live_bytes <= (waiting as u64 + 1) * self.segment_bytes * WAITING_COST_MAX;
         let is_worth_all =
             excess > 0 || (is_short && is_cheap) || self.space_level() >= SpaceLevel::Hard;
@@ -119,8 +136,10 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// The source with the most garbage times age for what it costs. Without space, one that is not free at once
-    /// must be nearly empty.
+    /// Returns the source with the highest score, which is its garbage multiplied by its age, divided by the bytes to
+    /// copy.
+    ///
+    /// While space is short, a source that cannot be freed before older segments qualifies only if it is nearly empty.
     fn best_source(
         &self,
         sources: &[(&LiveSegment<D::File>, SegmentUsage)],
@@ -143,8 +162,10 @@ impl<D: Disk> Log<D> {
         names.find(|name| is_ready(*name))
     }
 
-    /// Would the copies take less room than their source? Not if nearly all that was written to it are copies of which
-    /// none has died: large entries may leave much of every segment unused.
+    /// Returns whether copying the kept entries out of a segment would gain enough space.
+    ///
+    /// The segment must be sparse enough. It must also not consist almost entirely of earlier copies that are all still
+    /// needed. Large entries may leave much of every segment unused, and copying them again would gain nothing.
     fn would_free_space(&self, name: SegmentName, usage: SegmentUsage, is_short: bool) -> bool {
         let is_sparse = match is_short {
             true => self.relocation_bytes_max(usage.bytes) <= self.segment_bytes / 8 * 7,
@@ -165,7 +186,10 @@ impl<D: Disk> Log<D> {
             && !self.segments.front().is_some_and(is_oldest)
     }
 
-    /// The oldest segment, if it is a source and later ones wait for it. A damaged one must not wait, even with space.
+    /// Returns the oldest segment if it is among `sources`, and blocks a later segment that should be freed.
+    ///
+    /// A blocked segment should be freed if it is damaged, even while space is plentiful. If `is_needed` is set, a
+    /// blocked segment also counts if copying it out would gain space.
     fn blocking_source(
         &self,
         sources: &[(&LiveSegment<D::File>, SegmentUsage)],
@@ -181,13 +205,14 @@ impl<D: Disk> Log<D> {
         (is_blocked && sources.first()?.0.name == oldest).then_some(oldest)
     }
 
-    /// The most room that copies of so many bytes take, with their batches and witnesses.
+    /// Returns an upper bound on the space that copies of `bytes` bytes take, including the overhead of their batches.
     fn relocation_bytes_max(&self, bytes: u64) -> u64 {
         let batches = bytes / self.kept_piece_bytes().min(self.options.batch_bytes_max) as u64;
         bytes + (batches + 1) * 3 * WRITE_UNIT_BYTES as u64
     }
 
-    /// About the size of the largest checkpoint of a group that keeps entries. Only a checkpoint can free them.
+    /// Estimates the size of the largest checkpoint among the groups with kept entries. Space for it must remain,
+    /// because only a checkpoint can free kept entries.
     fn largest_live_set_bytes(&self) -> u64 {
         let sizes = self.kept.groups().map(|(id, addresses)| {
             let listed = addresses.len() as u64 * CHECKPOINT_BYTES_PER_ENTRY;
@@ -196,7 +221,11 @@ impl<D: Disk> Log<D> {
         sizes.max().unwrap_or(0)
     }
 
-    /// With kept entries the soft mark comes earlier: by one segment for copies, and by the largest checkpoint.
+    /// Recomputes `added_reserve`, the number of extra spare segments. With fewer spares, a log that cannot grow
+    /// refuses ordinary commands.
+    ///
+    /// A log with kept entries gets one extra spare for copies. Further spares hold the largest checkpoint of a group
+    /// with kept entries, or the next checkpoints of all groups (`checkpoint_reserve`), whichever needs more.
     pub(super) fn adjust_reserve(&mut self) {
         let for_checkpoint = self.largest_live_set_bytes() / self.segment_bytes;
         let for_relocation = usize::from(self.keeping_groups().next().is_some());
@@ -211,7 +240,7 @@ impl<D: Disk> Log<D> {
             .set_extra_wanted(before, reserve);
     }
 
-    /// The groups with kept entries in a segment, and the bytes of these.
+    /// Returns each group that has kept entries in `segment`, with the total size of these entries.
     pub fn kept_bytes_by_group(
         &self,
         segment: SegmentName,
@@ -220,7 +249,7 @@ impl<D: Disk> Log<D> {
         shares.map(|(id, share)| (id, share.bytes))
     }
 
-    /// The groups with kept entries in the oldest segment.
+    /// Returns the groups that have kept entries in the oldest segment.
     pub fn groups_keeping_oldest(&self) -> impl Iterator<Item = GroupId> {
         self.segments
             .front()
@@ -229,8 +258,10 @@ impl<D: Disk> Log<D> {
             .map(|(id, _)| id)
     }
 
-    /// Looks at up to `scanned_max` places for entries of the source. `take` gets each with its size, and says whether
-    /// it wants more.
+    /// Continues the search for the kept entries in `source`, and examines at most `scanned_max` addresses.
+    ///
+    /// Calls `take` with the group, the id and the size of each entry that it finds. The search pauses when `take`
+    /// returns `false`.
     pub fn search_source(
         &self,
         source: &mut RelocationSource,
@@ -266,11 +297,12 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Writes copies of checked entries of one group. They count once they are covered. Returns for how many there was
-    /// room.
+    /// Appends copies of kept entries of one group, which the caller has verified. The log starts to use a copy once
+    /// its batch is covered. Returns the number of entries that were written, which is less than `entries.len()` if
+    /// space ran out.
     ///
     /// # Errors
-    /// If the log has failed.
+    /// Fails if the log has failed.
     pub fn write_relocated(
         &mut self,
         group: GroupId,
@@ -339,13 +371,13 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Are there copies that do not count yet?
+    /// Returns whether there are copies that the log does not use yet, because their batch is not covered.
     #[must_use]
     pub fn has_uncovered_relocations(&self) -> bool {
         self.kept.has_uncovered_relocations()
     }
 
-    /// Bytes that were copied to free segments since the start of the process.
+    /// Returns the number of bytes that were copied to free segments since the process started.
     #[must_use]
     pub fn relocated_bytes(&self) -> u64 {
         self.relocated_bytes

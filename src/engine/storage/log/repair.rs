@@ -1,5 +1,8 @@
-//! Repairs a damaged replica that the log does not know yet: its missing entries are written again, and then the log
-//! takes it up.
+//! Writes the records that repair a damaged replica, and adds the repaired replica to the running log.
+//!
+//! If recovery finds that a replica has lost records, the replica is not added to the log's groups, so the ordinary
+//! append methods cannot be used for it. Its missing entries are appended here without being indexed. Once the replica
+//! is complete, `adopt_group` adds it.
 
 use crate::storage::contents::GroupContents;
 use crate::storage::device::disk::Disk;
@@ -13,7 +16,7 @@ use crate::storage::options::Waiter;
 use margay_raft::{EntryKind, HardState};
 use margay_types::{GroupId, Index, Term};
 
-/// Where an entry was written again.
+/// The location at which `rewrite_entry` appended an entry.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::storage) struct RewrittenEntry {
     pub(in crate::storage) segment: SegmentName,
@@ -25,10 +28,10 @@ pub(in crate::storage) struct RewrittenEntry {
 }
 
 impl<D: Disk> Log<D> {
-    /// Appends an entry of a group that this log does not know, byte for byte.
+    /// Appends an entry of a damaged group that has not been added to this log, byte for byte.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub(in crate::storage) fn rewrite_entry(
         &mut self,
         record: &RecordView<'_>,
@@ -48,10 +51,10 @@ impl<D: Disk> Log<D> {
         Ok(rewritten)
     }
 
-    /// Appends the term and the standing of a group that this log may not know.
+    /// Appends the hard state of a group, which does not need to have been added to this log.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub(in crate::storage) fn rewrite_hard_state(
         &mut self,
         group: GroupId,
@@ -64,16 +67,18 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// A damaged group needs what was just written, and the ledger does not know it.
+    /// Prevents the current segment from being freed. A damaged group needs the record that was just appended, but the
+    /// log's use counts do not include such groups.
     fn hold_last_segment(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.is_held = true;
     }
 
-    /// Appends two records: the group's log ends before `from`, and earlier losses count no more.
+    /// Records that an operator accepts the losses of a damaged replica. Appends a truncation at `from`, and a record
+    /// that makes recovery ignore the group's earlier losses.
     ///
     /// # Errors
-    /// As for [`Self::append_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
     pub(in crate::storage) fn accept_losses(
         &mut self,
         group: GroupId,
@@ -87,16 +92,18 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Adds a replica that was repaired. All its records are durable.
+    /// Adds a repaired replica to the log. All its records must be durable.
     ///
     /// # Panics
-    /// If the log already has its group.
+    /// Panics if the log already has the replica's group.
     pub(in crate::storage) fn adopt_group(&mut self, contents: GroupContents) {
         let id = contents.group;
         self.add_group(contents);
         self.groups.expect_mut(id).disk_only_up_to = self.commit.durable();
         self.update_reservations();
-        // No segment has a head record of it yet, and its term and vote may be in the oldest one.
+        // The group's term and vote may be only in the oldest segment, because no head record (the copy of them in each
+        // segment) was written while the group was damaged. So free no segment until all head records are written
+        // again.
         for segment in &mut self.segments {
             segment.heads_complete = None;
         }

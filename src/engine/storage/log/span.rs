@@ -1,4 +1,5 @@
-//! Reads a part of a segment.
+//! Reads a byte range of a segment with the alignment that direct I/O requires, and caches reads that were only partly
+//! consumed.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::block::Block;
@@ -9,10 +10,10 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// Beyond this, the oldest is dropped, and read again if it is needed.
+/// The maximum number of reads in an `ItemReadCache`. Beyond this, the oldest read is dropped.
 const CACHED_READS_MAX: usize = 4;
 
-/// A part of a segment. It keeps the file from being reused.
+/// A byte range of a segment. The segment's file is not reused while the span exists.
 #[derive(Clone)]
 pub(super) struct SegmentSpan<F> {
     pub(super) file: F,
@@ -23,7 +24,7 @@ pub(super) struct SegmentSpan<F> {
 }
 
 impl<F: Clone> SegmentSpan<F> {
-    /// Another part of the same segment.
+    /// Returns a span for another range of the same segment. `offset` counts from the start of the segment.
     pub(super) fn part(&self, offset: u32, length: u32) -> Self {
         Self {
             offset,
@@ -32,7 +33,8 @@ impl<F: Clone> SegmentSpan<F> {
         }
     }
 
-    /// Reads the span. Returns a block and the offset in it at which the span starts, because reads are aligned.
+    /// Reads the span, extended to aligned boundaries. Returns the block, and the offset in the block at which the span
+    /// starts.
     pub(super) async fn read<D: Disk<File = F>>(
         &self,
         disk: &D,
@@ -60,11 +62,13 @@ impl<F: Clone> SegmentSpan<F> {
     }
 }
 
-/// What [`SegmentSpan::read`] returns.
+/// The result of [`SegmentSpan::read`]: a block, and the offset of the span in the block.
 type AlignedRead = (Block, usize);
 
-/// Items of which a load has taken only a part. The index knows no places within an item, so a follower that gets a
-/// large batch in thirty pieces would cost thirty reads of it.
+/// Caches the bytes of index items of which a load has consumed only a part.
+///
+/// An index item locates a group's entries in one batch as a whole, not each entry. Without this cache, sending a large
+/// batch to a follower in thirty pieces would read the batch thirty times.
 #[derive(Clone, Default)]
 pub(in crate::storage) struct ItemReadCache(Rc<RefCell<VecDeque<(IndexItem, AlignedRead)>>>);
 

@@ -1,4 +1,7 @@
-//! The tail of the log: where the next batch opens, and how a batch is written.
+//! Manages the end of the log: opens and closes batches, switches to the next segment, and submits batches to the disk.
+//!
+//! A *batch* holds the records of one disk write. The *open* batch accepts new records. A *full* batch accepts no more,
+//! and waits for a *write slot*, because only a few writes may be in flight at a time.
 //!
 //! ```text
 //!   segment 7                                      segment 9 (a spare)
@@ -8,9 +11,12 @@
 //!                          waits for a write slot
 //! ```
 //!
-//! A batch gets its place when it opens, because the index refers to that place. If a batch is full before a slot is
-//! free, the next batch opens after it at once. The full batch is therefore written later with exactly the length
-//! that was assumed, whatever the size of its witness.
+//! A batch gets its segment and offset when it opens, because the in-memory index stores the addresses of entries as
+//! soon as they are appended. If a batch fills up before a slot is free, the next batch opens directly after it.
+//!
+//! The exact size of the full batch is not known at that point. Its *witness*, which describes the earlier batches that
+//! have become durable, is added only when the batch is written. So the log assumes the largest possible witness, and
+//! later pads the batch to exactly the assumed length.
 
 use crate::limits;
 use crate::storage::batches::group_commit::WriteKind;
@@ -34,8 +40,10 @@ const _: () = assert!(
 );
 
 impl<D: Disk> Log<D> {
-    /// Returns a batch with room for a record of `record_bytes` bytes: the open batch if the record fits, otherwise a
-    /// new one. If no batch can be opened, the log fails, because the caller has already changed its own state.
+    /// Returns a batch with space for a record of `record_bytes` bytes: the open batch if the record fits, otherwise a
+    /// new batch.
+    ///
+    /// If no batch can be opened, the whole log fails, because the caller has already changed its own state.
     #[inline(always)]
     pub(super) fn open_for(&mut self, record_bytes: usize) -> Result<&mut OpenBatch, StorageError> {
         self.check_not_failed()?;
@@ -59,7 +67,7 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Makes sure that the next two records, of these sizes, go into the same batch.
+    /// Ensures that the next two records, of `first` and `second` bytes, go into the same batch.
     pub(super) fn open_for_two(&mut self, first: usize, second: usize) -> Result<(), StorageError> {
         let open = self.open.as_ref();
         if open.is_some_and(|open| !open.batch.has_space_for_two(first, second)) {
@@ -69,8 +77,10 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Closes the open batch to new records. It keeps its place in the segment until it is written. If many small
-    /// records filled its directory, most of its block is still unused and goes to the next batch.
+    /// Closes the open batch to new records, and queues it as a full batch.
+    ///
+    /// Many small records can fill a batch's directory (its list of records) while most of its memory block is still
+    /// unused. That memory is left for the next batch.
     fn close(&mut self) {
         let Some(mut open) = self.open.take() else {
             return;
@@ -121,9 +131,12 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Is it time to leave an unfilled segment, because a filled one is ready? Durable writes to a filled segment are
-    /// faster. A log that writes little stays until part of the segment is used: an almost empty segment takes as
-    /// much of the disk as a full one.
+    /// Returns whether the log should switch to a spare (an empty, preallocated segment) before the current segment is
+    /// full. It does not use its last spare for that.
+    ///
+    /// The log leaves a damaged segment as soon as possible. It also leaves a segment that was never filled with zeros
+    /// when a filled spare is ready, because durable writes to a filled segment are faster. In that case it first uses
+    /// a part of the segment, because an almost empty segment takes as much disk space as a full segment.
     fn should_leave_segment(&self) -> bool {
         let segment = self.segments.back().expect("a log writes to a segment");
         let is_damaged = self.damaged_segments.contains(&segment.live.name.number);
@@ -135,8 +148,8 @@ impl<D: Disk> Log<D> {
             && self.spares.state().borrow().has_filled()
     }
 
-    /// The most bytes that the witness of the next batch can take. It may have to describe all batches before it, but
-    /// never more than can become durable between two witnesses.
+    /// Returns an upper bound on the size of the next batch's witness. The witness may have to describe all earlier
+    /// batches that have no witness yet, but never more batches than can become durable between two witnesses.
     fn witness_bytes_max(&self) -> usize {
         let full = self.full.iter();
         let full = full.map(|full| ITEM_HEADER_BYTES + full.batch.directory_bytes());
@@ -144,8 +157,8 @@ impl<D: Disk> Log<D> {
         bytes.min(self.options.witness_bytes_max())
     }
 
-    /// Memory for a batch of at least `least` bytes. The rest of the last block is used only if it is large enough to
-    /// be worth it.
+    /// Returns memory for a batch of at least `least` bytes. Reuses the rest of the previous batch's block if that is
+    /// large enough, and at least a quarter of a block.
     fn take_block(&mut self, least: usize) -> Result<Block, StorageError> {
         let wanted = (least + limits::SEGMENT_HEADER_BYTES).max(self.options.block_bytes() / 4);
         if let Some(rest) = self
@@ -163,7 +176,8 @@ impl<D: Disk> Log<D> {
         self.pool.try_take().ok_or(StorageError::OutOfSpace)
     }
 
-    /// Continues in a spare segment, which the manifest already lists.
+    /// Makes a spare segment the current segment. The manifest (the log's list of segments) already lists the spare, so
+    /// it need not be written.
     fn switch_segment(&mut self) -> Result<(), StorageError> {
         let spare = self.spares.state().borrow_mut().take_ready();
         let spare = spare.ok_or(StorageError::OutOfSpace)?;
@@ -240,8 +254,10 @@ impl<D: Disk> Log<D> {
             .write_durable(&file, sealed.write_offset, sealed.write, token);
     }
 
-    /// Adds what each full segment holds to the next write of the manifest. A segment is added only after its last
-    /// batch is durable: if a crash lost a batch that the manifest names, recovery would take that for damage.
+    /// Records the range of batches in each full segment, for the next write of the manifest.
+    ///
+    /// A segment is recorded only after its last batch is durable. If the manifest named a batch that a crash then
+    /// lost, recovery would mistake the loss for damage.
     pub(super) fn note_full_segments(&mut self) {
         let durable = self.commit.durable();
         let (full, open) = (&self.full, &self.open);

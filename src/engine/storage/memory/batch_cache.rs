@@ -1,7 +1,12 @@
-//! Keeps recently written batches in memory, so that followers and machines can be served without reading the disk.
+//! Keeps recently written batches in memory, so that entries can be sent to followers and applied without reading the
+//! disk.
 //!
-//! When the kept batches exceed their limit, the oldest are dropped, but only after they are durable. Slices lent from
-//! a dropped batch stay readable, because they keep its block.
+//! Entries are *lent*: the caller gets slices that share the batch's memory. A batch lists its records in *runs*, and a
+//! run of entries has consecutive indexes of one group and term. An `IndexItem` names the first run of a group's
+//! entries in a batch, and `next_runs` links the following runs.
+//!
+//! When the cache exceeds its limit, the oldest batches are evicted, but only after they are durable. Slices of an
+//! evicted batch stay readable, because they keep its memory block alive.
 
 use crate::storage::batches::open_batch::{NO_RUN, OpenBatch, SealedBatch};
 use crate::storage::device::block::Slice;
@@ -10,7 +15,7 @@ use crate::storage::memory::index::IndexItem;
 use margay_types::Index;
 use std::collections::VecDeque;
 
-/// A sealed batch.
+/// A batch that has been submitted to the disk.
 #[derive(Debug)]
 struct CachedBatch {
     sequence: u64,
@@ -19,7 +24,7 @@ struct CachedBatch {
     next_runs: Vec<u32>,
 }
 
-/// The newest sealed batches, with consecutive sequences.
+/// The most recently submitted batches, with consecutive sequence numbers.
 #[derive(Debug, Default)]
 pub(crate) struct BatchCache {
     batches: VecDeque<CachedBatch>,
@@ -27,7 +32,7 @@ pub(crate) struct BatchCache {
 }
 
 impl BatchCache {
-    /// Adds a batch that was submitted.
+    /// Adds a batch that is being submitted. Moves the runs out of `sealed`.
     pub(crate) fn push(&mut self, sealed: &mut SealedBatch) {
         let newest = self.batches.back().map(|batch| batch.sequence);
         assert!(
@@ -44,17 +49,17 @@ impl BatchCache {
         });
     }
 
-    /// Number of runs in the newest batch. The next one probably has about as many.
+    /// Returns the number of runs in the newest batch, as an estimate for the next batch.
     pub(crate) fn newest_runs(&self) -> usize {
         self.batches.back().map_or(0, |batch| batch.runs.len())
     }
 
-    /// Bytes of all kept batches.
+    /// Returns the total size of the cached batches.
     pub(crate) fn cached_bytes(&self) -> usize {
         self.cached_bytes
     }
 
-    /// Drops the oldest batch if its write has returned. Returns whether it did.
+    /// Evicts the oldest batch if its sequence is at most `durable`. Returns whether a batch was evicted.
     pub(crate) fn evict_oldest(&mut self, durable: u64) -> bool {
         let Some(oldest) = self.batches.pop_front_if(|batch| batch.sequence <= durable) else {
             return false;
@@ -63,7 +68,7 @@ impl BatchCache {
         true
     }
 
-    /// Gives access to the entries of a batch, if it is in memory.
+    /// Returns access to the entries of batch `sequence`, if that batch is cached.
     pub(crate) fn lender(&self, sequence: u64) -> Option<BatchLender<'_>> {
         let oldest = self.batches.front()?.sequence;
         let at = usize::try_from(sequence.checked_sub(oldest)?).ok()?;
@@ -93,7 +98,7 @@ impl BatchBytes<'_> {
     }
 }
 
-/// Lends entries of a batch in memory, sealed or open.
+/// Lends entries from a batch in memory, whether or not the batch has been submitted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchLender<'a> {
     runs: &'a [Run],
@@ -102,7 +107,7 @@ pub(crate) struct BatchLender<'a> {
 }
 
 impl<'a> BatchLender<'a> {
-    /// Lends from a batch that still takes records.
+    /// Creates a lender for a batch that has not been submitted yet.
     pub(crate) fn open(batch: &'a OpenBatch) -> Self {
         Self {
             runs: batch.runs(),
@@ -111,8 +116,8 @@ impl<'a> BatchLender<'a> {
         }
     }
 
-    /// Adds the wanted entries of an item to `lent`, as far as its limit allows. `wanted` is the first and the last
-    /// index. Returns whether there may be more.
+    /// Adds the wanted entries of `item` to `lent`, up to the size limit of `lent`. `wanted` holds the first and the
+    /// last wanted index. Returns whether the caller should continue with the next item.
     pub(crate) fn lend(
         &self,
         item: &IndexItem,
@@ -152,15 +157,15 @@ impl<'a> BatchLender<'a> {
     }
 }
 
-/// Entries of a group, lent from memory. The records are in index order.
+/// Entries of one group, which share the memory of the batches that contain them. The records are in index order.
 #[derive(Clone, Debug)]
 pub struct CachedEntries {
-    /// Nearly always there is only one piece. It is stored here to avoid an allocation.
+    /// The first piece. It is stored inline to avoid an allocation, because it is nearly always the only piece.
     first: Option<Slice>,
     others: Vec<Slice>,
-    /// Bytes of all pieces.
+    /// The total size of all pieces.
     pub bytes: usize,
-    /// Index of the last lent entry.
+    /// The index of the last entry.
     pub last: Index,
     bytes_max: usize,
 }
@@ -176,12 +181,12 @@ impl CachedEntries {
         }
     }
 
-    /// The pieces, in order. Each consists of whole records.
+    /// Returns the slices that hold the entries, in order. Each slice consists of complete records.
     pub fn pieces(&self) -> impl Iterator<Item = &Slice> {
         self.first.iter().chain(&self.others)
     }
 
-    /// The records, in order.
+    /// Parses the records, and returns them in order.
     pub fn records(
         &self,
     ) -> impl Iterator<
@@ -194,14 +199,18 @@ impl CachedEntries {
             .flat_map(|piece| crate::storage::format::record::records(piece))
     }
 
-    /// Do all records of the run fit? As in `take`, a single record always fits if it is the first.
+    /// Returns whether all records of `run` fit within the size limit. As in `take`, the very first record fits
+    /// regardless of its size.
     fn has_space_for(&self, run: &Run) -> bool {
         let is_first_and_only = self.bytes == 0 && run.count == 1;
         is_first_and_only || self.bytes + run.bytes as usize <= self.bytes_max
     }
 
-    /// Adds `count` records of a run, after skipping `skipped`. The run starts with entry `run_first`. The first record
-    /// is added whatever its size, because otherwise a large entry would wait forever. Returns whether all were added.
+    /// Skips `skipped` records of `run`, and adds up to `count` records after them. `run_first` is the index of the
+    /// run's first entry. Returns whether all `count` records fitted within the size limit.
+    ///
+    /// The very first record is added regardless of its size. Otherwise an entry that exceeds the limit could never be
+    /// returned.
     fn take(&mut self, run: &Slice, run_first: Index, skipped: u64, count: u64) -> bool {
         let start = (0..skipped).fold(0, |at, _| at + size_at(run, at));
         let mut end = start;
@@ -230,7 +239,8 @@ impl CachedEntries {
     }
 }
 
-/// Bytes of the record at offset `at`. The memory is our own, so the record is not checked.
+/// Returns the size of the record at offset `at` of `run`. The bytes were not read from disk, so the record is not
+/// verified.
 fn size_at(run: &Slice, at: usize) -> usize {
     let length = run
         .get(at + 4..at + 7)

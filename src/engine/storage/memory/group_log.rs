@@ -1,4 +1,8 @@
-//! What the log knows of one group: the identity of the replica, the places of its entries, and its checkpoints.
+//! The state that a shard's log keeps in memory for each group: the identity of the replica, its hard state, and the
+//! addresses of its entries and checkpoints.
+//!
+//! A checkpoint (snapshot) is stored as *chunks*, followed by a *pointer* record that completes it. Once a checkpoint
+//! replaces entries, they can be *released*, so that their segments can be freed.
 
 use crate::storage::batches::open_batch::NO_RUN;
 use crate::storage::contents::{GroupContents, RecordAddress, ReplicaIdentity, StoredCheckpoint};
@@ -14,45 +18,48 @@ pub(crate) struct NextCheckpoint {
     pub(crate) at: Index,
     pub(crate) stream_epoch: u64,
     pub(crate) chunks: Vec<RecordAddress>,
-    /// Bytes of all its chunks.
+    /// The total size of the chunks written so far.
     pub(crate) bytes: u64,
 }
 
-/// One group of the log.
+/// The log's state for one group.
 ///
-/// The order of the fields is the order in memory. Those that every entry needs are in two cache lines, because
-/// with thousands of groups the memory of the next one is rarely in the cache.
+/// The fields are laid out in declaration order. The fields that every entry needs are within two cache lines, because
+/// with thousands of groups, a group's state is rarely in the CPU cache.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct GroupLog {
     /// Position of the last entry, or of the checkpoint if there are no entries after it.
     pub(crate) last: Position,
-    /// The run with the newest entries of the index, while its batch is open. [`NO_RUN`] if the last item must not
-    /// grow.
+    /// The number of the run (a sequence of adjacent records in a batch) that contains the group's newest entry.
+    /// Meaningful only while that batch is open. [`NO_RUN`] if the next entry must start a new index item.
     pub(crate) last_run: u32,
-    /// Where the batch `write_sequence` lists the group's newest write.
+    /// The position of the group's newest write in the `waiting` list of batch `write_sequence`.
     pub(crate) write_slot: u32,
-    /// Sequence of the batch that will report the group's newest write.
+    /// The sequence of the batch whose completion makes the group's newest write durable.
     pub(crate) write_sequence: u64,
-    /// Entries in batches up to this one are read from disk: the index does not know their runs in memory.
+    /// Entries in batches up to this sequence must be read from disk, even if the batch is cached. The index of a
+    /// repaired replica does not know their runs in the cached batches.
     pub(crate) disk_only_up_to: u64,
     pub(crate) tail: TailIndex,
     pub(crate) hard_state: HardState,
-    /// The last released position. The log of another member may end exactly there.
+    /// The position of the last released entry. Its term is remembered because another member's log may end exactly
+    /// there.
     pub(crate) floor: Position,
     pub(crate) configurations: Vec<Index>,
     pub(crate) checkpoint: StoredCheckpoint,
     pub(crate) checkpoint_bytes: u64,
-    /// Entries up to this index may be released, because a covered checkpoint replaces them.
+    /// The index up to which entries may be released. It is that of the newest checkpoint which a later batch has
+    /// confirmed as durable.
     pub(crate) checkpoint_covered: Index,
     pub(crate) next_checkpoint: Option<NextCheckpoint>,
     pub(crate) identity: ReplicaIdentity,
-    /// What the replica remembers of the other members, as last written.
+    /// The encoded record of what the replica remembers about the other members, as last written.
     pub(crate) recollections: Vec<u8>,
 }
 
 impl GroupLog {
-    /// A replica as recovery found it, or a new one.
+    /// Creates the state of a new replica, or of a replica that recovery found.
     pub(crate) fn new(contents: GroupContents) -> Self {
         let checkpoint_covered = contents
             .checkpoint
@@ -90,18 +97,18 @@ impl GroupLog {
         group
     }
 
-    /// The group has this recovery number now.
+    /// Sets the group's recovery number after a forced recovery.
     pub(crate) fn on_recovered(&mut self, number: u32) {
         self.identity.recovery_number = number;
     }
 
-    /// Index of the newest checkpoint, durable or not.
+    /// Returns the index of the newest checkpoint, which may not be durable yet.
     pub(crate) fn checkpoint_index(&self) -> Index {
         let pointer = self.checkpoint.pointer;
         pointer.map_or(Index::ZERO, |pointer| pointer.at.index)
     }
 
-    /// The content of a head record for the group's present state.
+    /// Returns the group's current head record: the summary of its state that the log repeats in every segment.
     pub(crate) fn head(&self) -> HeadRecord {
         let pointer = self.checkpoint.pointer;
         HeadRecord {
@@ -116,7 +123,8 @@ impl GroupLog {
         }
     }
 
-    /// Position at `index`, if the entry is in the log. Otherwise the position of the checkpoint.
+    /// Returns the position of the entry at `index` if the log holds that entry. Otherwise returns the position of the
+    /// newest checkpoint.
     pub(crate) fn position_at(&self, index: Index) -> Position {
         match self.tail.term(index) {
             Some(term) => Position { term, index },
@@ -141,8 +149,10 @@ impl GroupLog {
         removed
     }
 
-    /// Releases the entries up to `to`. The next recovery must know the term at `to`. If the newest pointer does not
-    /// contain it, only the entry itself does, so that entry stays.
+    /// Releases the entries up to `to`.
+    ///
+    /// The next recovery must be able to find the term at `to`. Unless the newest checkpoint is exactly at `to`, only
+    /// the entry itself records that term, so the entry at `to` is retained.
     pub(crate) fn release(&mut self, to: Index) -> RemovedItems {
         if to <= self.floor.index {
             return RemovedItems::default();
@@ -164,14 +174,17 @@ impl GroupLog {
         self.tail.release(removed_to)
     }
 
-    /// Number of the segment of each stretch of entries, oldest first.
+    /// Returns the segment number of each *stretch* (the group's entries of one term in one segment), oldest first. A
+    /// segment may occur more than once.
     pub(crate) fn entry_segments(&self) -> impl Iterator<Item = u32> {
         self.tail.stretches().map(|stretch| stretch.segment)
     }
 
-    /// The oldest segment with entries of the group, and the first batch there, if a checkpoint at `next` would free
-    /// these entries. `None` if an entry there is after `next`, because the segment would stay in use. `None` also if
-    /// the newest checkpoint already covers them, because then other members still need them.
+    /// Checks whether a checkpoint at index `next()` would free the group's entries in the oldest segment that has any.
+    /// If so, returns the sequence of the group's first batch in that segment, and the segment's number.
+    ///
+    /// Returns `None` if the segment has an entry after `next()`, because the segment would stay in use. Also returns
+    /// `None` if the newest checkpoint already replaces these entries, because then other members still need them.
     pub(crate) fn would_free(&self, next: impl FnOnce() -> Index) -> Option<(u64, u32)> {
         let oldest = self.tail.stretches().next()?;
         let there = self.tail.stretches();
@@ -181,13 +194,13 @@ impl GroupLog {
         is_free.then_some((oldest.sequences().0, oldest.segment))
     }
 
-    /// Bytes of the newest checkpoint and of the one that is being written.
+    /// Returns the total size of the newest checkpoint and of the checkpoint that is being written.
     pub(crate) fn bytes_of_checkpoints(&self) -> u64 {
         let next = self.next_checkpoint.as_ref();
         self.checkpoint_bytes + next.map_or(0, |next| next.bytes)
     }
 
-    /// Number of the segment of each record of the newest checkpoint and of the one that is being written.
+    /// Returns the segment number of each record of the newest checkpoint and of the checkpoint that is being written.
     pub(crate) fn checkpoint_segments(&self) -> impl Iterator<Item = u32> {
         let next = self.next_checkpoint.iter().flat_map(|next| &next.chunks);
         let chunks = self.checkpoint.chunks.iter().chain(next);
@@ -196,7 +209,8 @@ impl GroupLog {
     }
 }
 
-/// The groups of a log, by id. Each is in its own box, so that finding one among thousands touches few cache lines.
+/// The groups of a log, by id. Each group is boxed, so that the table is small and a lookup among thousands of groups
+/// touches few cache lines.
 #[derive(Debug, Default)]
 pub(crate) struct GroupLogs {
     groups: GroupTable<Box<GroupLog>>,
@@ -216,16 +230,16 @@ impl GroupLogs {
         self.groups.get(&id).map(|group| &**group)
     }
 
-    /// Returns the group.
+    /// Returns the state of a group.
     ///
     /// # Panics
-    /// If the group is not in this log. The shard asks only for groups that it has.
+    /// Panics if the group is not in this log. The shard asks only for groups that it has.
     pub(crate) fn expect(&self, id: GroupId) -> &GroupLog {
         self.find(id)
             .unwrap_or_else(|| panic!("group {id} does not live in this log"))
     }
 
-    /// Returns the group for changes. Panics like `expect`.
+    /// Returns the state of a group mutably. Panics if the group is not in this log.
     pub(crate) fn expect_mut(&mut self, id: GroupId) -> &mut GroupLog {
         self.groups
             .get_mut(&id)
@@ -236,7 +250,7 @@ impl GroupLogs {
         self.groups.len()
     }
 
-    /// The groups with ids from `from` on, in order.
+    /// Returns the groups whose ids are at least `from`, in ascending order.
     pub(crate) fn from(&self, from: GroupId) -> impl Iterator<Item = (GroupId, &GroupLog)> {
         self.groups.from(from).map(|(id, group)| (id, &**group))
     }

@@ -1,12 +1,12 @@
-//! A map from group ids to values. It finds one of thousands of groups without a search.
+//! A map from group ids to values. It finds one of thousands of groups without a search, by indexing a two-level array.
 //!
 //! ```text
 //!   ids      0 .. 63   64 .. 127   128 .. 191   192 .. 255
-//!   pages    ■ ■ □ ■   ■ ■ ■ ■     none         □ ■ □ □        a page has a place for each of its ids
+//!   pages    ■ ■ □ ■   ■ ■ ■ ■     none         □ ■ □ □        a page has a slot for each of its ids
 //! ```
 //!
-//! Group 0's machine assigns ids by counting from 0, so the ids in use are close together. With a thousand groups, a
-//! lookup touches two cache lines, and the first is always in the cache.
+//! The metadata group assigns ids by counting up from 0, so the ids in use are close together. With a thousand groups,
+//! a lookup touches two cache lines. The first is in the list of pages, which is small enough to stay in the CPU cache.
 
 use margay_types::GroupId;
 
@@ -15,7 +15,7 @@ const PAGE_IDS: usize = 64;
 
 type Page<T> = Box<[Option<T>; PAGE_IDS]>;
 
-/// A map by group id, in order of the ids.
+/// A map from group ids to values, which iterates in ascending order of ids.
 #[derive(Debug)]
 pub(crate) struct GroupTable<T> {
     pages: Vec<Option<Page<T>>>,
@@ -31,7 +31,7 @@ impl<T> Default for GroupTable<T> {
     }
 }
 
-/// The page of a group, and the group's place in that page.
+/// Returns the number of a group's page, and the group's slot in that page.
 fn slot_of(group: GroupId) -> (usize, usize) {
     let number = group.number() as usize;
     (number / PAGE_IDS, number % PAGE_IDS)
@@ -58,7 +58,7 @@ impl<T> GroupTable<T> {
         self.get(group).is_some()
     }
 
-    /// Sets the value of a group, and returns the previous one.
+    /// Sets the value of a group, and returns the previous value.
     pub(crate) fn insert(&mut self, group: GroupId, value: T) -> Option<T> {
         assert!(group < GroupId::LOG, "group {group} is the log itself");
         let (page, at) = slot_of(group);
@@ -88,7 +88,7 @@ impl<T> GroupTable<T> {
         self.from(GroupId::SYSTEM)
     }
 
-    /// The groups from `first` on, with their values.
+    /// Returns the groups whose ids are at least `first`, with their values, in ascending order.
     pub(crate) fn from(&self, first: GroupId) -> impl Iterator<Item = (GroupId, &T)> {
         let pages = self.pages.iter().enumerate().skip(slot_of(first).0);
         let all = pages.flat_map(|(page, slots)| {

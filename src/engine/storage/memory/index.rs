@@ -1,5 +1,8 @@
-//! The index of a group's tail: it finds the entries that follow each other up to the last one. It has one item per
-//! batch with entries of the group.
+//! The in-memory index that finds a group's entries in the shard's log. It indexes the group's *tail*: the consecutive
+//! entries from the oldest unreleased entry to the last.
+//!
+//! The index has one *item* for the group's entries of one term in one batch (one disk write). Consecutive items of the
+//! same term and segment form a *stretch*:
 //!
 //! ```text
 //!  entries    5 6 7 │ 8 9 │ 10 11 12 13 │ 14
@@ -7,16 +10,16 @@
 //!  stretches  └─ segment 1 ─┘ └──── segment 2, term 4 ────┘
 //! ```
 //!
-//! An item describes the part of a segment from the first to the last of its entries. Records of other groups may be in
-//! between, so a reader must select records by group and index. If the batch is still in memory, the item also names
-//! its first run there, and the runs are linked.
+//! An item describes the range of a segment from its first to its last entry. Records of other groups may lie in
+//! between, so a reader must select records by group and index. A batch that is still in memory lists its records in
+//! *runs* of adjacent records. The item names its first run, and the batch links the item's other runs.
 //!
-//! While a member is away, nothing is released, and each of a thousand groups adds an item for every batch. So an item
-//! is small, 16 bytes: its numbers are relative to its stretch, which holds what all its items have in common. To find
-//! out which segments a group uses, it is enough to look at the stretches.
+//! While a member is down, the entries that it lacks are not released, and each of a thousand groups may add an item
+//! for every batch. So a stored item takes only 16 bytes. Its numbers are relative to its stretch, which holds the
+//! values that all its items share. The stretches alone show which segments a group uses.
 //!
-//! Invariants: the entries of a stretch are consecutive. In a group that serves, so are all entries of the index, and
-//! terms never decrease. Only recovery sees other indexes.
+//! Invariants: the entries of a stretch are consecutive. In a running group, all entries of the index are consecutive,
+//! and their terms never decrease. Only recovery handles indexes with gaps.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_BYTES_MAX};
 use crate::storage::format::directory::RUNS_MAX;
@@ -25,10 +28,10 @@ use margay_raft::Position;
 use margay_types::{Index, Term};
 use std::collections::VecDeque;
 
-/// This many of the newest items are checked one by one before the others are searched.
+/// The number of newest items that a lookup checks one by one, before it does a binary search of the older items.
 const NEAR_ITEMS: usize = 4;
 
-/// Entries of one group and one term in one batch.
+/// The location of the entries of one group and one term in one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexItem {
     /// Index of the first entry.
@@ -43,9 +46,10 @@ pub struct IndexItem {
     pub segment: u32,
     /// Offset of the first entry in the segment.
     pub offset: u32,
-    /// Bytes from there to the end of the last entry.
+    /// The number of bytes from `offset` to the end of the last entry.
     pub length: u32,
-    /// Number of the first entry's run in the batch. Meaningless once the batch has left memory.
+    /// The number of the run that contains the first entry, among the runs of the batch. Meaningless once the batch has
+    /// been evicted from memory.
     pub first_run: u32,
 }
 
@@ -95,7 +99,7 @@ impl PackedSpan {
     }
 }
 
-/// An item, relative to its stretch.
+/// An index item in compact form. Its numbers are relative to its stretch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PackedItem {
     /// Index of the first entry, minus `base` of the stretch.
@@ -107,10 +111,10 @@ struct PackedItem {
 
 const _: () = assert!(size_of::<PackedItem>() == 16);
 
-/// Items of one term in one segment, with consecutive entries.
+/// A sequence of items with consecutive entries of one term in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stretch {
-    /// The items' first entries and sequences are relative to these two numbers.
+    /// The entry index from which `PackedItem::first` counts. `base_sequence` does the same for `PackedItem::sequence`.
     base: Index,
     base_sequence: u64,
     /// Index of the last entry.
@@ -119,7 +123,7 @@ pub(crate) struct Stretch {
     pub(crate) term: Term,
     /// Number of the segment.
     pub(crate) segment: u32,
-    /// The last item. It is stored here because nearly all lookups ask for it.
+    /// The last item. It is stored inline because nearly all lookups need it.
     newest: PackedItem,
     older: Vec<PackedItem>,
 }
@@ -141,13 +145,14 @@ impl Stretch {
         }
     }
 
-    /// Index of the first entry.
+    /// Returns the index of the first entry.
     pub(crate) fn first(&self) -> Index {
         let first = self.older.first().unwrap_or(&self.newest);
         self.base.plus(u64::from(first.first))
     }
 
-    /// A range of batches that contains all items. It may begin too early after a release.
+    /// Returns the first and the last sequence of a range of batches that contains all items. After a release, the
+    /// range may begin before the first remaining item.
     pub(crate) fn sequences(&self) -> (u64, u64) {
         let newest = self.base_sequence + u64::from(self.newest.sequence);
         (self.base_sequence, newest)
@@ -182,12 +187,12 @@ impl Stretch {
         })
     }
 
-    /// The items from position `from` on.
+    /// Returns the items from position `from` on.
     fn items(&self, from: usize) -> impl Iterator<Item = IndexItem> {
         (from..self.len()).filter_map(|at| self.get(at))
     }
 
-    /// Can the item be added to this stretch?
+    /// Returns whether `item` continues this stretch.
     fn can_append(&self, item: &IndexItem) -> bool {
         self.segment == item.segment
             && self.term == item.term
@@ -207,8 +212,8 @@ impl Stretch {
         self.last = item.last;
     }
 
-    /// Position of the item that contains an entry of this stretch. The newest few items are checked first, because
-    /// with a thousand groups the older ones are rarely in a cache.
+    /// Returns the position of the item that contains entry `wanted`, which must be in this stretch. The newest few
+    /// items are checked first, because with a thousand groups the older items are rarely in the CPU cache.
     fn find(&self, wanted: Index) -> usize {
         let wanted = wanted.since(self.base);
         let is_before = |packed: &PackedItem| u64::from(packed.first) <= wanted;
@@ -243,16 +248,16 @@ impl Stretch {
 
 #[cfg(test)]
 thread_local! {
-    /// How often the tests have looked at an item.
+    /// Counts the accesses to items, so that tests can check the cost of a lookup.
     pub(crate) static ITEMS_SEEN: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// What was removed from an index.
+/// A summary of the items that a truncation or a release removed from an index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemovedItems {
-    /// The segments of the stretches that were removed completely, once per stretch.
+    /// The segment number of each stretch that was removed completely. A segment may occur more than once.
     pub(crate) segments: Vec<u32>,
-    /// Number of items.
+    /// The number of removed items.
     pub(crate) items: usize,
 }
 
@@ -263,38 +268,39 @@ impl RemovedItems {
     }
 }
 
-/// The items of one group's tail. Entries that outlive the checkpoint would have gaps, and need an index of their own.
+/// The index of one group's consecutive entries. Entries that a state machine keeps beyond a checkpoint have gaps
+/// between them, so `KeptAddresses` indexes them separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct TailIndex {
-    /// The last stretch. It is stored here because every append needs it. Without it, there is no other.
+    /// The last stretch. It is stored inline because every append needs it. If it is `None`, `older` is empty.
     newest: Option<Stretch>,
     older: VecDeque<Stretch>,
 }
 
 impl TailIndex {
-    /// The stretches, oldest first. Each is in one segment.
+    /// Returns the stretches, oldest first. Each stretch is within one segment.
     pub(crate) fn stretches(&self) -> impl DoubleEndedIterator<Item = &Stretch> {
         self.older.iter().chain(&self.newest)
     }
 
-    /// Are all entries consecutive, with terms that never decrease?
+    /// Returns whether all entries are consecutive, and their terms never decrease.
     pub(crate) fn is_contiguous(&self) -> bool {
         let mut pairs = self.stretches().zip(self.stretches().skip(1));
         pairs.all(|(one, next)| one.last.next() == next.first() && one.term <= next.term)
     }
 
-    /// Number of items.
+    /// Returns the number of items.
     pub(crate) fn len(&self) -> usize {
         self.stretches().map(Stretch::len).sum()
     }
 
-    /// Index of the first entry, if there is any.
+    /// Returns the index of the first entry, if there is any.
     pub(crate) fn first(&self) -> Option<Index> {
         self.stretches().next().map(Stretch::first)
     }
 
-    /// Position of the last entry, if there is any.
+    /// Returns the position of the last entry, if there is any.
     pub(crate) fn last(&self) -> Option<Position> {
         self.newest.as_ref().map(|stretch| Position {
             term: stretch.term,
@@ -302,7 +308,7 @@ impl TailIndex {
         })
     }
 
-    /// The newest item, if there is any.
+    /// Returns the newest item, if there is any.
     pub(crate) fn newest(&self) -> Option<IndexItem> {
         let stretch = self.newest.as_ref()?;
         stretch.get(stretch.older.len())
@@ -335,7 +341,7 @@ impl TailIndex {
         true
     }
 
-    /// The item that contains an entry.
+    /// Returns the item that contains entry `wanted`.
     #[inline]
     pub(crate) fn item_of(&self, wanted: Index) -> Option<IndexItem> {
         let (_, stretch) = self.stretch_for(wanted)?;
@@ -343,7 +349,8 @@ impl TailIndex {
         item.filter(|item| item.first <= wanted)
     }
 
-    /// The item that contains `first`, and all later ones. Nothing if the index does not contain `first`.
+    /// Returns the item that contains entry `first`, and all later items. The iterator is empty if the index does not
+    /// contain `first`.
     pub(crate) fn from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         self.stretch_of(first)
             .into_iter()
@@ -353,18 +360,19 @@ impl TailIndex {
             })
     }
 
-    /// All items, oldest first.
+    /// Returns all items, oldest first.
     pub(crate) fn all(&self) -> impl Iterator<Item = IndexItem> {
         self.stretches().flat_map(|it| it.items(0))
     }
 
-    /// The stretch that contains an entry, with its position.
+    /// Returns the stretch that contains entry `wanted`, and its position among the stretches.
     fn stretch_of(&self, wanted: Index) -> Option<(usize, &Stretch)> {
         self.stretch_for(wanted)
             .filter(|(_, it)| it.first() <= wanted)
     }
 
-    /// The same, but the entry may be released. To know that takes a look at the oldest item, which is in no cache.
+    /// Returns the stretch for entry `wanted` and its position, without checking whether the entry has been released.
+    /// That check would read the stretch's oldest item, which is rarely in the CPU cache.
     fn stretch_for(&self, wanted: Index) -> Option<(usize, &Stretch)> {
         let newest = self.newest.as_ref()?;
         let (at, stretch) = match newest.base <= wanted {
@@ -378,7 +386,7 @@ impl TailIndex {
         (wanted <= stretch.last).then_some((at, stretch))
     }
 
-    /// Term of an entry, if the index contains it.
+    /// Returns the term of the entry at `index`, if this index contains the entry.
     pub(crate) fn term(&self, index: Index) -> Option<Term> {
         self.stretch_of(index).map(|(_, stretch)| stretch.term)
     }
@@ -398,7 +406,7 @@ impl TailIndex {
         removed
     }
 
-    /// Removes the entries up to `to`. An item that also has later entries stays whole.
+    /// Removes the items that end at or before `to`. An item that also contains later entries is retained unchanged.
     pub(crate) fn release(&mut self, to: Index) -> RemovedItems {
         let mut removed = RemovedItems::default();
         while let Some(stretch) = self.older.pop_front_if(|it| it.last <= to) {

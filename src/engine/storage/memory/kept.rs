@@ -1,27 +1,33 @@
-//! The entries that the machines of a log may keep, and how many bytes of each segment they take.
+//! Tracks where the kept entries of all groups are, and how many bytes of each segment they occupy.
 //!
-//! Every entry that may be kept gets a place here when it is appended or found. It holds its segment until a sweep
-//! removes it. A copy takes over when it is covered.
+//! A *kept entry* is a log entry that a state machine retains as part of its state, so it can outlive checkpoints. The
+//! log uses the totals per segment to decide which segments are still needed, and which are worth copying out.
+//!
+//! Every entry that may be kept is registered here when it is appended, or when recovery finds it. It keeps its segment
+//! in use until a *sweep* (garbage collection) removes it, or a copy replaces it. A copy replaces the original once it
+//! is *covered*: a later durable batch confirms that the copy is durable.
 
 use crate::storage::memory::kept_addresses::{EntryId, KeptAddress, KeptAddresses};
 use crate::storage::memory::ledger::{SegmentLedger, UseKind};
 use margay_types::{GroupId, Index};
 use std::collections::{BTreeMap, VecDeque};
 
-/// What one group has in one segment.
+/// The total size and the index range of one group's kept entries in one segment.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::storage) struct GroupUsage {
     pub(in crate::storage) bytes: u64,
-    /// No entry is outside of these indexes.
+    /// A lower bound on the indexes of the entries. `highest` is an upper bound. Removing entries does not tighten the
+    /// bounds.
     pub(in crate::storage) lowest: Index,
     pub(in crate::storage) highest: Index,
 }
 
-/// What all groups have in one segment.
+/// The total size of the kept entries of all groups in one segment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::storage) struct SegmentUsage {
     pub(in crate::storage) bytes: u64,
-    /// The bytes that were copied here since the last entry here has died.
+    /// The bytes of entries that were copied into this segment. Reset to 0 whenever an entry is removed from the
+    /// segment.
     pub(in crate::storage) relocated_bytes: u64,
 }
 
@@ -31,26 +37,27 @@ struct GroupKeptEntries {
     shares: BTreeMap<u32, GroupUsage>,
 }
 
-/// Copies that are not covered yet.
+/// Copies of kept entries that have been appended, but are not covered yet.
 #[derive(Debug)]
 pub(in crate::storage) struct PendingRelocation {
     pub(in crate::storage) sequence: u64,
     pub(in crate::storage) group: GroupId,
     pub(in crate::storage) addresses: Vec<KeptAddress>,
-    /// The segment that they were copied from. `None` if they came from another member.
+    /// The segment from which the entries were copied. `None` if they came from outside this log, such as from another
+    /// member.
     pub(in crate::storage) source: Option<u32>,
 }
 
-/// See the module.
+/// The addresses of the kept entries of all groups of a log, with their totals per segment.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct KeptEntries {
     groups: BTreeMap<GroupId, GroupKeptEntries>,
-    /// Each of these segments has one use in the ledger.
+    /// The totals by segment number. Each segment in this map has one use of kind `Kept` in the `SegmentLedger`.
     usages: BTreeMap<u32, SegmentUsage>,
     relocations: VecDeque<PendingRelocation>,
 }
 
-/// The sums that a change of one group's places affects.
+/// The counters to update when the address of one group's kept entry is added or removed.
 struct UsageCounters<'a> {
     shares: &'a mut BTreeMap<u32, GroupUsage>,
     usages: &'a mut BTreeMap<u32, SegmentUsage>,
@@ -104,7 +111,7 @@ impl KeptEntries {
         (addresses, counters)
     }
 
-    /// Adds a group with what recovery has found of it.
+    /// Registers the kept entries that recovery found for a group.
     pub(in crate::storage) fn adopt_group(
         &mut self,
         id: GroupId,
@@ -120,7 +127,7 @@ impl KeptEntries {
         }
     }
 
-    /// Sets the place of an entry.
+    /// Sets the address of a kept entry of group `id`, and replaces any previous address.
     pub(in crate::storage) fn put(
         &mut self,
         id: GroupId,
@@ -134,7 +141,7 @@ impl KeptEntries {
         }
     }
 
-    /// Forgets a group. Its segments stay in use until batch `sequence` is covered.
+    /// Forgets the kept entries of a group. Their segments stay in use until batch `sequence` is covered.
     pub(in crate::storage) fn remove(
         &mut self,
         id: GroupId,
@@ -150,7 +157,8 @@ impl KeptEntries {
         self.groups.remove(&id);
     }
 
-    /// See [`KeptAddresses::sweep_page`].
+    /// Removes the entries for which `is_needed` returns `false` from one page of the group's addresses, starting at
+    /// `first`. Returns the id at which to continue. See [`KeptAddresses::sweep_page`].
     pub(in crate::storage) fn sweep_page(
         &mut self,
         (id, first): (GroupId, EntryId),
@@ -176,14 +184,15 @@ impl KeptEntries {
         !self.relocations.is_empty()
     }
 
-    /// The batch with the last copies that are not covered.
+    /// Returns the sequence of the newest batch with copies that are not covered yet.
     pub(in crate::storage) fn newest_relocation(&self) -> Option<u64> {
         self.relocations
             .back()
             .map(|relocation| relocation.sequence)
     }
 
-    /// Covered copies take over. An entry that has died since it was read stays dead.
+    /// Switches to the addresses of the copies in the batches up to `covered`. A copy from a local segment is ignored
+    /// if its entry is no longer in that segment, so that an entry which was swept in the meantime does not come back.
     pub(in crate::storage) fn on_covered(&mut self, covered: u64, ledger: &mut SegmentLedger) {
         while let Some(relocation) = self.relocations.pop_front_if(|it| it.sequence <= covered) {
             for address in relocation.addresses {
@@ -200,7 +209,7 @@ impl KeptEntries {
         }
     }
 
-    /// The groups that have had a place.
+    /// Returns the groups that have, or have had, kept entries, each with its current addresses.
     pub(in crate::storage) fn groups(&self) -> impl Iterator<Item = (GroupId, &KeptAddresses)> {
         self.groups
             .iter()
@@ -211,7 +220,7 @@ impl KeptEntries {
         self.groups.get(&id).map(|group| &group.addresses)
     }
 
-    /// The groups from `first` on that have entries in a segment.
+    /// Returns the groups that have kept entries in `segment`, starting at group id `first`.
     pub(in crate::storage) fn shares_in(
         &self,
         segment: u32,

@@ -1,24 +1,29 @@
-//! Where the entries of one group are that its machine may keep: 18 bytes for each, in pages that are sorted by id.
+//! Maps the ids of one group's kept entries to their addresses in the log. A *kept entry* is a log entry that the state
+//! machine retains as part of its state.
+//!
+//! A machine may keep very many entries, so each address takes only 18 bytes, including its id. The addresses are
+//! stored in pages and sorted by id, so that an insertion or a removal moves at most a page of them.
 
 use crate::limits::{SEGMENT_BYTES_MAX, SEGMENTS_MAX};
 use crate::storage::format::record::RecordView;
 use margay_types::Index;
 use std::collections::VecDeque;
 
-/// Most places in one page.
+/// The maximum number of addresses in one page.
 const PAGE_ADDRESSES_MAX: usize = 512;
 
-/// Names an entry in all histories of its group. Index and term would not, because a recovery uses terms again.
+/// Identifies an entry of a group by its index and checksum. Index and term would not be unique, because a group may
+/// use the same terms again after a forced recovery (in which an operator lets it continue without its quorum).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
     /// Index of the entry.
     pub index: Index,
-    /// Checksum of its record.
+    /// Checksum of the entry's record.
     pub checksum: u32,
 }
 
 impl EntryId {
-    /// The id of this entry.
+    /// Returns the id of the entry in `record`.
     #[must_use]
     pub fn of(record: &RecordView<'_>) -> Self {
         Self {
@@ -28,7 +33,9 @@ impl EntryId {
     }
 }
 
-/// An entry and the place of its record. Offset and length count in units of the record alignment.
+/// The id of a kept entry, and the address of its record.
+///
+/// The address is packed into the 64 bits of `span`. Offset and length count in units of the record alignment.
 ///
 /// ```text
 ///  0             28          46         64
@@ -57,7 +64,8 @@ impl KeptAddress {
             length < 1 << (SEGMENT_AT - LENGTH_AT) && segment < 1 << (64 - SEGMENT_AT),
             "an entry of {length} units in segment {segment}"
         );
-        // No host keeps an entry whose index has more bits.
+        // Only 48 bits of the index are stored. The `Host`, which runs the state machine, keeps no entry with a greater
+        // index.
         let [a, b, c, d, e, f, ..] = id.index.number().to_le_bytes();
         Self {
             index_low: u32::from_le_bytes([a, b, c, d]),
@@ -92,7 +100,7 @@ impl KeptAddress {
     }
 }
 
-/// One place for each id. No page is empty.
+/// The addresses of one group's kept entries, sorted by id. Each id occurs once, and no page is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeptAddresses {
     pages: VecDeque<Vec<KeptAddress>>,
@@ -108,7 +116,7 @@ impl KeptAddresses {
         self.pages.back()?.last().copied()
     }
 
-    /// The page and the position in it of the first place that is not below `id`.
+    /// Returns the page and the position within the page of the first address whose id is at least `id`.
     fn seek(&self, id: EntryId) -> (usize, usize) {
         let is_below = |address: &KeptAddress| address.id() < id;
         let pages = &self.pages;
@@ -117,7 +125,7 @@ impl KeptAddresses {
         (page, at.unwrap_or(0))
     }
 
-    /// The places from `first` on, in order.
+    /// Returns the addresses whose ids are at least `first`, in ascending order.
     pub(crate) fn from(&self, first: EntryId) -> impl Iterator<Item = KeptAddress> {
         let (page, at) = self.seek(first);
         let mut pages = self.pages.range(page..);
@@ -129,7 +137,7 @@ impl KeptAddresses {
         self.from(id).next().filter(|address| address.id() == id)
     }
 
-    /// Sets the place of an entry, and returns the one before.
+    /// Sets the address of an entry, and returns its previous address, if any.
     pub(crate) fn put(&mut self, address: KeptAddress) -> Option<KeptAddress> {
         if self.last().is_none_or(|last| last.id() < address.id()) {
             match self
@@ -158,8 +166,8 @@ impl KeptAddresses {
         None
     }
 
-    /// Removes places from the page of `first` unless `stays`, which sees them in order. Returns where the next page
-    /// begins.
+    /// Removes the addresses for which `stays` returns `false`, from `first` to the end of that page. `stays` is called
+    /// in ascending order of ids. Returns the first id of the next page, or `None` after the last page.
     pub(crate) fn sweep_page(
         &mut self,
         first: EntryId,

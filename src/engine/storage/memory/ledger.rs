@@ -1,8 +1,12 @@
-//! Counts the uses of every segment, and remembers which uses end once a certain batch is covered.
+//! Counts the uses of every segment, so that the log knows which segments it may free.
 //!
-//! Each stretch of an index counts as one use for entries, and each record of a checkpoint as one use for checkpoints.
-//! They are counted separately because they end in different ways. Entries are freed when a checkpoint replaces them. A
-//! checkpoint is freed when a newer one is written, which costs as much as the checkpoint is large.
+//! A record that replaces older records could still be lost. The uses of the older records therefore end only when the
+//! batch with the replacement is *covered*: a later durable batch confirms that it is durable. The ledger queues these
+//! changes.
+//!
+//! A group's entries of one term in one segment count as one use for entries. Each record of a checkpoint counts as one
+//! use for checkpoints. The two kinds are counted separately because they end in different ways. Entries are freed when
+//! a checkpoint replaces them. A checkpoint is freed by writing a newer checkpoint, at a cost proportional to its size.
 
 use margay_types::{GroupId, Index};
 use std::collections::{BTreeMap, VecDeque};
@@ -10,11 +14,11 @@ use std::collections::{BTreeMap, VecDeque};
 /// Why a segment is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::storage) enum UseKind {
-    /// It holds entries of a group.
+    /// The segment holds entries of a group's Raft log.
     Entries,
-    /// It holds chunks or the pointer of a checkpoint, or a `created` record.
+    /// The segment holds records of a checkpoint, or the `created` record that serves as a new replica's checkpoint.
     Checkpoint,
-    /// It holds entries that a machine may keep.
+    /// The segment holds entries that a state machine may keep as part of its state.
     Kept,
 }
 
@@ -39,11 +43,12 @@ impl UseCounts {
 /// The uses of all segments of a log.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct SegmentLedger {
-    /// By segment number. Segments without uses are not in the map.
+    /// The use counts by segment number. Segments without uses are not in the map.
     uses: BTreeMap<u32, UseCounts>,
-    /// Uses that end when the batch with this sequence is covered.
+    /// The uses that end once a batch is covered: the batch's sequence, the kind of use, and the segments.
     retired: VecDeque<(u64, UseKind, Vec<u32>)>,
-    /// Checkpoints that become valid when the batch with this sequence is covered.
+    /// The checkpoints whose final record (the *pointer*) is not covered yet: the sequence of its batch, the group, and
+    /// the checkpoint's index.
     pointers: VecDeque<(u64, GroupId, Index)>,
 }
 
@@ -76,7 +81,7 @@ impl SegmentLedger {
         }
     }
 
-    /// Removes one use from each of the segments once `sequence` is covered.
+    /// Removes one use from each of the segments once batch `sequence` is covered.
     pub(in crate::storage) fn retire(
         &mut self,
         sequence: u64,
@@ -94,13 +99,13 @@ impl SegmentLedger {
         }
     }
 
-    /// Keeps a segment in use until `sequence` is covered.
+    /// Keeps a segment in use until batch `sequence` is covered.
     pub(in crate::storage) fn hold(&mut self, sequence: u64, what: UseKind, segment: u32) {
         self.add(what, [segment]);
         self.retire(sequence, what, [segment]);
     }
 
-    /// Remembers a checkpoint until `sequence` is covered.
+    /// Queues the group's checkpoint at index `at`. `take_pointer` returns it once batch `sequence` is covered.
     pub(in crate::storage) fn expect_pointer(&mut self, sequence: u64, group: GroupId, at: Index) {
         let latest = self.pointers.back().map_or(0, |(latest, ..)| *latest);
         assert!(
@@ -110,7 +115,7 @@ impl SegmentLedger {
         self.pointers.push_back((sequence, group, at));
     }
 
-    /// Forgets the checkpoints of a removed group. A new group with the same id must not inherit them.
+    /// Forgets the queued checkpoints of a removed group. A new group with the same id must not inherit them.
     pub(in crate::storage) fn forget_pointers(&mut self, group: GroupId) {
         self.pointers.retain(|(_, of, _)| *of != group);
     }
@@ -128,7 +133,7 @@ impl SegmentLedger {
         }
     }
 
-    /// The uses of a segment.
+    /// Returns the use counts of a segment.
     pub(in crate::storage) fn uses(&self, segment: u32) -> UseCounts {
         self.uses.get(&segment).copied().unwrap_or_default()
     }

@@ -1,17 +1,21 @@
-//! Creates the files of segments, and new logs.
+//! Creates segment files and fills them with zeros, and creates new logs.
+//!
+//! The file system records which parts of a preallocated file have been written. So the first write to each part also
+//! causes a metadata write, and a durable write waits for both. To avoid that delay, a segment is *filled* with zeros
+//! once before it is used.
+//!
+//! A segment's *generation* increases each time its file is reused. Generation 0 marks a file that was only allocated:
 //!
 //! ```text
-//!   reserve     allocates the file's room, at once     generation 0, until the file is reused or filled
-//!   fill        writes the whole file once             generation 1 and later
+//!   reserve     allocates the file's space, without writing     generation 0, until the file is reused or filled
+//!   fill        writes the whole file once                      generation 1 and later
 //! ```
 //!
-//! The file system records which parts of a file were written. So the first write to each part causes another write,
-//! and a durable write waits for both. To avoid that, segments are filled once with zeros before they are used. A new
-//! log does not wait for this: it starts in a segment that is only reserved, with a second one as its reserve.
-//! [`super::spares`] fills others while the log is already in use.
+//! A new log does not wait for filling. It starts in a segment that is only allocated, and has a second such segment
+//! for emergencies. [`super::spares`] fills further segments while the log is already in use.
 //!
-//! A log that grows faster than segments are filled would write every byte twice. So filling stops when the log needs
-//! the segment. It has generation 1 all the same: the log's own large batches fill the rest.
+//! A log that grows faster than segments can be filled would write every byte twice. So for such a log, filling stops
+//! early. The segment still gets generation 1, and the log's own large batches write the rest of the file.
 
 use crate::limits;
 use crate::storage::device::background_io::BackgroundIo;
@@ -27,17 +31,19 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// How filling goes on.
+/// How filling continues after a piece has been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FillPace {
     AtOnce,
     After(Duration),
-    /// The rest stays only reserved. It reads as zeros, too.
+    /// Filling ends early. The rest of the file is only allocated, and also reads as zeros.
     Stop,
 }
 
-/// Creates a file of a segment's size, fills it with zeros and syncs it. An existing file is left over from an
-/// interrupted filling or removal, and is removed first. `pace` is asked after each piece.
+/// Creates a segment file, fills it with zeros and syncs it. `pace` is called after each piece. `FillPace::Stop` is
+/// ignored if the file system cannot allocate space without writing it.
+///
+/// An existing file at `path` is left over from an interrupted filling or removal, and is removed first.
 pub(crate) async fn fill<D: Disk>(
     disk: &D,
     path: &Path,
@@ -53,8 +59,10 @@ pub(crate) async fn fill<D: Disk>(
     Ok(file)
 }
 
-/// Creates a file, and says whether a segment's room is allocated for it. Without `fallocate`, only writing does that.
-/// Until it is synced, the file may disappear in a crash.
+/// Creates a file, and tries to allocate `size_bytes` for it. Returns the file, and whether the space was allocated. On
+/// a file system without `fallocate`, only writing allocates space.
+///
+/// The file may disappear in a crash until it is synced.
 async fn reserve<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<(D::File, bool)> {
     let folder = path.parent().unwrap_or(path);
     if disk.free_bytes(folder).await? < size_bytes {
@@ -74,7 +82,8 @@ async fn reserve<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<
     }
 }
 
-/// Fills a whole segment with zeros, in small pieces, and syncs it.
+/// Writes zeros to a segment file in small pieces, and syncs it. `pace` is called after each piece, and may end the
+/// filling early.
 pub(crate) async fn write_zeros<D: Disk>(
     disk: &D,
     file: &D::File,
@@ -108,8 +117,8 @@ pub(crate) async fn write_zeros<D: Disk>(
     disk.sync(file).await.map_err(full_by_quota)
 }
 
-/// Treats an exhausted quota as a full disk. The disk itself may have room then, but the remedy is the same: provide
-/// more.
+/// Converts an exhausted quota into the error for a full disk. The disk itself may still have free space, but the
+/// remedy is the same: provide more space.
 fn full_by_quota(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::QuotaExceeded {
         io::Error::new(io::ErrorKind::StorageFull, error)
@@ -118,10 +127,13 @@ fn full_by_quota(error: io::Error) -> io::Error {
     }
 }
 
-/// Creates a new, empty log in `directory`: the directory, the first segments and the manifest, all durable.
+/// Creates a new, empty log in `directory`. The directory, the first segments and the manifest (the log's list of
+/// segments) are durable when this returns.
+///
+/// The directory must not contain a log already, because its first segments would be replaced.
 ///
 /// # Errors
-/// If there is already a log, or the disk fails or is full.
+/// Fails if the disk fails or is full, or if the directory already contains a manifest.
 pub async fn format_log<D: Disk>(
     disk: &D,
     directory: &Path,

@@ -1,4 +1,11 @@
-//! What a log and the task of [`super::spares`] know of its spare segments, and which work comes next.
+//! Holds the state that a log shares with the background task of [`super::spares`], and chooses the task's next step.
+//!
+//! A *spare* is an empty segment that is ready for use. The log takes spares, and hands back the segments that it has
+//! freed. The task turns freed segments into spares, creates new spares, and removes surplus spares.
+//!
+//! A spare is *filled* if its file has been written once, normally with zeros, which makes durable writes faster. The
+//! *reserve* is the last spare, which ordinary entries may not use. A segment is *listed* if it is in the manifest, the
+//! file that names all segments of the log.
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
@@ -17,7 +24,7 @@ pub(crate) struct FreedSegment<F> {
     pub(crate) name: SegmentName,
     /// The open file.
     pub(crate) file: F,
-    /// Shared with the reads in progress.
+    /// Each read in progress holds a clone of this `Rc`. The file is reused only after all clones have been dropped.
     pub(crate) pin: Rc<()>,
 }
 
@@ -28,41 +35,47 @@ pub(crate) struct SpareState<F> {
     pub(super) entries: BTreeMap<u32, SegmentEntry>,
     pub(super) ready: VecDeque<SpareSegment<F>>,
     freed: VecDeque<FreedSegment<F>>,
-    /// Segments in use whose files were deleted. They are not used again.
+    /// The numbers of the segments whose files were deleted while they were not ready spares. These segments are not
+    /// recycled.
     deleted: BTreeSet<u32>,
-    /// Damaged or deleted segments that are given up, but that the manifest on disk may still list.
+    /// Damaged or deleted segments that the log has given up, but that the manifest on disk may still list.
     pub(crate) unlisting: Vec<SegmentName>,
-    /// Somebody has deleted files, perhaps also one that is being made ready.
+    /// Whether a segment file was found to be deleted. If so, the task checks that each file still exists before it
+    /// becomes a spare.
     pub(super) has_lost_files: bool,
     wanted: usize,
     segments_max: usize,
-    /// How many segments the disk had room for when it was last asked, with those that were listed then.
+    /// The total number of segments for which the disk had space at the last measurement, including the segments that
+    /// were listed then.
     segments_possible: usize,
-    /// Number of segments taken since the last review of the spares, and the smallest number of spares since then.
+    /// The number of spares taken since the last review. Each review counts the spares that were not needed since the
+    /// previous review, using `fewest_ready`, the lowest number of ready spares in that period.
     taken: usize,
     fewest_ready: usize,
-    /// Number of spares that were not needed for a long time.
+    /// The number of spares that the last review found to be surplus, and that are still to be removed.
     pub(super) excess_count: usize,
     pub(crate) trimmer: SpareTrimmer,
-    /// The spare that is being removed, between two pieces.
+    /// The segment whose space is being returned to the file system piece by piece. It is stored here between two
+    /// pieces.
     pub(super) surplus: Option<SurplusSegment<F>>,
-    /// The disk has so little room that the removal hurries.
+    /// Whether the disk has so little free space that the removal of surplus spares is sped up.
     pub(super) is_space_needed: bool,
-    /// For this many more switches, new segments are not filled.
+    /// The remaining number of segment switches during which filling is skipped, because the log used segments faster
+    /// than they were filled.
     pub(super) outrun_switches: usize,
-    /// An earlier process life may have left a file behind that it was filling or removing.
+    /// Whether the directory may contain an unlisted file that an earlier run of the process was filling or removing.
     pub(super) may_have_orphans: bool,
     pub(super) is_running: bool,
-    /// The last attempt to create a segment found no room on the disk.
+    /// Whether the last attempt to create a segment failed because the disk was full.
     pub(super) is_disk_full: bool,
-    /// One more attempt is allowed.
+    /// Whether one more attempt to create a segment is allowed despite `is_disk_full`.
     may_try_again: bool,
     pub(super) failure: Option<StorageError>,
-    /// The manifest lists files that are not needed any more.
+    /// Whether the manifest must be rewritten, because it lists segments that have been given up.
     pub(crate) is_manifest_stale: bool,
 }
 
-/// The next piece of work for the task.
+/// The next piece of work for the background task.
 #[derive(Debug)]
 pub(super) enum SpareStep<F> {
     List,
@@ -109,7 +122,8 @@ impl<F: Clone> SpareState<F> {
         }
     }
 
-    /// Takes a segment to write to, a filled one if possible.
+    /// Takes a spare for the log to write to, and prefers a filled spare. After every `SPARES_REVIEW_SEGMENTS` spares,
+    /// also reviews how many spares are surplus.
     pub(crate) fn take_ready(&mut self) -> Option<SpareSegment<F>> {
         let filled = self.ready.iter().position(is_filled);
         let taken = self.ready.remove(filled.unwrap_or(0));
@@ -123,7 +137,8 @@ impl<F: Clone> SpareState<F> {
         taken
     }
 
-    /// The log has used a segment up, and has taken the next one. If that was the last spare, it outruns the filling.
+    /// Called when the log has used up a segment and has taken the next spare. If at most the reserve is left, the log
+    /// is using segments faster than they are filled, so filling is skipped for the next few switches.
     pub(crate) fn on_used_up(&mut self) {
         self.outrun_switches = match self.ready.len() > limits::RESERVE_SEGMENTS {
             true => self.outrun_switches.saturating_sub(1),
@@ -131,44 +146,44 @@ impl<F: Clone> SpareState<F> {
         };
     }
 
-    /// From now on `now` spares are wanted beyond the usual ones, instead of `before`.
+    /// Changes the number of extra spares, which are wanted in addition to the usual spares, from `before` to `now`.
     pub(crate) fn set_extra_wanted(&mut self, before: usize, now: usize) {
         self.wanted = self.wanted - before + now;
     }
 
-    /// Number of segments that can be taken now.
+    /// Returns the number of spares that can be taken now.
     pub(crate) fn ready_count(&self) -> usize {
         self.ready.len()
     }
 
-    /// The disk has room for so many segments more.
+    /// Records that the disk has free space for `segments` more segments.
     pub(crate) fn on_space_for(&mut self, segments: usize) {
         self.segments_possible = self.entries.len().saturating_add(segments);
     }
 
-    /// Number of segments that are ready, or that can probably be made ready.
+    /// Returns the number of spares that are ready, or that can probably be obtained by recycling or creating segments.
     pub(crate) fn obtainable_count(&self) -> usize {
         (self.ready.len() + self.freed.len())
             .saturating_add(self.segments_possible.saturating_sub(self.entries.len()))
     }
 
-    /// Is there a filled spare in addition to the reserve?
+    /// Returns whether there are more spares than the reserve, and at least one spare is filled.
     pub(crate) fn has_filled(&self) -> bool {
         self.ready.len() > limits::RESERVE_SEGMENTS && self.ready.iter().any(is_filled)
     }
 
-    /// Number of segments in the manifest.
+    /// Returns the number of segments that the next manifest will list.
     pub(crate) fn listed_count(&self) -> usize {
         self.entries.len()
     }
 
-    /// Can another segment probably be provided?
+    /// Returns whether another spare can probably be created or recycled.
     pub(crate) fn can_make(&self) -> bool {
         let may_fill = self.entries.len() < self.segments_max && !self.is_disk_full;
         may_fill || !self.freed.is_empty()
     }
 
-    /// Notes that a segment is full, so that the next manifest says what it holds.
+    /// Records the range of batches in a full segment, for the next write of the manifest.
     pub(crate) fn on_full(&mut self, name: SegmentName, full: FullSegment) {
         let entry = self.entries.get_mut(&name.number);
         let entry = entry.unwrap_or_else(|| panic!("segment {} is not listed", name.number));
@@ -180,7 +195,8 @@ impl<F: Clone> SpareState<F> {
         entry.full = Some(full);
     }
 
-    /// These files are lost, and so is nothing that is needed.
+    /// Removes lost segments from the list, and schedules a write of the manifest. The log must not need any data in
+    /// these segments.
     pub(crate) fn forget(&mut self, numbers: &[u32]) {
         let lost = numbers.iter().filter_map(|it| self.entries.remove(it));
         self.unlisting.extend(lost.map(|it| it.name));
@@ -192,7 +208,8 @@ impl<F: Clone> SpareState<F> {
         self.ready.iter().map(|it| it.name)
     }
 
-    /// The file of a segment was deleted. A spare is given up at once, and another segment when it is freed.
+    /// Records that the file of a segment was deleted. A spare is given up at once. Any other segment is given up after
+    /// the log has freed it.
     pub(crate) fn on_file_deleted(&mut self, name: SegmentName) {
         self.has_lost_files = true;
         if let Some(at) = self
@@ -207,22 +224,22 @@ impl<F: Clone> SpareState<F> {
         }
     }
 
-    /// Takes back a segment that is no longer needed.
+    /// Queues a segment that the log no longer needs, for recycling.
     pub(crate) fn free(&mut self, segment: FreedSegment<F>) {
         self.freed.push_back(segment);
     }
 
-    /// Allows another attempt to create a segment, because the disk may have room again.
+    /// Allows another attempt to create a segment, because the disk may have free space again.
     pub(crate) fn try_again(&mut self) {
         self.may_try_again = true;
     }
 
-    /// The error that ended the task, if there was one.
+    /// Returns the error that ended the background task, if there was one.
     pub(crate) fn failure(&self) -> Option<StorageError> {
         self.failure.clone()
     }
 
-    /// Is there work that must not wait for a removal?
+    /// Returns whether there is work that must not wait for the slow removal of a surplus spare.
     pub(super) fn has_urgent_work(&self) -> bool {
         self.is_manifest_stale || self.can_reuse() || self.must_fill()
     }
@@ -234,28 +251,33 @@ impl<F: Clone> SpareState<F> {
             || self.may_have_orphans
     }
 
-    /// Position of an unfilled spare, if there are enough spares to fill it now.
+    /// Returns the position in `ready` of a spare that should be filled now. A spare is unavailable while it is being
+    /// filled, so this returns `None` while there are fewer spares than wanted.
     fn unfilled(&self) -> Option<usize> {
         let is_enough = self.ready.len() >= self.wanted;
         let unfilled = || self.ready.iter().position(|spare| !is_filled(spare));
         is_enough.then(unfilled).flatten()
     }
 
-    /// Number of spares that are to be removed.
+    /// Returns the number of spares that should be removed.
     pub(super) fn surplus_count(&self) -> usize {
         let by_time = self.trimmer.surplus_count(self.entries.len(), self.wanted);
         let unwanted = self.ready.len().saturating_sub(self.wanted);
         self.excess_count.max(by_time).min(unwanted)
     }
 
-    /// Only the oldest freed segment may be reused. A later one may contain records that cancel records in an earlier
-    /// one.
+    /// Returns whether the next freed segment can be recycled, because no read of it is in progress.
+    ///
+    /// Segments must be recycled in the order in which they were freed. A later segment may contain records, such as
+    /// truncations, that cancel records in an earlier segment.
     fn can_reuse(&self) -> bool {
         self.freed.front().is_some_and(is_unpinned)
     }
 
-    /// Must a new segment be created? Freed segments count as spares. But if no spare is ready and the oldest freed one
-    /// is still being read, they do not count, so that the log does not wait for that read.
+    /// Returns whether a new segment must be created, and may be.
+    ///
+    /// Freed segments count as spares, because they will be recycled. They do not count if no spare is ready and the
+    /// next freed segment is still being read, so that the log does not wait for that read.
     pub(super) fn must_fill(&self) -> bool {
         let is_stuck = self.ready.is_empty() && !self.can_reuse();
         let coming = if is_stuck { 0 } else { self.freed.len() };
@@ -275,7 +297,8 @@ impl<F: Clone> SpareState<F> {
             }
             return Some(SpareStep::Recycle(freed));
         }
-        // A new segment comes first, unless it may need the room of this one.
+        // Creating a segment takes priority over a removal, unless the new segment may need the space that the removal
+        // frees.
         let must_fill = self.must_fill();
         if let Some(surplus) = self.surplus.take_if(|_| self.is_space_needed || !must_fill) {
             return Some(SpareStep::Shrink(surplus));
@@ -302,7 +325,7 @@ impl<F: Clone> SpareState<F> {
     }
 }
 
-/// The smallest number that no segment has. `listed` must be in ascending order.
+/// Returns the smallest positive number that is not in `listed`. `listed` must be in ascending order.
 pub(crate) fn free_number(listed: impl Iterator<Item = u32>) -> u32 {
     let taken = (1..)
         .zip(listed)
@@ -310,12 +333,12 @@ pub(crate) fn free_number(listed: impl Iterator<Item = u32>) -> u32 {
     taken.last().map_or(1, |(number, _)| number + 1)
 }
 
-/// Was the whole file written once?
+/// Returns whether the spare counts as filled, which it does from generation 1 on.
 fn is_filled<F>(spare: &SpareSegment<F>) -> bool {
     !spare.name.is_unfilled()
 }
 
-/// Has every read of the segment ended?
+/// Returns whether all reads of the segment have ended.
 fn is_unpinned<F>(freed: &FreedSegment<F>) -> bool {
     Rc::strong_count(&freed.pin) == 1
 }

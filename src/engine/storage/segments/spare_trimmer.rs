@@ -1,49 +1,62 @@
-//! Finds spares that are surplus because time has passed, or because groups were deleted.
+//! Decides how many *spares* (empty, preallocated segments) a log can remove because it has become quiet, or because
+//! groups were deleted.
 //!
-//! The review of [`super::spares`] comes only when the log takes segments, which a quiet log may not do for weeks.
+//! [`super::spares`] reviews the number of spares only after the log has used several segments, which can take a quiet
+//! log weeks. Until then, the segments from an earlier burst of writes would stay on disk. So this module also marks
+//! spares as surplus by time:
 //!
-//! | the log is | usually | for a while after a deletion |
+//! | the log is | surplus normally | surplus for a while after a deletion |
 //! | --- | --- | --- |
-//! | busy | nothing is surplus | as many spares as the deleted groups filled |
-//! | quiet | what exceeds the round of small states between checkpoints | all beyond the wanted ones |
+//! | busy | none | as many spares as the deleted groups filled |
+//! | quiet | those beyond a small working set | all beyond the wanted number |
 //!
-//! So a busy log does not remove what it would have to fill again, and neither does a slow one with small states.
+//! The working set consists of the wanted spares, and the segments that a log with small states cycles through between
+//! checkpoints. So neither a busy log nor a slow log with small states removes segments that it would soon have to
+//! create again.
 
 use crate::limits::SEGMENTS_BEFORE_CHECKPOINT;
 use std::time::Duration;
 
-/// A log is quiet when it has kept to [`QUIET_BYTES_PER_SECOND`] for this long. It gives back what a burst took.
+/// A log is *quiet* once it has written no faster than [`QUIET_BYTES_PER_SECOND`] for this long. It then removes the
+/// spares that a burst of writes left behind.
+///
 /// Test: `a_quiet_log_gives_back_what_a_burst_took`.
 const QUIET_MS: u64 = 10_000;
-/// The pace of a quiet log. It may be ahead by as much. Idle sessions write less, though each entry takes whole blocks.
+/// The highest write rate of a quiet log. The log may get ahead of this rate by one second's worth of bytes. Idle
+/// sessions stay below the rate, even though each of their entries is padded to whole disk blocks.
 pub(super) const QUIET_BYTES_PER_SECOND: u64 = 512 << 10;
-/// For this long after a deletion, spares are removed that the deleted groups have left.
+/// For this long after a deletion, the log removes the spares that the deleted groups leave behind.
+///
 /// Test: `a_busy_log_gives_back_once_what_deleted_groups_filled`.
 const AFTER_DELETION_MS: u64 = 60_000;
 
-/// What a log has done lately.
+/// Tracks recent writes and group deletions, to decide how many spares can be removed.
 #[derive(Debug, Default)]
 pub(crate) struct SpareTrimmer {
     /// The time since the last burst of writes.
     quiet: Duration,
-    /// How much of what the log writes was counted or excused, and how far it is ahead of the pace of a quiet log.
+    /// The part of the log's written bytes that is accounted for. It includes checkpoint chunks, which are added in
+    /// advance so that they do not count as load. `ahead_bytes` is the amount by which the other writes exceed the rate
+    /// of a quiet log.
     counted_bytes: u64,
     ahead_bytes: u64,
     deletions: Option<RecentDeletions>,
 }
 
-/// The time after deletions.
+/// The groups that were deleted recently. Discarded `AFTER_DELETION_MS` after the last deletion.
 #[derive(Debug, Default)]
 struct RecentDeletions {
     since_last: Duration,
     deleted_bytes: u64,
-    /// How many whole segments that is, and how many were removed since.
+    /// The number of whole segments in `deleted_bytes`. `removed_count` is the number of spares removed since the first
+    /// of these deletions.
     deleted_count: usize,
     removed_count: usize,
 }
 
 impl SpareTrimmer {
-    /// More time has passed. `written_bytes` is all that the log has written so far.
+    /// Advances the time by `elapsed`, and checks whether the log is still quiet. `written_bytes` is the total that the
+    /// log has written so far.
     pub(crate) fn on_time(&mut self, elapsed: Duration, written_bytes: u64) {
         self.quiet = self.quiet.saturating_add(elapsed);
         let new_bytes = written_bytes.saturating_sub(self.counted_bytes);
@@ -60,13 +73,14 @@ impl SpareTrimmer {
         });
     }
 
-    /// The log writes this much of a checkpoint. That is no load: a quiet log stays quiet, and gives back at once
-    /// what the checkpoint frees.
+    /// Exempts a checkpoint chunk of `bytes` bytes from the write rate. A quiet log thus stays quiet during a
+    /// checkpoint, and can remove the segments that the checkpoint frees at once.
     pub(crate) fn on_chunk(&mut self, bytes: usize) {
         self.counted_bytes += bytes as u64;
     }
 
-    /// A group with this many bytes was deleted. Those of the groups of a keyspace add up.
+    /// Records the deletion of a group of `bytes` bytes. The sizes of recent deletions add up, for example those of all
+    /// groups of a keyspace.
     pub(crate) fn on_deleted(&mut self, bytes: u64, segment_bytes: u64) {
         let deletions = self.deletions.get_or_insert_default();
         deletions.since_last = Duration::ZERO;
@@ -75,25 +89,27 @@ impl SpareTrimmer {
         deletions.deleted_count = count.unwrap_or(usize::MAX);
     }
 
-    /// The removal of a spare has begun.
+    /// Records that the removal of a spare has begun.
     pub(super) fn on_removed(&mut self) {
         if let Some(deletions) = &mut self.deletions {
             deletions.removed_count += 1;
         }
     }
 
-    /// Does somebody wait for the room of deleted groups, while next to nobody waits for writes?
+    /// Returns whether the log is quiet, and groups that filled at least one segment were deleted recently.
     pub(crate) fn is_idle_after_deletions(&self) -> bool {
         let deletions = self.deletions.as_ref();
         self.is_quiet() && deletions.is_some_and(|it| it.deleted_count > 0)
     }
 
-    /// How many of `listed` segments may go, if they are spares beyond the `wanted` ones.
+    /// Returns how many segments may be removed from a log with `listed` segments in total. The caller limits the
+    /// result to the spares beyond the `wanted` number.
     pub(super) fn surplus_count(&self, listed: usize, wanted: usize) -> usize {
         if self.is_idle_after_deletions() {
             listed
         } else if self.is_quiet() {
-            // The full segments that cause a checkpoint, one with older checkpoints, and the last one.
+            // Keep the wanted spares, the full segments that trigger a checkpoint, one segment with older checkpoints,
+            // and the current segment.
             listed.saturating_sub(wanted + SEGMENTS_BEFORE_CHECKPOINT + 2)
         } else {
             let deletions = self.deletions.as_ref();

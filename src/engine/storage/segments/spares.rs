@@ -1,29 +1,35 @@
-//! Keeps spare segments ready. It fills new ones and recycles freed ones. Only this module changes the manifest of a
-//! running log.
+//! Runs the background task that keeps *spares* ready: empty segments to which the log can switch without waiting. The
+//! task creates new segments, recycles freed segments, and removes surplus spares. Only this module changes the
+//! *manifest* (the list of segments) of a running log.
 //!
 //! ```text
 //!                 fill, sync, sync directory, list                 switch
 //!   no file ───────────────────────────────────────> ready ───────────────────> in use
-//!                                                     │ ^                         │ nothing in it is needed any more
+//!                                                     │ ^                         │ no record in it is needed any more
 //!                                                     │ │ list with the           │
 //!                                                     │ │ next generation         v
-//!      removed <── give back in small pieces ─ unlist ┘ └────────────────────── freed
-//!                                         too many
+//!      removed <── free in small pieces <───── unlist ┘ └────────────────────── freed
+//!                                      too many spares
 //! ```
 //!
-//! A spare is listed in the manifest *before* it is used, so a switch of segments does not write the manifest. It is
-//! also filled before it is used: in small pieces without sync, and then synced once. There are pauses between the
-//! pieces as long as another spare is ready. Only the first segments of a log start unfilled. A log that writes to one
-//! soon switches to a filled segment, and the unfilled ones are filled when there are enough others. The
-//! exception is a log that outruns the filling: see [`super::filling`].
+//! A spare is listed in the manifest *before* it is used, so a switch of segments does not write the manifest. A
+//! segment's *generation* increases each time its file is reused.
 //!
-//! The number of segments in use rises and falls with every checkpoint. So a spare is surplus only if it was not needed
-//! during many switches. If spares were removed as soon as there are more than wanted, they would soon have to be
-//! filled again, and every byte of the log would be written twice. A quiet log, and one whose groups were deleted,
-//! does not wait for switches: see [`super::trimmer`]. A removal takes seconds, so other work goes on between its
-//! pieces: see [`super::surplus`].
+//! A spare is also *filled* with zeros before it is used, which makes later durable writes faster. The zeros are
+//! written in small pieces, and synced once at the end. The task pauses between the pieces as long as the log has
+//! enough other spares. There are two exceptions:
 //!
-//! The log and a background task share [`SpareState`]. The task runs only while there is work.
+//! * The first segments of a new log start unfilled. The log soon switches to a filled segment, and the unfilled spares
+//!   are filled once there are enough spares.
+//! * Filling stops early if the log uses segments faster than they can be filled. See [`super::filling`].
+//!
+//! The number of segments in use rises and falls with every checkpoint. If spares were removed as soon as there are
+//! more than wanted, they would soon have to be created and filled again, and every byte of the log would be written
+//! twice. So a spare is surplus only if it was not needed during many switches. A quiet log, or a log whose groups were
+//! deleted, does not wait for switches: see [`super::spare_trimmer`]. A removal takes seconds, so the task does other
+//! work between its pieces: see [`super::surplus`].
+//!
+//! The log and the task share [`SpareState`]. The task runs only while there is work.
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
@@ -43,7 +49,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Provides the segments of one log.
+/// The handle through which a log gets its spare segments. Clones share the same state.
 pub(crate) struct Spares<D: Disk> {
     disk: D,
     directory: PathBuf,
@@ -51,7 +57,7 @@ pub(crate) struct Spares<D: Disk> {
     segment_bytes: u64,
     pause: Duration,
     state: Rc<RefCell<SpareState<D::File>>>,
-    /// Taken by the task while it runs.
+    /// The log's manifest. `None` while the task runs, because the task takes it.
     manifest: Rc<RefCell<Option<ManifestFiles<D>>>>,
 }
 
@@ -88,12 +94,12 @@ impl<D: Disk> Spares<D> {
         }
     }
 
-    /// Directory of the segments.
+    /// Returns the directory that contains the segment files.
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// The state shared with the task. Never keep it borrowed across an `.await`.
+    /// Returns the state that is shared with the task. Never keep it borrowed across an `.await`.
     pub(crate) fn state(&self) -> &RefCell<SpareState<D::File>> {
         &self.state
     }
@@ -118,7 +124,7 @@ impl<D: Disk> Spares<D> {
             let Some(step) = step else { break };
             if let Err(failure) = self.run_step(step, &mut manifest).await {
                 if failure.is_cancelled() {
-                    // It still counts as running, so nobody starts it again.
+                    // Leave `is_running` set, so that `wake` does not start the cancelled task again.
                     return;
                 }
                 self.state.borrow_mut().failure = Some(failure);
@@ -147,7 +153,8 @@ impl<D: Disk> Spares<D> {
         }
     }
 
-    /// Lists a segment with its next generation, and fills it if that was never done.
+    /// Turns a freed segment or an unfilled spare into a ready spare. Lists the segment with its next generation, and
+    /// fills it if it was never filled.
     async fn recycle(
         &self,
         freed: FreedSegment<D::File>,
@@ -161,7 +168,8 @@ impl<D: Disk> Spares<D> {
         if was_unfilled {
             let filled = write_zeros(&self.disk, &file, self.segment_bytes, || self.pace()).await;
             match filled {
-                // The room is reserved, and slower writes are better than none.
+                // A full disk is not an error here. The segment's space is already allocated, and slower writes to an
+                // unfilled segment are better than none.
                 Err(error) if error.kind() != io::ErrorKind::StorageFull => {
                     let path = segment_path(&self.directory, name.number);
                     return Err(StorageError::io("fill", &path, error));
@@ -178,7 +186,8 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Was the file deleted while it was made ready?
+    /// Returns whether the segment's file was deleted while the task was preparing it. Checks only if a deleted file
+    /// has been noticed before.
     async fn is_file_deleted(&self, number: u32) -> bool {
         if !self.state.borrow().has_lost_files {
             return false;
@@ -190,7 +199,7 @@ impl<D: Disk> Spares<D> {
         opened.is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Starts the removal of a file, once no manifest lists it.
+    /// Removes a segment from the manifest, and then starts to free the space of its file.
     async fn unlist(
         &self,
         surplus: SurplusSegment<D::File>,
@@ -202,7 +211,7 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Starts the removal of one file that an earlier process life left behind, if there is one.
+    /// Starts the removal of one unlisted file that an earlier run of the process left behind, if there is any.
     async fn sweep(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let is_listed = |number| self.state.borrow().entries.contains_key(&number);
         let Some(orphan) = SurplusSegment::find(&self.disk, &self.directory, is_listed).await
@@ -213,7 +222,7 @@ impl<D: Disk> Spares<D> {
         self.unlist(orphan, manifest).await
     }
 
-    /// Gives back a piece of a surplus spare, or removes its file after the last one.
+    /// Frees the next piece of a surplus segment's file, and removes the file after the last piece.
     async fn shrink(&self, mut surplus: SurplusSegment<D::File>) {
         let free_bytes = self.disk.free_bytes(&self.directory).await.unwrap_or(0);
         let is_expedited = {
@@ -231,12 +240,13 @@ impl<D: Disk> Spares<D> {
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().surplus = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {
-            // The log does not need the file. But a sweep would find it again and again.
+            // The log does not need the file, so ignore the error. But stop sweeping, or each sweep would find the same
+            // file again.
             self.state.borrow_mut().may_have_orphans = false;
         }
     }
 
-    /// Creates a segment. A full disk is not an error: it is only noted.
+    /// Creates, fills and lists a new spare. A full disk is not an error, and only sets `is_disk_full`.
     async fn add(&self, number: u32, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let path = segment_path(&self.directory, number);
         let filled = fill(&self.disk, &path, self.segment_bytes, || self.pace()).await;
@@ -269,8 +279,12 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// The pause between two pieces, as long as there is a spare besides the reserve. Without one, the log may soon
-    /// have to stop, which is worse than slow writes.
+    /// Decides how filling continues after a piece. Filling stops if the log has recently used segments faster than
+    /// they were filled.
+    ///
+    /// Otherwise filling pauses between pieces, as long as there is a spare besides the last one, which is reserved for
+    /// emergencies. Without such a spare the log may soon have to stop, which is worse than writes that are slowed down
+    /// by filling.
     fn pace(&self) -> FillPace {
         let state = self.state.borrow();
         if state.outrun_switches > 0 {

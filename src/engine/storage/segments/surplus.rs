@@ -1,12 +1,13 @@
-//! A spare that is no longer listed, and whose room goes back to the file system piece by piece.
+//! Removes the file of a surplus *spare* (an empty, preallocated segment) slowly, after the log's manifest has stopped
+//! listing it.
 //!
-//! With the mount option `discard` the file system passes freed space on to the device, and durable writes wait
-//! meanwhile. Spares are left over after every burst, and nobody waits for their room as long as the disk has plenty.
-//! So it is given back slowly.
+//! With the mount option `discard`, the file system passes freed space on to the device, and durable writes wait
+//! meanwhile. Every burst of writes leaves surplus spares, and their space is not urgently needed as long as the disk
+//! has plenty. So the space is freed in small pieces, by punching holes with pauses in between.
 //!
-//! The first piece has the header. So a removal that a stop interrupts leaves a file that is unlisted and starts blank,
-//! as an interrupted filling does. The next process life removes such files, and leaves other unlisted ones alone.
-//! If a crash spares the header, the file stays until a new segment gets its number.
+//! The first piece contains the segment header. An interrupted removal therefore leaves an unlisted file that starts
+//! with zeros, as an interrupted creation does. After a restart, the log removes such files, and leaves other unlisted
+//! files alone. If the header survives a crash, the file stays until a new segment gets its number.
 
 use crate::limits::{REMOVE_BYTES, REMOVE_PAUSES, SEGMENT_HEADER_BYTES, SURPLUS_SHARE};
 use crate::storage::device::block::{Block, is_blank};
@@ -21,16 +22,18 @@ use std::time::Duration;
 pub(crate) struct SurplusSegment<F> {
     number: u32,
     file: F,
-    /// The part at the start of the file that takes no room any more.
+    /// The number of bytes at the start of the file whose space has been freed.
     freed_bytes: u64,
 }
 
-/// Is the room of surplus spares so much of what the disk has left that others may miss it?
+/// Returns whether the surplus spares are so large, relative to the free disk space, that their removal should be sped
+/// up.
 pub(crate) fn is_space_needed(surplus_bytes: u64, free_bytes: u64) -> bool {
     surplus_bytes > free_bytes / SURPLUS_SHARE
 }
 
-/// The pause after each piece, given the one between the pieces of a filling.
+/// Returns the pause after each removed piece. It is derived from `fill_pause`, the pause between two writes when a new
+/// segment is filled with zeros.
 pub(crate) fn pause_of(fill_pause: Duration, is_expedited: bool) -> Duration {
     match is_expedited {
         true => fill_pause / REMOVE_PAUSES,
@@ -51,7 +54,7 @@ impl<F> SurplusSegment<F> {
         self.number
     }
 
-    /// Finds a segment that is not listed and starts blank. What cannot be read stays.
+    /// Finds a segment file that is not listed and starts with zeros. Files that cannot be read are skipped.
     pub(crate) async fn find<D: Disk<File = F>>(
         disk: &D,
         directory: &Path,
@@ -73,7 +76,7 @@ impl<F> SurplusSegment<F> {
         None
     }
 
-    /// Gives back one piece, and pauses. Returns whether to go on with another one.
+    /// Frees the next piece of the file, and pauses. Returns whether to continue with another piece.
     pub(crate) async fn shrink<D: Disk<File = F>>(
         &mut self,
         disk: &D,
@@ -85,18 +88,19 @@ impl<F> SurplusSegment<F> {
             .punch_hole(&self.file, self.freed_bytes, piece_bytes)
             .await;
         self.freed_bytes += piece_bytes;
-        // A file system that lacks this operation frees the room at the removal.
+        // If the file system cannot punch holes, removing the file frees the space instead.
         punched.is_ok() && disk.pause(pause).await.is_ok() && self.freed_bytes < size_bytes
     }
 
-    /// Removes the file, with whatever is left of it.
+    /// Removes the file, including any space that has not been freed yet.
     pub(crate) async fn remove<D: Disk<File = F>>(
         self,
         disk: &D,
         directory: &Path,
     ) -> io::Result<()> {
         let path = segment_path(directory, self.number);
-        // Whoever closes a removed file last frees what is left of it. That must not be the shard's thread.
+        // Close the file before removing it. Otherwise the close would free the remaining space, and would block the
+        // shard's thread meanwhile.
         drop(self);
         disk.remove(&path).await
     }

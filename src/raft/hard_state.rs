@@ -1,4 +1,7 @@
-//! Gives the hard state to the log, and knows when it is durable.
+//! Saves a replica's hard state (mainly its term and vote), and tracks whether that state is durable.
+//!
+//! A replica must not send a message that depends on its term or vote until they are on disk. So each change is emitted
+//! as an `Effect::SaveHardState`, and the replica remembers the id of that write, for which such messages wait.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::HardState;
@@ -7,7 +10,7 @@ use alloc::vec::Vec;
 use margay_types::ReplicaNumber;
 
 impl Replica {
-    /// Gives the hard state to the log if it changed since the last time.
+    /// Emits a write of the hard state if the state has changed since it was last saved.
     #[inline]
     pub(crate) fn save_hard_state(&mut self, effects: &mut Vec<Effect>) {
         if self.hard_state != self.saved {
@@ -33,7 +36,8 @@ impl Replica {
         effects.push(Effect::SaveHardState { write, hard_state });
     }
 
-    /// Stores [`HardState::copied_to`]. No message waits for this write: term and vote stay as they are.
+    /// Sets [`HardState::copied_to`] and emits a write that saves it. No message waits for this write, because the term
+    /// and the vote do not change.
     pub fn save_copied_to(&mut self, copied_to: Option<ReplicaNumber>, effects: &mut Vec<Effect>) {
         (self.hard_state.copied_to, self.saved.copied_to) = (copied_to, copied_to);
         let standing = self.memory.stored_standing.unwrap_or(self.saved.standing);
@@ -48,7 +52,7 @@ impl Replica {
         effects.push(Effect::SaveHardState { write, hard_state });
     }
 
-    /// [`HardState::copied_to`], once it is on disk.
+    /// Returns [`HardState::copied_to`] if its latest value is on disk, and `None` while that value is being written.
     #[must_use]
     pub fn durable_copied_to(&self) -> Option<ReplicaNumber> {
         self.saved
@@ -56,7 +60,7 @@ impl Replica {
             .filter(|_| self.durability.is_durable(self.copied_to_saved_by))
     }
 
-    /// Are term and vote, as they are now, on disk?
+    /// Returns whether the current hard state, including the term and the vote, is on disk.
     pub(crate) fn is_hard_state_durable(&self) -> bool {
         self.hard_state == self.saved && self.durability.is_durable(self.saved_by)
     }

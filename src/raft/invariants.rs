@@ -1,13 +1,16 @@
-//! What holds between any two inputs; called by tests and simulators after every step.
+//! Checks the invariants that a replica's state must satisfy between any two inputs.
+//!
+//! Tests and the simulator run the check after each step, to catch a bug close to its cause. `Replica::new` also runs
+//! it on the recovered state.
 
 use crate::replica::Replica;
 use crate::state::role::{Leader, RoleState};
 
 impl Replica {
-    /// Checks this replica against itself.
+    /// Checks that this replica's state is internally consistent.
     ///
     /// # Panics
-    /// If an invariant is broken, which is a bug.
+    /// Panics if an invariant is violated, which is a bug.
     pub fn check(&self) {
         self.log.check();
         self.durability.check(self.log.last_index());

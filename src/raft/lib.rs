@@ -1,43 +1,59 @@
-//! The Raft core. Inputs change its state and produce effects; it does no I/O of its own.
+//! Margay's implementation of Raft, as a deterministic state machine that does no I/O of its own.
 //!
-//! A [`Replica`] is the member of one group on one node. Its host (a shard, a test script or the simulator) passes in
-//! messages, ticks, proposals and completed writes, and executes the resulting [`Effect`]s in order. The crate is
-//! `no_std`, so that it cannot use clocks, threads or hidden randomness.
-//!
-//! ```text
-//!   messages ──┐                                 ┌──> writes   (hard state, truncation, entries)
-//!   ticks ─────┤      ┌───────────────────┐      ├──> sends    (never before what they promise is durable)
-//!   proposals ─┼────> │      Replica      │ ───> ┼──> commit moves
-//!   reads ─────┤      └───────────────────┘      ├──> reads may be served
-//!   written ───┘                                 └──> role and configuration changes
-//! ```
-//!
-//! The modules of the crate, top layer first. Each imports only from the layers below it. Calls also go up: the top
-//! layer adds methods to [`Replica`], and `replica` passes each input on to them.
+//! A [`Replica`] is one member of one Raft group. Its *caller* passes in messages, ticks, proposals and completed
+//! writes, and executes the resulting [`Effect`]s in order. In the server, the caller is a shard (the thread that runs
+//! the replicas of one core). Test scripts and the simulator drive the same code. The crate is `no_std`, so that it
+//! cannot use clocks, threads or hidden randomness.
 //!
 //! ```text
-//!   leadership     who leads: elections, roles, time         agreement    entries, members and reads
-//!   replica        one replica, and every input to it        (`status` reports on it, `invariants` checks it)
-//!   state          the parts of its state, each with its own rules
-//!   interface      messages, effects, entries, options, configurations
+//!   messages ──────────┐                        ┌──> writes (hard state, truncations, entries)
+//!   ticks ─────────────┤      ┌─────────┐       ├──> messages to send
+//!   proposals ─────────┼────> │ Replica │ ────> ┼──> a new commit index
+//!   reads ─────────────┤      └─────────┘       ├──> reads that may be served
+//!   completed writes ──┘                        └──> role and configuration changes
 //! ```
 //!
-//! The host stores the entries. The core knows only their index, term, kind and size, and refers to ranges of them. It
-//! reads only configuration entries, which take effect as soon as they are appended.
+//! The caller stores the entries. The replica knows only their index, term, kind and size, and refers to them by index
+//! ranges. It reads only the payload of configuration entries, which take effect as soon as they are appended.
 //!
-//! The host must follow these rules:
-//! * It executes the effects of one input before it passes in the next, and calls `flush` once per turn, unless
-//!   `may_defer_flush` lets it wait.
-//! * It writes in the order of the write ids, including the records of proposals, and reports a write only when it is
+//! Comments cite the *thesis*: Diego Ongaro, *Consensus: Bridging Theory and Practice*, 2014.
+//!
+//! # Modules
+//!
+//! The modules form layers, listed here from top to bottom. Each imports only from the layers below it. Calls also go
+//! upwards, because the top layer adds methods to [`Replica`], and `replica` dispatches inputs to these methods.
+//!
+//! ```text
+//!   leadership   elections, roles, timeouts       agreement   replication, membership changes, reads
+//!   replica      the replica's data and its main entry points
+//!                (`hard_state` saves the term and vote, `status` has getters, `invariants` checks the state)
+//!   state        the components of a replica's state
+//!   interface    messages, effects, entries, options, configurations
+//! ```
+//!
+//! # Invariants
+//!
+//! * A replica's term and commit index never decrease while it runs.
+//! * A vote or an acknowledgement is sent only after the state that it reports is durable.
+//! * A replica never truncates an entry that it knows to be committed.
+//! * The same inputs and the same seed produce the same effects.
+//!
+//! # Rules for the caller
+//!
+//! * Execute the effects of one input before passing in the next. Call `flush` once after each batch of inputs, unless
+//!   `may_defer_flush` allows postponing it.
+//! * Perform writes in the order of their ids, including the writes of proposed entries. Report a write only when it is
 //!   durable.
-//! * It calls `on_member_restart` before the first message from a new process of a peer, and drops messages from the
-//!   old one.
-//! * It takes a commit index only from its own disk.
+//! * When a peer has restarted, call `on_member_restart` before passing in the first message from its new process, and
+//!   drop the messages from its old process.
+//! * At startup, pass in only a commit index that was read from the replica's own disk.
 //!
-//! Not done here: the clock of a lease, see [`Replica::lease_end`]; sending a checkpoint to a member whose next entry
-//! was deleted from the log, which the host does for members with [`ReplicationMode::Stream`], and whose receiver tells
-//! the core with [`Replica::install`]; and the decision when a learner may vote, which the host makes from its
-//! progress.
+//! # Tasks that are left to the caller
+//!
+//! * Measuring the time of a lease. See [`Replica::lease_end`].
+//! * Sending a checkpoint (a snapshot) to a member that needs entries which were compacted away. Such a member is in
+//!   the mode [`ReplicationMode::Stream`]. The receiving side passes the checkpoint to [`Replica::install`].
+//! * Deciding from a learner's progress when to promote it to a voter.
 
 #![no_std]
 

@@ -1,12 +1,16 @@
-//! A replica: its state, and the inputs that change it.
+//! Defines `Replica`, which holds the Raft state of one member of a group, and its main entry points.
 //!
-//! The parts of the protocol are `impl Replica` blocks in the files of `leadership` and `agreement`. This file calls
-//! their methods, but imports nothing from them. It has the data, the entry points and two rules that hold everywhere:
+//! The protocol itself is in the `impl Replica` blocks of `leadership` and `agreement`. This file calls their methods,
+//! but imports nothing from them. It enforces two rules that apply everywhere:
 //!
-//! * **Terms**: [`Replica::step`] and `on_append` call `learn_term` before they handle a message, so a greater term is
-//!   always adopted first (thesis 3.3). The exceptions are requests that must not disturb a leader (9.6, 4.2.3).
-//! * **Promises**: a new hard state is written before any message that depends on it. A message that promises something
-//!   waits in `held` until the write that makes it true is durable (thesis 3.8).
+//! * **Terms.** [`Replica::step`] and `on_append` call `learn_term` before they handle a message, so a greater term is
+//!   adopted first (thesis 3.3). `term_to_learn` lists the exceptions, such as requests that must not disturb a working
+//!   leader (thesis 9.6, 4.2.3).
+//! * **Durability.** A changed hard state is written before any message that depends on it is sent. A vote or an
+//!   acknowledgement waits in `held` until the write that backs it is durable (thesis 3.8).
+//!
+//! The *caller* is the code that drives the replica: it stores the entries, sends the messages and runs the state
+//! machine. The log's *floor* is the position just before its first entry; the entries up to there were compacted away.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::{Effect, Role, WriteId};
@@ -25,55 +29,58 @@ use core::fmt;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Random, ReplicaNumber, Term};
 
-/// The state that recovery found, or that of a new replica.
+/// The state with which a replica starts: either read from disk after a restart, or the initial state of a new replica.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveredState {
     /// The durable term and vote.
     pub hard_state: HardState,
-    /// The position before the first entry held; `ZERO` for a whole log.
+    /// The position just before the first entry of the log, or `Position::ZERO` if no entries were compacted away.
     pub floor: Position,
-    /// Terms of the entries above the floor, ascending.
+    /// The terms of the entries after the floor, in ascending order.
     pub term_runs: Vec<TermRun>,
-    /// The last entry, or the floor.
+    /// The index of the last entry, or the index of the floor if the log is empty.
     pub last_index: Index,
-    /// The last entry that is committed according to this disk; at least the checkpoint. The commit index of an earlier
-    /// process may have been ahead of its disk, which can still contain older entries that conflict with committed
-    /// ones.
+    /// The last index that this replica's own disk shows to be committed, which is at least the index of its checkpoint
+    /// (its snapshot).
+    ///
+    /// The commit index from before the restart must not be used. It may have been ahead of the disk, which can still
+    /// contain older entries that conflict with committed ones.
     pub commit_index: Index,
-    /// The newest configuration at or below the commit index (its index may be the floor's or `ZERO`), then each
-    /// above it, ascending. None: not told yet.
+    /// The configurations with their log indexes, in ascending order: the newest one at or below the commit index, and
+    /// then all later ones. The first index may be that of the floor, or zero. The list is empty if the replica has not
+    /// received a configuration yet.
     pub configurations: Vec<(Index, Configuration)>,
-    /// The bytes of the newest `SaveMemory`; empty if there was none.
+    /// The bytes of the latest `Effect::SaveMemory`, or empty if there was none.
     pub memory: Vec<u8>,
 }
 
-/// Does this replica's machine still apply?
+/// Whether a replica's state machine is still applying entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyStatus {
-    /// It does.
+    /// The state machine applies entries normally.
     Running,
-    /// It stopped at an entry that it cannot apply.
+    /// The state machine has stopped at an entry that it cannot apply.
     Stopped,
 }
 
-/// The position of a proposal, and the write that makes it durable here.
+/// The log position of a proposed entry, and the write that makes it durable on the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProposedEntry {
-    /// Its place in the log.
+    /// The index and term of the entry.
     pub position: Position,
-    /// The write of its record.
+    /// The id of the write that stores the entry.
     pub write: WriteId,
 }
 
-/// Why a proposal was not appended. It has no effect and will have none.
+/// The reason why a proposal was not appended. The proposal has had no effect, and will have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposeError {
-    /// Ask the leader.
+    /// This replica is not the leader. Send the proposal to the leader.
     NotLeader {
         /// The leader, if it is known.
         leader: Option<ReplicaNumber>,
     },
-    /// Leadership is being handed over; ask again soon.
+    /// A leadership transfer is in progress. Retry soon.
     Transferring,
 }
 
@@ -86,7 +93,7 @@ impl fmt::Display for ProposeError {
     }
 }
 
-/// What every question to a leader answers when asked elsewhere.
+/// Formats the message of the `NotLeader` errors.
 pub(crate) fn write_not_leader(
     formatter: &mut fmt::Formatter<'_>,
     leader: Option<ReplicaNumber>,
@@ -99,43 +106,48 @@ pub(crate) fn write_not_leader(
 
 impl core::error::Error for ProposeError {}
 
-/// The member of a group on one node.
+/// The Raft state of one member of a group.
 ///
-/// The order of the fields is the order in memory. The fields for heartbeats and ticks come first: with thousands of
-/// groups, each access to one usually misses the cache.
+/// The struct is `repr(C)`, so the fields are laid out in the order of their declaration. The fields that heartbeats
+/// and ticks use come first, because with thousands of groups, an access to a replica usually misses the CPU cache.
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub struct Replica {
     pub(crate) number: ReplicaNumber,
     pub(crate) applies: ApplyStatus,
-    /// What the host says of its log: told to the leader with every answer to a heartbeat.
+    /// Whether the caller wants a checkpoint (a snapshot) in order to free log space. Each heartbeat response reports
+    /// this to the leader.
     pub(crate) wants_checkpoint: bool,
-    /// Is it the only voter of the only configuration? Kept, because every tick asks.
+    /// Whether this replica is the only voter, and no configuration is uncommitted. Cached, because every tick checks
+    /// it.
     pub(crate) alone: bool,
-    /// Is there only one configuration, with this replica and all others as voters? Stored because a leader needs it
-    /// for every answer.
+    /// Whether all members including this replica are voters, and the configuration is committed and not joint. Cached,
+    /// because a leader checks it for every response.
     pub(crate) all_vote: bool,
-    /// The host would rather have another voter lead.
+    /// Whether the caller would prefer another voter to be the leader.
     pub(crate) is_reluctant: bool,
-    /// See [`Replica::begin_with_state`].
+    /// Whether the log begins after an initial snapshot. See [`Replica::begin_with_state`].
     pub(crate) begins_with_state: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
-    /// The length of the silent start: the election timeout at the start, which outlasts all earlier promises.
+    /// The length of the *silent start*, the period after startup in which this replica does not vote. It starts out as
+    /// the minimum election timeout, which outlasts any lease that relied on this replica before the restart.
     pub(crate) silent_start_ticks: u32,
-    /// Ticks since a leader was last heard, or since the start. Votes are refused until the shortest election timeout
-    /// has passed.
+    /// Ticks since this replica last heard from a leader, or since it started. It refuses votes until this reaches the
+    /// minimum election timeout.
     pub(crate) since_leader_ticks: u32,
+    /// Ticks since the election timer was last reset.
     pub(crate) election_ticks: u32,
     pub(crate) election_timeout_ticks: u32,
     pub(crate) hard_state: HardState,
-    /// The hard state as last given to the log, and by which write.
+    /// The hard state that was last emitted for writing. `saved_by` is the id of that write.
     pub(crate) saved: HardState,
     pub(crate) saved_by: WriteId,
-    /// The write that has the newest [`HardState::copied_to`].
+    /// The id of the write that saves the latest [`HardState::copied_to`].
     pub(crate) copied_to_saved_by: WriteId,
     pub(crate) commit_index: Index,
     pub(crate) stable_index: Index,
+    /// The role, term and leader that were last reported to the caller.
     reported: (Role, Term, Option<ReplicaNumber>),
     pub(crate) options: Arc<Options>,
     pub(crate) role: RoleState,
@@ -143,14 +155,15 @@ pub struct Replica {
     pub(crate) held: HeldMessages,
     pub(crate) log: Log,
     pub(crate) memory: MemoryState,
+    /// The latest committed configuration, followed by the uncommitted ones, each with its log index.
     pub(crate) configurations: Vec<(Index, Configuration)>,
     pub(crate) random: Random,
-    /// The replica that should lead first.
+    /// The replica that should become the group's first leader.
     pub(crate) preferred: Option<ReplicaNumber>,
     pub(crate) last_read_request: u64,
 }
 
-/// The configuration in force among those kept.
+/// Returns the configuration in force, which is the last one in the list.
 pub(crate) fn in_force(configurations: &[(Index, Configuration)]) -> &Configuration {
     &configurations
         .last()
@@ -159,11 +172,11 @@ pub(crate) fn in_force(configurations: &[(Index, Configuration)]) -> &Configurat
 }
 
 impl Replica {
-    /// A replica with the state that recovery found. Replicas can share their options. The seed must differ between the
-    /// replicas of a group.
+    /// Creates a replica from its recovered or initial state. Several replicas can share one `Options` value. `seed`
+    /// determines the random election timeouts, and must differ between the replicas of a group.
     ///
     /// # Panics
-    /// If the recovered state contradicts itself.
+    /// Panics if the recovered state is inconsistent, or if the timeouts in `options` are.
     #[must_use]
     pub fn new(
         number: ReplicaNumber,
@@ -240,7 +253,8 @@ impl Replica {
         replica
     }
 
-    /// A message arrived. Whatever it says, it does not panic: it may come from a damaged peer.
+    /// Handles a message from another replica. This never panics on malformed input, because the message may come from
+    /// a faulty peer.
     pub fn step(&mut self, from: ReplicaNumber, message: Message, effects: &mut Vec<Effect>) {
         if from == self.number {
             return;
@@ -274,11 +288,14 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Appends a proposal to the log. The host writes its record at once, and `flush` sends it. The host must have
-    /// executed the effects of earlier inputs, because writes go into the log in the order of their ids.
+    /// Appends a proposed entry to the leader's log. The caller must write the entry's record immediately, and the next
+    /// `flush` sends it to the followers.
+    ///
+    /// The caller must have executed the effects of all earlier inputs, because writes must reach the log in the order
+    /// of their ids.
     ///
     /// # Errors
-    /// If this replica does not lead, or accepts no proposals now.
+    /// Fails if this replica is not the leader, or is transferring leadership.
     #[inline(always)]
     pub fn propose(
         &mut self,
@@ -301,7 +318,8 @@ impl Replica {
         }
     }
 
-    /// Once per turn, after its inputs: sends what they made possible.
+    /// Sends the pending entries to the followers, and starts to confirm waiting reads. Call this once after each batch
+    /// of inputs.
     pub fn flush(&mut self, effects: &mut Vec<Effect>) {
         self.start_append_round(effects);
         self.send_appends(effects);
@@ -309,7 +327,7 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// This write and all before it are durable.
+    /// Reports that `write` and all earlier writes are durable.
     pub fn on_written(&mut self, write: WriteId, effects: &mut Vec<Effect>) {
         self.note_written(write);
         self.release_held(effects);
@@ -321,8 +339,11 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// The process of a member was restarted. Everything that its old process had proven must be proven again, and its
-    /// old requests need no answers. Call this before the first message from the new process.
+    /// Reports that the process of `member` has restarted. Call this before passing in the first message from the new
+    /// process.
+    ///
+    /// A leader discards the member's match index and its pending read requests. A candidate or pre-candidate discards
+    /// the member's vote.
     pub fn on_member_restart(&mut self, member: ReplicaNumber) {
         if mutant::is(Mutant::EarlierLifeUnnoticed) {
             return;
@@ -338,27 +359,28 @@ impl Replica {
         }
     }
 
-    /// Tells the leader, with the next answer, whether this machine applies.
+    /// Sets whether the local state machine is still applying entries. The next response reports this to the leader.
     pub fn set_applies(&mut self, applies: ApplyStatus) {
         self.applies = applies;
     }
 
-    /// Tells the leader, with the next answer to a heartbeat, whether this group keeps the log here from freeing space.
-    /// The leader's host decides what to do about it.
+    /// Sets whether this replica wants a checkpoint (a snapshot), because this group's entries prevent it from freeing
+    /// log space. The next heartbeat response reports this to the leader, whose caller decides whether to take one.
     pub fn set_wants_checkpoint(&mut self, wants_checkpoint: bool) {
         self.wants_checkpoint = wants_checkpoint;
     }
 
-    /// Does this replica ask its leader for a checkpoint?
+    /// Returns whether this replica is asking its leader for a checkpoint (a snapshot).
     #[must_use]
     pub fn wants_checkpoint(&self) -> bool {
         self.wants_checkpoint
     }
 
-    /// The entries up to `floor` may have been deleted from the log.
+    /// Reports that the entries up to `floor` may have been compacted away, so that the replica no longer tries to send
+    /// them.
     ///
     /// # Panics
-    /// If `floor` is not committed.
+    /// Panics if `floor` is not committed.
     pub fn on_log_floor(&mut self, floor: Position) {
         assert!(
             floor.index <= self.commit_index,
@@ -369,7 +391,8 @@ impl Replica {
         self.log.raise_floor(floor);
     }
 
-    /// Appends an entry of this leader's term; its record is written by the host or by `StoreOwn`.
+    /// Appends an entry of the leader's term to the in-memory log. Its record must be written separately: by the caller
+    /// for a proposal, or through `Effect::StoreOwn` for an entry that Raft created.
     #[inline(always)]
     pub(crate) fn append_as_leader(&mut self, size_bytes: u32) -> ProposedEntry {
         debug_assert!(self.is_leader(), "only a leader appends");
@@ -380,14 +403,15 @@ impl Replica {
         ProposedEntry { position, write }
     }
 
-    /// Sends when the hard state is durable; a promise of nothing else.
+    /// Sends a message once the hard state is durable. Use this for messages that do not depend on any other pending
+    /// write.
     pub(crate) fn send(&mut self, to: ReplicaNumber, message: Message, effects: &mut Vec<Effect>) {
         self.save_hard_state(effects);
         let write = self.saved_by;
         self.send_once_durable(HeldMessage { write, to, message }, effects);
     }
 
-    /// Sends when everything written so far is durable.
+    /// Sends a message once all writes issued so far are durable.
     pub(crate) fn send_after_writes(
         &mut self,
         to: ReplicaNumber,
@@ -421,13 +445,13 @@ impl Replica {
         }
     }
 
-    /// At the end of every input: nothing changed without being written and told.
+    /// Saves a changed hard state, and reports a changed role. Called at the end of an input.
     pub(crate) fn finish_input(&mut self, effects: &mut Vec<Effect>) {
         self.save_hard_state(effects);
         self.report_role(effects);
     }
 
-    /// Tells the host when role, term or leader changed.
+    /// Emits `Effect::RoleChanged` if the role, the term or the known leader has changed since the last report.
     pub(crate) fn report_role(&mut self, effects: &mut Vec<Effect>) {
         let now = (self.role(), self.hard_state.term, self.leader());
         if now != self.reported {
@@ -437,7 +461,7 @@ impl Replica {
         }
     }
 
-    /// The commit index moves on.
+    /// Raises the commit index to `index`, and notifies the caller.
     pub(crate) fn advance_commit(&mut self, index: Index, effects: &mut Vec<Effect>) {
         assert!(
             index > self.commit_index,

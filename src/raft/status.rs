@@ -1,4 +1,5 @@
-//! What a host, a script or a status page may look at; nothing here changes anything.
+//! Provides read-only access to a replica's state, for the code that drives the replica, for tests and for status
+//! reports.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::effects::Role;
@@ -10,49 +11,49 @@ use crate::state::role::RoleState;
 use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
-    /// Its number in the group.
+    /// Returns this replica's number within its group.
     #[must_use]
     pub fn number(&self) -> ReplicaNumber {
         self.number
     }
 
-    /// The current role.
+    /// Returns the current role.
     #[must_use]
     pub fn role(&self) -> Role {
         self.role.name()
     }
 
-    /// Does it lead?
+    /// Returns whether this replica is the leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.role() == Role::Leader
     }
 
-    /// Is it true of a quorum of its voters?
+    /// Returns whether the voters for which `is_true_of` returns `true` form a quorum of the configuration in force.
     #[must_use]
     pub fn is_true_of_quorum(&self, is_true_of: impl Fn(ReplicaNumber) -> bool) -> bool {
         quorum::holds(self.configuration(), is_true_of)
     }
 
-    /// The latest term that it knows.
+    /// Returns the latest term that this replica has seen.
     #[must_use]
     pub fn term(&self) -> Term {
         self.hard_state.term
     }
 
-    /// Term and vote.
+    /// Returns the current hard state, which includes the term and the vote. It may not be durable yet.
     #[must_use]
     pub fn hard_state(&self) -> HardState {
         self.hard_state
     }
 
-    /// The configuration in force.
+    /// Returns the configuration in force, which is the newest one, whether or not it is committed.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
         in_force(&self.configurations)
     }
 
-    /// Index of the entry with the configuration in force; `ZERO` if no entry contains it.
+    /// Returns the log index of the configuration in force, or zero if no entry contains that configuration.
     #[must_use]
     pub fn configuration_index(&self) -> Index {
         self.configurations
@@ -60,10 +61,10 @@ impl Replica {
             .map_or(Index::ZERO, |(index, _)| *index)
     }
 
-    /// The newest configuration that is known to be committed.
+    /// Returns the newest configuration that is known to be committed.
     ///
     /// # Panics
-    /// Never: one is always kept.
+    /// Never panics in practice, because a replica always keeps a committed configuration.
     #[must_use]
     pub fn committed_configuration(&self) -> &Configuration {
         &self
@@ -73,13 +74,13 @@ impl Replica {
             .1
     }
 
-    /// Index of the entry with [`Self::committed_configuration`].
+    /// Returns the log index of [`Self::committed_configuration`].
     #[must_use]
     pub fn committed_configuration_index(&self) -> Index {
         self.configurations.first().map_or(Index::ZERO, |it| it.0)
     }
 
-    /// The leader, if it is known.
+    /// Returns the current leader, if it is known.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaNumber> {
         match &self.role {
@@ -89,49 +90,52 @@ impl Replica {
         }
     }
 
-    /// Highest index known to be committed.
+    /// Returns the highest index that is known to be committed.
     #[must_use]
     pub fn commit_index(&self) -> Index {
         self.commit_index
     }
 
-    /// Highest index up to which every entry is on this disk.
+    /// Returns the highest index up to which all entries are on the local disk.
     #[must_use]
     pub fn durable_index(&self) -> Index {
         self.durability.durable_index()
     }
 
-    /// The last entry, durable or not.
+    /// Returns the index of the last entry, whether or not that entry is durable.
     #[must_use]
     pub fn last_index(&self) -> Index {
         self.log.last_index()
     }
 
-    /// The last entry with its term.
+    /// Returns the index and term of the last entry.
     #[must_use]
     pub fn last_position(&self) -> Position {
         self.log.last_position()
     }
 
-    /// The position before the first entry that may be sent.
+    /// Returns the log's floor: the position just before the first entry that this replica can still send. The entries
+    /// up to the floor may have been compacted away.
     #[must_use]
     pub fn log_floor(&self) -> Position {
         self.log.floor()
     }
 
-    /// The last entry that is durable on every member that is not passive, as far as the leaders have said so.
+    /// Returns the highest index that is known to have become durable on all members, except the passive ones
+    /// (non-voters that the group never waits for). A follower learns this index from its leaders.
     #[must_use]
     pub fn stable_index(&self) -> Index {
         self.stable_index
     }
 
-    /// Term of an entry; `None` below the floor and after the last entry.
+    /// Returns the term of the entry at `index`. Returns `None` if `index` is below `log_floor` or after the last
+    /// entry.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.log.term_at(index)
     }
 
-    /// The progress of each other member; empty unless this replica leads.
+    /// Returns the replication progress of each other member. The iterator is empty unless this replica is the leader.
     pub fn progress(&self) -> impl Iterator<Item = MemberProgress> + '_ {
         let members = match &self.role {
             RoleState::Leader(leader) => leader.members.as_slice(),

@@ -1,28 +1,31 @@
-//! CRC-32C of frames and records.
+//! Computes the CRC-32C checksums of network frames and log records.
 //!
-//! Most of these are short. The library first cuts its input into aligned parts for three parallel streams, which takes
-//! more instructions than the checksum of a few hundred bytes. So short inputs go to the processor directly.
+//! Most of these inputs are short. The `crc32c` crate first splits its input into aligned parts for three parallel
+//! streams, which takes more instructions than checksumming a few hundred bytes. So on x86-64 with SSE 4.2, short
+//! inputs use the CPU's CRC instructions directly.
 
-/// The checksum of `bytes`. That of an array takes no loop.
+/// Returns the CRC-32C of `bytes`. The function is generic so that the compiler knows the length of an array, and can
+/// avoid a loop for a short one.
 #[inline]
 #[must_use]
 pub fn crc32c(bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     crc32c_append(0, bytes)
 }
 
-/// The checksum of `bytes` and of those before them, which have the checksum `before`.
+/// Continues a checksum: given the CRC-32C `before` of some earlier bytes, returns the CRC-32C of those bytes followed
+/// by `bytes`.
 #[inline]
 #[must_use]
 pub fn crc32c_append(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     #[cfg(target_arch = "x86_64")]
     if bytes.as_ref().len() < PARALLEL_BYTES_MIN && std::is_x86_feature_detected!("sse4.2") {
-        // SAFETY: the processor has SSE 4.2, which is all that the function needs.
+        // SAFETY: The CPU supports SSE 4.2, which is the only requirement of `in_one_stream`.
         return unsafe { in_one_stream(before, bytes) };
     }
     crc32c::crc32c_append(before, bytes.as_ref())
 }
 
-/// From this size on, the library uses its three streams.
+/// The input size from which on the `crc32c` crate uses its three parallel streams.
 #[cfg(target_arch = "x86_64")]
 const PARALLEL_BYTES_MIN: usize = 768;
 
@@ -37,7 +40,8 @@ fn in_one_stream(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
             _mm_crc32_u64(sum, u64::from_le_bytes(*word))
         })
     };
-    // One step for each bit of the length: a loop over words would spend more on counting than on summing.
+    // After the 64-byte blocks, handle the rest with one step for each bit of its length. A loop over words would spend
+    // more instructions on counting than on the checksum.
     let (lines, mut rest) = bytes.as_ref().as_chunks::<64>();
     let mut wide = lines
         .iter()

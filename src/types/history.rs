@@ -1,25 +1,33 @@
-//! The history of a group: the forced recoveries that it went through.
+//! Defines the *history* of a Raft group: the list of its forced recoveries.
+//!
+//! In a forced recovery, an operator lets a group continue without its quorum. Log indexes may then refer to different
+//! entries than before, so replicas must know which recoveries each of them has gone through. Counting the recoveries
+//! would not be enough, because two survivors that cannot reach each other could each be recovered, and arrive at the
+//! same count. So each recovery is identified by a unique number, its *ballot*. In this example, `a`, `b` and `c` are
+//! ballots:
 //!
 //! ```text
-//!   first ──> a ──> a, b        a descendant wins over its prefixes
-//!       └───> c                 between forks nothing passes, until an operator chooses
+//!   [] ──> [a] ──> [a, b]     a history supersedes each of its prefixes
+//!    └───> [c]                [a] and [c] are forks: their replicas exchange nothing until an operator chooses
 //! ```
 //!
-//! A count would not do: two survivors that cannot see each other would count to the same number.
+//! Where there is no space for the whole list, a 32-bit *recovery number* stands for the history.
 
 use crate::number::{Index, NodeId, Term};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 
-/// Most recoveries of one group. One more is refused.
+/// The maximum number of forced recoveries of one group. A further recovery is refused.
 /// Test: `a_history_has_a_bound`.
 pub const RECOVERIES_MAX: usize = 255;
 
-/// Set in the number of every history but the first. Older rules count recoveries, and never come that far.
+/// The bit that is set in the recovery number of every non-empty history. Older cluster versions use a plain count of
+/// recoveries as the recovery number, which never gets this large.
 const RECOVERED: u32 = 1 << 31;
 
-/// Names one run of a recovery. No two runs have the same, and each takes a greater one than all that it learns of.
+/// The unique id of one run of a forced recovery, in which an operator lets a group continue without its quorum. Each
+/// run chooses a ballot that is greater than all ballots that it learns of.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Ballot(u64);
@@ -31,13 +39,14 @@ impl Ballot {
         Self(number)
     }
 
-    /// The bare number: the round in the upper 16 bits, then 16 for [`Self::keeper`], and random ones below.
+    /// Returns the raw number. The upper 16 bits are the round, which `next` increments. The next 16 bits are the node
+    /// that [`Self::keeper`] returns, and the lower 32 bits are random.
     #[must_use]
     pub const fn number(self) -> u64 {
         self.0
     }
 
-    /// A ballot of the next round. `random` tells it from those of other runs.
+    /// Returns a ballot of the next round. `random` distinguishes it from the ballots of other runs in that round.
     #[must_use]
     pub const fn next(self, random: u64) -> Self {
         let round = (self.0 >> 48) + 1;
@@ -45,13 +54,14 @@ impl Ballot {
         Self(round << 48 | random >> 16)
     }
 
-    /// The same ballot, for a run that continues group 0 with the log of this node.
+    /// Returns this ballot with `node` recorded as its keeper: the node with whose log the recovery continues group 0,
+    /// the cluster's metadata group.
     #[must_use]
     pub const fn kept_by(self, node: NodeId) -> Self {
         Self(self.0 & !(0xFFFF << 32) | (node.number() as u64) << 32)
     }
 
-    /// The node of [`Self::kept_by`]. In the ballots of older binaries it is random.
+    /// Returns the node that [`Self::kept_by`] recorded. In ballots that older releases created, this value is random.
     #[must_use]
     pub const fn keeper(self) -> NodeId {
         let [.., low, high, _, _] = self.0.to_le_bytes();
@@ -71,20 +81,23 @@ impl fmt::Display for Ballot {
     }
 }
 
-/// One forced recovery.
+/// One forced recovery, in which an operator let a group continue without its quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Recovery {
-    /// The run that decided it.
+    /// The id of the run that carried out the recovery.
     pub ballot: Ballot,
-    /// The last entry that was kept. Later indexes mean other entries than before.
+    /// The index of the last entry that was kept. Later indexes refer to different entries than before the recovery.
     pub kept: Index,
-    /// The term of that entry.
+    /// The term of the last entry that was kept.
     pub term: Term,
 }
 
-/// The recoveries of a group, oldest first. It is ordered by descent: a prefix is less, and forks are not comparable.
+/// The forced recoveries of a group, oldest first.
+///
+/// Histories are partially ordered. A history is greater than each of its proper prefixes. Two histories are *forks* if
+/// neither is a prefix of the other, and forks are not comparable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct History(Vec<Recovery>);
@@ -93,25 +106,27 @@ impl History {
     /// The history of a group that was never recovered.
     pub const FIRST: Self = Self(Vec::new());
 
-    /// The recoveries, oldest first.
+    /// Returns the recoveries, oldest first.
     #[must_use]
     pub fn recoveries(&self) -> &[Recovery] {
         &self.0
     }
 
-    /// Was the group never recovered?
+    /// Returns whether the history is empty, which means that the group was never recovered.
     #[must_use]
     pub const fn is_first(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// This history, continued by a recovery. `None` if it has [`RECOVERIES_MAX`] already.
+    /// Returns this history extended by a recovery that kept the entries up to `kept`, with their term recorded as
+    /// zero. Returns `None` if the history already has [`RECOVERIES_MAX`] recoveries.
     #[must_use]
     pub fn and(&self, ballot: Ballot, kept: Index) -> Option<Self> {
         self.and_at(ballot, Term::ZERO, kept)
     }
 
-    /// The same, with the term of the last entry that was kept.
+    /// Returns this history extended by a recovery whose last kept entry has the index `kept` and the term `term`.
+    /// Returns `None` if the history already has `RECOVERIES_MAX` recoveries.
     #[must_use]
     pub fn and_at(&self, ballot: Ballot, term: Term, kept: Index) -> Option<Self> {
         let all = self.0.iter().copied();
@@ -119,14 +134,17 @@ impl History {
         (self.0.len() < RECOVERIES_MAX).then(|| Self(all.collect()))
     }
 
-    /// The recovery number that stands for this history where a list has no room: 0 for the first one, and otherwise
-    /// 31 random bits of its last ballot.
+    /// Returns the recovery number, which stands for this history where there is no space for the whole list. It is 0
+    /// for the empty history. Otherwise it consists of 31 random bits of the last ballot, with the highest bit set.
     #[must_use]
     pub fn number(&self) -> u32 {
         self.0.last().map_or(0, |last| last.ballot.history_number())
     }
 
-    /// The number of the history of a replica with this recovery number. Recoveries under older rules are not recorded.
+    /// Converts the recovery number that is stored with a replica to the `number` of that replica's history.
+    ///
+    /// Older cluster versions only counted recoveries, and recorded no history. Such a count is converted to 0, the
+    /// number of the empty history. Other values are returned unchanged.
     #[must_use]
     pub const fn number_of(recovery_number: u32) -> u32 {
         match recovery_number & RECOVERED {
@@ -135,7 +153,8 @@ impl History {
         }
     }
 
-    /// The recoveries after the prefix with this number. `None` if no prefix has it.
+    /// Returns the recoveries that follow the prefix of this history whose recovery number is `number`. Returns `None`
+    /// if no prefix has that number.
     #[must_use]
     pub fn recoveries_since(&self, number: u32) -> Option<&[Recovery]> {
         if number == 0 {
@@ -146,20 +165,22 @@ impl History {
         self.0.get(last + 1..)
     }
 
-    /// The number of recoveries that both have in common.
+    /// Returns the number of recoveries in the common prefix of the two histories.
     #[must_use]
     pub fn common_count(&self, other: &Self) -> usize {
         let pairs = self.0.iter().zip(&other.0);
         pairs.take_while(|(own, other)| own == other).count()
     }
 
-    /// The least index that a recovery kept, of those after the first `count`. `None` if there are no more.
+    /// Returns the lowest `kept` index of the recoveries after the first `count`. The entries up to that index survived
+    /// all of these recoveries. Returns `None` if there are no such recoveries.
     #[must_use]
     pub fn kept_since(&self, count: usize) -> Option<Index> {
         self.0.iter().skip(count).map(|it| it.kept).min()
     }
 
-    /// Appends a byte with the count, and for each recovery its ballot, index and term, as little-endian `u64`.
+    /// Appends the encoded history to `bytes`: one byte with the number of recoveries, and then the ballot, index and
+    /// term of each, all as little-endian `u64`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.push(u8::try_from(self.0.len()).unwrap_or(u8::MAX));
         for recovery in self.0.iter().take(RECOVERIES_MAX) {
@@ -169,7 +190,8 @@ impl History {
         }
     }
 
-    /// Reads what [`History::encode`] wrote, and returns the bytes behind it. `None` if they end early.
+    /// Decodes the output of [`History::encode`] from the start of `bytes`, and returns the history with the remaining
+    /// bytes. Returns `None` if the bytes are truncated, or if a term is out of range.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (count, mut rest) = bytes.split_first()?;
@@ -204,26 +226,30 @@ impl fmt::Display for History {
     }
 }
 
-/// An index of a group with the history that it belongs to. Every index of a descendant is greater than all of its
-/// prefixes. Those of forks are not comparable, so `<`, `>` and `==` are all false for them.
+/// A log index of a group, together with the history (the list of forced recoveries) in which it is valid.
+///
+/// Revisions are compared by history first. So every revision after a recovery is greater than every revision before
+/// it, whatever their indexes are. If neither history is a prefix of the other, the revisions are not comparable, and
+/// `<`, `>` and `==` all return `false`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Revision {
-    /// The history.
+    /// The history in which `index` is valid.
     pub history: History,
-    /// The index in it.
+    /// The log index.
     pub index: Index,
 }
 
 impl Revision {
-    /// This index of this history.
+    /// Creates the revision of `index` in `history`.
     #[must_use]
     pub const fn new(history: History, index: Index) -> Self {
         Self { history, index }
     }
 
-    /// One number that keeps the order: the count of recoveries is its highest byte.
+    /// Packs the revision into a single number that preserves the order of comparable revisions. The highest byte is
+    /// the count of recoveries, and the lower bytes are the index.
     #[must_use]
     pub fn flat(&self) -> Index {
         Index::new((self.history.0.len() as u64) << 56 | self.index.number())

@@ -1,4 +1,6 @@
-//! 128-bit identities: drawn at random, or the hash of what they name.
+//! Defines the 128-bit ids of clients, clusters and data directories, and the globally unique id of a replica.
+//!
+//! Each 128-bit id is either random, or a hash of the thing that it identifies.
 
 use crate::{GroupId, ReplicaNumber};
 use core::fmt;
@@ -12,7 +14,7 @@ macro_rules! identity {
         pub struct $name([u8; 16]);
 
         impl $name {
-            /// All zeros: not known, or any.
+            /// The id with all bytes zero, which means "unknown" or "any".
             pub const ZERO: Self = Self([0; 16]);
 
             /// Wraps the 16 bytes of an encoded id.
@@ -21,20 +23,21 @@ macro_rules! identity {
                 Self(bytes)
             }
 
-            /// The 16 bytes, for encoding.
+            /// Returns the 16 bytes of the id, for encoding.
             #[must_use]
             pub const fn bytes(self) -> [u8; 16] {
                 self.0
             }
 
-            /// Is this the zero id, which means *not known* or *any*?
+            /// Returns whether this is the zero id, which means "unknown" or "any".
             #[must_use]
             pub fn is_zero(self) -> bool {
                 self.0 == [0; 16]
             }
         }
 
-        /// Eight hexadecimal digits with a dash, enough to tell identities apart by eye.
+        /// Formats the first four bytes as eight hexadecimal digits with a dash, which is enough for a person to tell
+        /// ids apart.
         impl fmt::Display for $name {
             fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
                 let [a, b, c, d, ..] = self.0;
@@ -45,26 +48,28 @@ macro_rules! identity {
 }
 
 identity! {
-    /// A client with all its sessions. The client draws the id at random.
+    /// The id of a client, which is shared by all of its sessions. The client chooses the id at random.
     ClientId
 }
 identity! {
-    /// The hash of a cluster's genesis: the same id means the same first configuration.
+    /// The id of a cluster: the hash of its initial configuration (its name and its first nodes). Equal ids therefore
+    /// mean the same initial configuration.
     ClusterId
 }
 identity! {
-    /// One formatted data directory of a node. A node that lost its disk has another.
+    /// The id of a node's data directory, assigned when the directory is formatted. A node that has lost its disk gets
+    /// a new incarnation.
     Incarnation
 }
 
-/// One replica for ever: messages for another replica id are ignored, so a node that comes back with an
-/// empty disk cannot vote with an old identity.
+/// The permanent id of one replica. Messages for a different replica id are ignored, so a node that comes back with an
+/// empty disk cannot vote under its old identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
-    /// The data directory that holds it.
+    /// The id of the data directory that holds the replica.
     pub incarnation: Incarnation,
-    /// The group it belongs to.
+    /// The group to which the replica belongs.
     pub group: GroupId,
-    /// The number that the group's configuration gave it.
+    /// The replica's number in the group's configuration.
     pub number: ReplicaNumber,
 }

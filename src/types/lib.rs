@@ -1,18 +1,26 @@
-//! The ids and numbers that all parts of Margay share, each with a type of its own.
+//! The ids and numbers that all parts of Margay share. Each has its own type, so that they cannot be mixed up.
+//!
+//! `margay-raft` and `margay-machine` must not depend on each other, and share these types through this crate.
 //!
 //! | types | meaning |
 //! | --- | --- |
-//! | [`Index`], [`Term`] | a position in a log, and the term of a leader |
-//! | [`GroupId`], [`NodeId`], [`ShardId`], [`ReplicaNumber`], [`SessionId`] | numbers that identify something |
-//! | [`Stamp`] | tells groups apart that have the same number |
-//! | [`History`], [`Ballot`], [`Revision`] | the forced recoveries of a group, and an index in one history |
-//! | [`SequenceNumber`], [`OperationId`], [`Rules`] | numbers of commands, operations and versions |
-//! | [`LogTime`], [`Ticks`] | times |
-//! | [`ClientId`], [`ClusterId`], [`Incarnation`], [`ReplicaId`] | 128-bit identities, random or hashed |
-//! | [`Random`] | the seeded generator for everything random, from election timeouts to the faults of a test |
+//! | [`Index`], [`Term`] | a position in a Raft log, and a Raft term |
+//! | [`GroupId`], [`NodeId`], [`ShardId`] | the ids of Raft groups, servers, and the cores of a server |
+//! | [`ReplicaNumber`], [`SessionId`] | the ids of replicas and client sessions within a group |
+//! | [`Stamp`] | distinguishes groups that were given the same id |
+//! | [`History`], [`Ballot`], [`Revision`] | a group's forced recoveries, a recovery's id, an index in a history |
+//! | [`SequenceNumber`], [`OperationId`] | the number of a command in its session, and the id of an operation |
+//! | [`Rules`] | the cluster version, which decides how entries are applied |
+//! | [`LogTime`], [`Ticks`] | a group's replicated clock, and the unit of Raft's timeouts |
+//! | [`ClientId`], [`ClusterId`], [`Incarnation`] | the 128-bit ids of clients, clusters and data directories |
+//! | [`ReplicaId`] | the globally unique id of a replica |
+//! | [`Random`] | the seeded generator for election timeouts, the faults of tests, and other random choices |
 //!
-//! The crate is `no_std` and has no other behaviour. `margay-raft` and `margay-machine` must not import each other, and
-//! share these types through it. With the feature `mutants`, tests can break a rule on purpose.
+//! The feature `checksum` adds CRC-32C. With the feature `mutants`, tests can inject deliberate bugs.
+//!
+//! Invariants:
+//! * Without these two features, the crate is `no_std`, and so uses no clock and does no I/O.
+//! * The crate depends on no other crate of Margay.
 
 #![no_std]
 

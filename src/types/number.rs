@@ -1,7 +1,10 @@
-//! Newtypes over integers, so that an index is never taken for a term or a session.
+//! Defines newtypes over integers, so that an index cannot be mistaken for a term or a session id.
 //!
-//! Widths are those of the formats on disk and wire. There is no arithmetic that makes no sense: an
-//! `Index` has a `next`, a `Term` has a `next`, a `NodeId` has neither.
+//! Each type has the width that the disk and wire formats use. A type offers only the arithmetic that makes sense for
+//! it. For example, `Index` and `Term` have a `next` method, but `NodeId` does not.
+//!
+//! `Rules` is the cluster version. Each of its constants names the first version that has a certain feature. A
+//! *machine* is a replicated state machine, and a *keyspace* is a named set of Raft groups that run the same machine.
 
 use core::fmt;
 
@@ -20,7 +23,7 @@ macro_rules! number {
                 Self(number)
             }
 
-            /// The bare number, for formats, logs and arithmetic that is local.
+            /// Returns the raw number, for encoding, logging or local arithmetic.
             #[must_use]
             pub const fn number(self) -> $inner {
                 self.0
@@ -36,109 +39,121 @@ macro_rules! number {
 }
 
 number! {
-    /// A leader's reign (thesis 3.3). Term 0 comes before the first election.
+    /// A Raft term (thesis 3.3). Term 0 precedes the first election.
     Term: u32
 }
 number! {
-    /// Position of an entry in the log of a group (thesis 3.5), from 1; 0 is before the first entry.
+    /// The index of an entry in a group's log (thesis 3.5). The first entry has index 1, and 0 is the position before
+    /// it.
     Index: u64
 }
 number! {
-    /// One replicated log and its machine, across nodes. Group 0 is the system group.
+    /// The id of a Raft group: one replicated log and its state machine. Group 0 holds the cluster's metadata.
     GroupId: u32
 }
 number! {
-    /// A node of the cluster, counted from 1; 0 means none.
+    /// The id of a node (a server) of the cluster. Ids start at 1, and 0 means no node.
     NodeId: u16
 }
 number! {
-    /// One core of a node with everything it owns, counted from 0.
+    /// The id of a shard: one core of a node, with its own connections, replicas and log. Ids start at 0.
     ShardId: u16
 }
 number! {
-    /// A replica's number inside its group, given by the configuration entry that added it, from 1.
+    /// The number of a replica within its group, assigned by the configuration that added the replica. Numbers start at
+    /// 1.
     ReplicaNumber: u16
 }
 number! {
-    /// A session, named by the index of the entry that opened it.
+    /// The id of a client session, which is the index of the log entry that opened the session.
     SessionId: u64
 }
 number! {
-    /// A client's count of its commands in one session, from 1. It belongs to one command for ever.
+    /// The number of a command within its session, starting at 1. The client never reuses a number for a different
+    /// command.
     SequenceNumber: u64
 }
 number! {
-    /// The stable wire id of an operation of a machine.
+    /// The stable id that identifies an operation of a state machine on the wire.
     OperationId: u16
 }
 number! {
-    /// Log time of a group in nanoseconds since its creation. It stops while the group has no leader.
+    /// A time on a group's replicated clock, in nanoseconds since the group was created. The clock stops while the
+    /// group has no leader.
     LogTime: u64
 }
 number! {
-    /// The version of the rules by which a group's entries are applied, from 1. What apply makes of an entry changes
-    /// with a greater one only, because old logs are replayed by the rules of their time.
+    /// The cluster version: the version of the rules by which a group's entries are applied. Versions start at 1.
+    ///
+    /// The result of applying an entry may change only with a new version, because old logs are replayed under the
+    /// version that was in force when they were written.
     Rules: u16
 }
 
 impl Rules {
-    /// The rules of groups that were never raised.
+    /// The first version, which a group uses until it is upgraded.
     pub const FIRST: Self = Self::new(1);
-    /// The first rules by which the keys of a keyspace can be spread over its groups.
+    /// The first version in which the keys of a keyspace can be spread over its groups.
     pub const SLOTS: Self = Self::new(3);
-    /// The first rules by which replicas that lost something get it back from others.
+    /// The first version in which a replica that has lost data recovers it from other replicas.
     pub const HEALING: Self = Self::new(4);
-    /// The first rules by which machines publish events and set timers.
+    /// The first version in which state machines can publish events and set timers.
     pub const EVENTS: Self = Self::new(5);
-    /// The first rules by which nodes join and leave, replicas move, and recoveries are recorded.
+    /// The first version in which nodes can join and leave, replicas can move, and forced recoveries are recorded.
     pub const MEMBERS: Self = Self::new(6);
-    /// The first rules by which sessions are renewed, read at any replica, and never end by a bound on their events.
+    /// The first version in which sessions can be renewed, and can read from any replica. From this version on, a
+    /// session also does not expire merely because its pending events exceed their limit.
     pub const READERS: Self = Self::new(7);
-    /// The first rules by which machines keep entries, and logs copy them.
+    /// The first version in which state machines can retain log entries as part of their state, and logs can relocate
+    /// these entries.
     pub const KEEPING: Self = Self::new(8);
-    /// The first rules by which groups are restored from backups, and operators end sessions.
+    /// The first version in which groups can be restored from backups, and operators can end sessions.
     pub const RESTORING: Self = Self::new(9);
-    /// The first rules by which principals have roles and own sessions, and group 0 keeps an audit.
+    /// The first version in which principals (authenticated identities) have roles and own their sessions, and the
+    /// metadata group keeps an audit trail.
     pub const ACCESS: Self = Self::new(10);
-    /// The first rules by which frames have checksums, moves of nodes are counted, and leaders hold for a backup.
+    /// The first version in which network frames have checksums, a node's moves to another address are counted, and
+    /// leaders can pause their appends for a consistent backup.
     pub const TRUST: Self = Self::new(11);
-    /// Version 4 of the machine `kv`, with a grace for leases, version 2 of `lock`, and digests of commands.
+    /// The first version with digests of commands, with version 2 of the state machine `lock`, and with version 4 of
+    /// `kv`, which gives leases a grace period.
     pub const GRACE: Self = Self::new(12);
-    /// The first rules by which a default number of replicas grows with the cluster, and group 0 can name the
-    /// preferred leader of a group.
+    /// The first version in which the default number of replicas grows with the cluster, and the metadata group can
+    /// name a group's preferred leader.
     pub const GROWTH: Self = Self::new(13);
-    /// The newest rules that this version knows.
+    /// The newest cluster version that this release supports.
     pub const NEWEST: Self = Self::GROWTH;
 }
 
 number! {
-    /// Stands for the name of a principal: the first bytes of its SHA-256.
+    /// The id of a principal (an authenticated identity): the first eight bytes of the SHA-256 of its name.
     PrincipalId: u64
 }
 
 number! {
-    /// Tells groups apart that two histories of group 0 gave the same number. 0 for groups that were created before
-    /// [`Rules::HEALING`].
+    /// A generation number that distinguishes groups with the same id. After a forced recovery of the metadata group,
+    /// an id may be assigned a second time. The stamp is 0 for groups that were created before [`Rules::HEALING`].
     Stamp: u64
 }
 
 number! {
-    /// Drawn at the start of a process; tells one life of a node from the next.
+    /// A boot id: a random number that a process chooses at startup, which distinguishes one run of a node from the
+    /// next.
     ProcessLife: u64
 }
 number! {
-    /// Time inside `raft`: a count of ticks of the shard's clock.
+    /// A duration in the Raft core, as a number of ticks. A server ticks every 10 ms.
     Ticks: u32
 }
 
 impl Term {
-    /// Before the first election.
+    /// The term before the first election.
     pub const ZERO: Self = Self(0);
 
-    /// The term that an election started now would be for.
+    /// Returns the next term.
     ///
     /// # Panics
-    /// After four thousand million elections.
+    /// Panics if the term is `u32::MAX`, which takes about four billion elections.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.checked_add(1).expect("terms are used up"))
@@ -146,28 +161,29 @@ impl Term {
 }
 
 impl Index {
-    /// Before the first entry.
+    /// The position before the first entry.
     pub const ZERO: Self = Self(0);
 
-    /// The next index.
+    /// Returns the next index.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// The index before this one; `ZERO` stays where it is.
+    /// Returns the previous index, or `ZERO` if this index is `ZERO`.
     #[must_use]
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// The index `count` entries after this one.
+    /// Returns the index that is `count` entries after this one.
     #[must_use]
     pub const fn plus(self, count: u64) -> Self {
         Self(self.0 + count)
     }
 
-    /// The number of entries after `earlier`, up to this one; 0 if `earlier` is not earlier.
+    /// Returns the number of entries after `earlier`, up to and including this index. Returns 0 if `earlier` is not
+    /// below this index.
     #[must_use]
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
@@ -175,14 +191,14 @@ impl Index {
 }
 
 impl GroupId {
-    /// The system group: nodes, keyspaces and the wanted state of every group.
+    /// The metadata group (group 0), which stores the nodes, the keyspaces, and the desired state of every group.
     pub const SYSTEM: Self = Self(0);
-    /// Stands where a record belongs to the log itself; no group may have it.
+    /// A reserved id for log records that belong to the log itself, and not to a group. No group may have this id.
     pub const LOG: Self = Self(u32::MAX);
 }
 
 impl GroupId {
-    /// The shard of this group on a node with `shard_count` shards.
+    /// Returns the shard (the core) that runs this group on a node with `shard_count` shards.
     #[must_use]
     pub fn shard(self, shard_count: u16) -> ShardId {
         let shard = self.0 % u32::from(shard_count.max(1));
@@ -191,23 +207,24 @@ impl GroupId {
 }
 
 impl ShardId {
-    /// The first: it has group 0, and the node's manifest.
+    /// The first shard of a node. It runs the metadata group, and owns the manifest (the file with the node's
+    /// identity).
     pub const FIRST: Self = Self(0);
-    /// In a hello: whichever shard the receiver likes.
+    /// A wildcard. In a connection handshake, it lets the receiving node choose the shard.
     pub const ANY: Self = Self(u16::MAX);
 }
 
 impl LogTime {
-    /// The creation of the group.
+    /// The time at which the group was created.
     pub const ZERO: Self = Self(0);
 
-    /// Log time `duration_ns` later.
+    /// Returns the time `duration_ns` nanoseconds later, saturating.
     #[must_use]
     pub const fn plus_ns(self, duration_ns: u64) -> Self {
         Self(self.0.saturating_add(duration_ns))
     }
 
-    /// Nanoseconds since `earlier`; 0 when `earlier` is not earlier.
+    /// Returns the nanoseconds since `earlier`, or 0 if `earlier` is not before this time.
     #[must_use]
     pub const fn since_ns(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
@@ -215,7 +232,7 @@ impl LogTime {
 }
 
 impl SequenceNumber {
-    /// The next number.
+    /// Returns the next sequence number.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)

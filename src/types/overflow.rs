@@ -1,19 +1,19 @@
-//! What a session wants when it cannot keep up with its events.
+//! Defines the policy for a session whose client cannot keep up with the events that the state machine sends to it.
 
-/// What happens to a session whose pending events are too many, too large, or older than its timeout.
+/// The policy for a session whose pending events are too many, too large, or older than the session's timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Overflow {
-    /// The oldest events are dropped, and the client is told which ones.
+    /// The oldest events are dropped, and the client is notified which events it has missed.
     #[default]
     LoseOldest = 0,
-    /// The session ends if its client has not received one of those that are dropped. Before
-    /// [`Rules::READERS`](crate::Rules::READERS), it expires as soon as one is dropped.
+    /// The session ends if an event is dropped that its client has not received. Before the cluster version
+    /// [`Rules::READERS`](crate::Rules::READERS), the session expires as soon as any event is dropped.
     EndSession = 1,
 }
 
 impl Overflow {
-    /// The policy with this number in formats.
+    /// Returns the policy that is encoded as `number`, or `None` if the number is unknown.
     #[must_use]
     pub const fn from_number(number: u32) -> Option<Self> {
         match number {

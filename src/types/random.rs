@@ -1,23 +1,26 @@
-//! The one source of chance: a small seeded generator, so that a number repeats a run.
+//! A small pseudorandom generator with an explicit seed, so that the seed is enough to reproduce a run.
 //!
-//! SplitMix64 (Steele, Lea, Flood 2014): one addition and two multiplications for each number, and every seed is a
-//! good one. The core draws election timeouts from it, clients their jitter, tests and the simulator their faults.
-//! The numbers of a seed are part of what the tests rest on: changing them gives every seed another schedule.
+//! The Raft core uses it for election timeouts, clients for jitter, and tests and the simulator for injected faults.
+//! The algorithm is SplitMix64 (Steele, Lea, Flood 2014). It needs one addition and two multiplications per number, and
+//! has no weak seeds.
+//!
+//! Tests depend on the exact sequence that each seed produces. Changing the algorithm would give every seed a different
+//! schedule of events.
 
-/// A seeded generator.
+/// A seeded pseudorandom generator. It is not suitable for cryptography.
 #[derive(Clone, Debug)]
 pub struct Random {
     state: u64,
 }
 
 impl Random {
-    /// The sequence that belongs to `seed`.
+    /// Creates a generator. The same `seed` always produces the same sequence.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub const fn next_number(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -25,38 +28,38 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number in `[0, bound)`.
+    /// Returns a random number in `[0, bound)`.
     ///
     /// # Panics
-    /// If `bound` is 0.
+    /// Panics if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "a number below 0 was asked for");
         self.next_number() % bound
     }
 
-    /// A number in `[low, high)`; `low` when the range is empty.
+    /// Returns a random number in `[low, high)`, or `low` if the range is empty.
     pub fn between(&mut self, low: u32, high: u32) -> u32 {
         let width = u64::from(high.saturating_sub(low).max(1));
         let offset = u32::try_from(self.below(width)).expect("a remainder is below its divisor");
         low.saturating_add(offset)
     }
 
-    /// True in `part` of `whole` cases.
+    /// Returns `true` with the probability `part / whole`.
     pub fn chance(&mut self, part: u64, whole: u64) -> bool {
         self.below(whole) < part
     }
 
-    /// A random element of a slice.
+    /// Returns a random element of a slice.
     ///
     /// # Panics
-    /// If the slice is empty.
+    /// Panics if the slice is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         let count = u64::try_from(from.len()).expect("lengths fit in 64 bits");
         let position = usize::try_from(self.below(count)).expect("it is below a slice's length");
         &from[position]
     }
 
-    /// Brings `items` into an order that the seed decides.
+    /// Shuffles `items` into a random order.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for end in (1..items.len()).rev() {
             let bound = u64::try_from(end).expect("lengths fit in 64 bits") + 1;

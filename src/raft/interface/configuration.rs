@@ -1,7 +1,10 @@
-//! The members of a group, and the encoding of configuration entries.
+//! Defines the configuration of a Raft group (its voters and learners), and its encoding in log entries.
 //!
-//! While the voters change, there are two sets: `voters` has the new ones and `outgoing_voters` the old ones. Every
-//! decision needs a majority of both (joint consensus, thesis 4.3). Otherwise `outgoing_voters` is empty.
+//! While the voters change, a configuration has two sets of them: `voters` has the new ones and `outgoing_voters` the
+//! old ones. Every decision then needs a majority of both sets (joint consensus, thesis 4.3). At other times,
+//! `outgoing_voters` is empty.
+//!
+//! Version 1 of the encoding has this layout:
 //!
 //! ```text
 //!   byte  0        1        2          3         4
@@ -9,13 +12,16 @@
 //!                  (count)  (count)    (count)   number u16 · node u16, little endian
 //! ```
 //!
-//! In version 2 the history of the group and the [`Plan`] follow. It is written only if version 1 cannot say the same.
+//! Version 2 appends the group's history (the list of its forced recoveries) and the [`Plan`] (the state of membership
+//! changes that span several configurations). Version 2 is written only if version 1 cannot represent the
+//! configuration.
 //!
 //! Invariants of a configuration that was decoded or checked:
-//! * Each list is sorted by number without duplicates, and a number names one node in all lists.
-//! * There is at least one voter; there are at most [`VOTERS_MAX`] in each half and [`MEMBERS_MAX`] members.
-//! * No learner is in `voters`. It may be in `outgoing_voters`: a voter on its way to being a learner.
-//! * Only learners have intents.
+//! * Each list is sorted by replica number and has no duplicates. A number refers to the same node in all lists.
+//! * There is at least one voter. Each set of voters has at most [`VOTERS_MAX`] members, and the group has at most
+//!   [`MEMBERS_MAX`].
+//! * No learner is in `voters`. A learner may be in `outgoing_voters`, if it is a voter that is being demoted.
+//! * Only learners have an *intent*, which says whether the learner is meant to become a voter or to stay a non-voter.
 
 use crate::interface::plan::{LearnerIntent, NO_PLAN, Plan};
 use alloc::boxed::Box;
@@ -23,11 +29,12 @@ use alloc::vec::Vec;
 use core::fmt;
 use margay_types::{History, NodeId, ReplicaNumber};
 
-/// Most voters in one half of a configuration.
+/// The maximum number of voters. In a joint configuration, the limit applies to the old and the new voters separately.
 pub const VOTERS_MAX: usize = 7;
-/// Most members of a group, learners included: one on each of 64 nodes, and some that take the places of others.
+/// The maximum number of members of a group, including learners. This allows one member on each of 64 nodes, plus a few
+/// new members that are replacing others.
 pub const MEMBERS_MAX: usize = 72;
-/// Most members in version 1.
+/// The maximum number of members in version 1 of the encoding.
 const PLAIN_MEMBERS_MAX: usize = 16;
 
 const VERSION_FIRST: u8 = 1;
@@ -40,16 +47,18 @@ const _: () = assert!(
     "counts are bytes"
 );
 
-/// One replica of the group and the node that holds it.
+/// A member of a group: a replica, and the node that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// Its number, never given to another replica of the group.
+    /// The replica's number, which is never given to another replica of the group.
     pub number: ReplicaNumber,
-    /// The node that holds it.
+    /// The node that holds the replica.
     pub node: NodeId,
 }
 
-/// The set of voters and learners (thesis 4). The default one has no members: a new replica that was not told yet.
+/// The voters and learners of a group (thesis 4).
+///
+/// The default value has no members. It is the configuration of a new replica that has not received one yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Configuration {
     /// The voters. In a joint configuration, the new ones.
@@ -58,26 +67,29 @@ pub struct Configuration {
     pub outgoing_voters: Vec<Member>,
     /// Members that receive entries but do not vote.
     pub learners: Vec<Member>,
-    /// The forced recoveries of the group up to this configuration.
+    /// The group's forced recoveries up to this configuration. In a forced recovery, an operator lets the group
+    /// continue without its quorum.
     pub history: History,
-    /// In a box, because most groups never change. Set it with [`Configuration::with_plan`].
+    /// The state of membership changes that span several configurations. It is boxed, because most groups never change
+    /// and have none. Set it with [`Configuration::with_plan`].
     pub plan: Option<Box<Plan>>,
 }
 
-/// Why a list of members is not a valid configuration.
+/// The reason why a configuration is invalid, or cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigurationError {
-    /// The bytes end early or late: damaged.
+    /// The encoding is damaged: it is truncated, has trailing bytes, or contains a value that cannot be decoded.
     Length,
-    /// Another version wrote it; this program is too old for it.
+    /// The encoding has this unknown version, probably because a newer release wrote it.
     Version(u8),
-    /// Nobody would vote.
+    /// The configuration has no voters.
     NoVoters,
-    /// More voters or members than a group may have.
+    /// The configuration has more voters or members than a group may have.
     TooMany,
-    /// Not sorted by number, or a number twice.
+    /// A list is not sorted by replica number, or contains a number twice.
     Order,
-    /// A number with two nodes, a learner that votes, an intent without a learner, or the number 0.
+    /// The lists are inconsistent: a replica number refers to two nodes, a learner is also in `voters`, an intent
+    /// belongs to no learner, or a replica number is 0.
     Contradiction,
 }
 
@@ -107,31 +119,32 @@ impl fmt::Display for ConfigurationError {
 impl core::error::Error for ConfigurationError {}
 
 impl Configuration {
-    /// Two halves decide.
+    /// Returns whether this is a joint configuration, in which decisions need a majority of both the old and the new
+    /// voters.
     #[must_use]
     pub fn is_joint(&self) -> bool {
         !self.outgoing_voters.is_empty()
     }
 
-    /// Does it vote, in either half?
+    /// Returns whether the replica is a voter. In a joint configuration, both old and new voters count.
     #[must_use]
     pub fn is_voter(&self, number: ReplicaNumber) -> bool {
         contains(&self.voters, number) || contains(&self.outgoing_voters, number)
     }
 
-    /// Does it belong to the group in any way?
+    /// Returns whether the replica is a voter or a learner.
     #[must_use]
     pub fn is_member(&self, number: ReplicaNumber) -> bool {
         self.is_voter(number) || contains(&self.learners, number)
     }
 
-    /// Is it the one and only voter?
+    /// Returns whether the replica is the only voter. Always returns `false` for a joint configuration.
     #[must_use]
     pub fn is_only_voter(&self, number: ReplicaNumber) -> bool {
         !self.is_joint() && self.voters.len() == 1 && contains(&self.voters, number)
     }
 
-    /// Everybody once, voters first; in the order of the lists.
+    /// Returns each member once: first the voters, then the outgoing voters, then the learners.
     pub fn members(&self) -> impl Iterator<Item = Member> + '_ {
         let leaving = self
             .outgoing_voters
@@ -144,7 +157,7 @@ impl Configuration {
         self.voters.iter().chain(leaving).chain(learning).copied()
     }
 
-    /// The node that holds a member.
+    /// Returns the node that holds the replica, or `None` if the replica is not a member.
     #[must_use]
     pub fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
         self.members()
@@ -152,13 +165,17 @@ impl Configuration {
             .map(|member| member.node)
     }
 
-    /// What it remembers beside its members.
+    /// Returns the plan (the state of membership changes that span several configurations). A configuration without a
+    /// plan returns an empty one.
     #[must_use]
     pub fn plan(&self) -> &Plan {
         self.plan.as_deref().unwrap_or(&NO_PLAN)
     }
 
-    /// The same members with this plan. It keeps the greatest number only if no lasting member shows it.
+    /// Returns this configuration with the given plan.
+    ///
+    /// The plan's `greatest_number` is reset to 0 if a member of `voters` or `learners` has at least that number,
+    /// because the field is then redundant.
     #[must_use]
     pub fn with_plan(self, mut plan: Plan) -> Self {
         let mut remaining = self.voters.iter().chain(&self.learners);
@@ -169,28 +186,30 @@ impl Configuration {
         Self { plan, ..self }
     }
 
-    /// The greatest number that a member ever had. A new replica gets a greater one.
+    /// Returns the greatest replica number that the group has ever used. A new replica must get a greater number.
     #[must_use]
     pub fn greatest_number(&self) -> ReplicaNumber {
         let numbers = self.members().map(|member| member.number);
         numbers.fold(self.plan().greatest_number, Ord::max)
     }
 
-    /// The intent of a learner, if it has one.
+    /// Returns the intent (the purpose) of a learner, if the plan has one for this replica.
     #[must_use]
     pub fn intent_of(&self, number: ReplicaNumber) -> Option<LearnerIntent> {
         let mut intents = self.plan().intents.iter();
         intents.find(|it| it.0 == number).map(|it| it.1)
     }
 
-    /// Is it a member that nobody waits for?
+    /// Returns whether the replica is passive: a learner that is meant to stay a non-voter, and that the group never
+    /// waits for. A learner that is still an outgoing voter is not passive yet.
     #[must_use]
     pub fn is_passive(&self, number: ReplicaNumber) -> bool {
         let intent = self.intent_of(number);
         intent.is_some_and(|intent| intent != LearnerIntent::Vote) && !self.is_voter(number)
     }
 
-    /// Can version 1 say it? Binaries before rules 6 read no other.
+    /// Returns whether version 1 of the encoding can represent this configuration. Releases older than cluster version
+    /// 6 (`Rules::MEMBERS`) can read only version 1.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.history.is_first()
@@ -198,13 +217,13 @@ impl Configuration {
             && self.members().count() <= PLAIN_MEMBERS_MAX
     }
 
-    /// Is this payload of a configuration entry in version 1?
+    /// Returns whether the payload of a configuration entry is encoded in version 1.
     #[must_use]
     pub fn is_plain_payload(bytes: &[u8]) -> bool {
         bytes.first() == Some(&VERSION_FIRST)
     }
 
-    /// The configuration that follows a joint one.
+    /// Returns the final configuration that follows this joint configuration, by dropping the outgoing voters.
     #[must_use]
     pub fn without_outgoing(&self) -> Self {
         assert!(
@@ -222,10 +241,10 @@ impl Configuration {
         last
     }
 
-    /// Does it keep the invariants in this file's header?
+    /// Checks that the configuration satisfies the invariants in the module documentation.
     ///
     /// # Errors
-    /// The first invariant that it breaks.
+    /// Returns the first violation that is found.
     pub fn check(&self) -> Result<(), ConfigurationError> {
         if self.voters.is_empty() {
             return Err(ConfigurationError::NoVoters);
@@ -264,7 +283,7 @@ impl Configuration {
         Ok(())
     }
 
-    /// Appends the bytes of a configuration entry's payload.
+    /// Encodes the configuration as the payload of a log entry, and appends that to `bytes`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         assert_eq!(self.check(), Ok(()), "only what can be decoded is encoded");
         let start = bytes.len();
@@ -293,10 +312,10 @@ impl Configuration {
         );
     }
 
-    /// Reads the payload of a configuration entry.
+    /// Decodes the payload of a configuration entry, as written by [`Configuration::encode`].
     ///
     /// # Errors
-    /// If the bytes differ from what [`Configuration::encode`] writes.
+    /// Fails if the bytes are malformed, have an unknown version, or describe an invalid configuration.
     pub fn decode(bytes: &[u8]) -> Result<Self, ConfigurationError> {
         let (&[version, voters, outgoing, learners], rest) = bytes
             .split_first_chunk::<HEADER_BYTES>()

@@ -1,9 +1,11 @@
-//! The effects that a replica asks its host to carry out.
+//! Defines the effects: the writes, sends and notifications that a replica asks its caller to carry out.
 //!
-//! The host executes effects one after another, in the order of the list. Writes go into one log in that order. When a
-//! write is durable, all earlier ones are too, so the host reports only the latest [`WriteId`] (`Replica::on_written`).
-//! The core itself holds back messages that promise something that is not durable yet, so the host can send each
-//! message at once.
+//! The Raft core does no I/O itself. The caller executes the effects in the order in which they were emitted, and
+//! appends all writes to one log in that order. So when a write is durable, all earlier writes are durable too, and the
+//! caller reports only the latest durable [`WriteId`], by calling `Replica::on_written`.
+//!
+//! The caller can send each message immediately. If a message depends on a write that is not durable yet, the replica
+//! holds the message back itself.
 
 use crate::interface::entry::{EntryKind, HardState, Position, Standing};
 use crate::interface::lineage::LineageMessage;
@@ -11,38 +13,39 @@ use crate::interface::message::{AppendEntries, Message};
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// Identifies a write of this replica since the start of the process. Later writes have greater ids. If a write is
-/// durable, all earlier ones are, too.
+/// Identifies a write of a replica within one run of the process. Later writes have greater ids. If a write is durable,
+/// all earlier writes are durable too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteId(pub u64);
 
-/// Identifies a read that waits for its index. The host chooses the id and uses it only once per process.
+/// Identifies a linearizable read that is waiting for its read index. The caller chooses the id, and must not reuse it
+/// within one run of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
 /// The role of a replica in its group (thesis 3.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Takes entries from a leader. Learners are followers that do not vote.
+    /// The replica receives entries from a leader. Learners are followers that do not vote.
     Follower,
-    /// Asks whether an election could be won.
+    /// The replica requests pre-votes, to find out whether it could win an election.
     PreCandidate,
-    /// Asks for votes.
+    /// The replica requests votes.
     Candidate,
-    /// Orders the log.
+    /// The replica appends new entries to the log and replicates them.
     Leader,
 }
 
-/// Why a read gets no index.
+/// The reason why a linearizable read got no read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadRefusal {
-    /// Nobody is known to lead.
+    /// No leader is known, or the replica serves no reads because it has lost data or its log has diverged.
     NoLeader,
-    /// The leader stepped down, or the leader asked could not confirm.
+    /// The leader stepped down, or did not confirm the read. This reason is also used if too many reads are waiting.
     LeadershipLost,
 }
 
-/// An action for the host.
+/// An action that a replica asks its caller to carry out, or a change of which it notifies the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Append the hard state to the log.
@@ -52,29 +55,33 @@ pub enum Effect {
         /// The hard state to write.
         hard_state: HardState,
     },
-    /// Store what this replica remembers of the others, instead of what it gave before. Nothing waits for this. Without
-    /// room it may be dropped: an older memory proves less, but nothing wrong.
+    /// Store the replica's *memory*, replacing the previous version. The memory mainly records the terms and entries
+    /// that the other members have acknowledged, so that a rollback of their disks can be detected.
+    ///
+    /// Nothing waits for this write, and the caller may drop it if the disk is full. An outdated memory detects fewer
+    /// rollbacks, but reports no false ones.
     SaveMemory {
-        /// The bytes to give back as `Recovered::memory`.
+        /// The encoded memory. After a restart, pass these bytes back as `RecoveredState::memory`.
         memory: Vec<u8>,
     },
-    /// Record that the entries from `from` on are deleted.
+    /// Record that the entries from index `from` on are deleted.
     Truncate {
         /// The id of the write.
         write: WriteId,
         /// The first deleted entry.
         from: Index,
     },
-    /// Store these entries of the append being stepped; those before `first` are here already.
+    /// Store the entries from `first` to `last` of the append request that is being handled. The log already has the
+    /// request's earlier entries.
     Store {
         /// The id of the write.
         write: WriteId,
-        /// First entry to store.
+        /// The index of the first entry to store.
         first: Index,
-        /// Last entry to store.
+        /// The index of the last entry to store.
         last: Index,
     },
-    /// Store an entry that the core itself made as leader: a no-op or a configuration.
+    /// Store an entry that Raft itself created on the leader: a no-op or a configuration.
     StoreOwn {
         /// The id of the write.
         write: WriteId,
@@ -82,7 +89,7 @@ pub enum Effect {
         position: Position,
         /// The kind of the entry.
         kind: EntryKind,
-        /// Its payload: empty, or an encoded configuration.
+        /// The entry's payload: empty for a no-op, otherwise the encoded configuration.
         payload: Vec<u8>,
     },
     /// Send a message.
@@ -92,57 +99,59 @@ pub enum Effect {
         /// The message.
         message: Message,
     },
-    /// Send entries with their records. This may happen before the leader's own write of them is durable (thesis
-    /// 10.2.1).
+    /// Send an append request. The caller adds the records of the entries in the request's range. The request may be
+    /// sent before these entries are durable on the leader (thesis 10.2.1).
     SendAppend {
         /// The receiver.
         to: ReplicaNumber,
-        /// The range of entries, and the fields that go with them.
+        /// The append request, without the entries themselves.
         append: AppendEntries,
     },
-    /// Send a message about the history of the log. It must not arrive later than what is sent after it.
+    /// Send a message with which replicas compare the terms of their logs. Messages that are sent later must not
+    /// overtake it.
     SendLineage {
         /// The receiver.
         to: ReplicaNumber,
         /// The message.
         message: LineageMessage,
     },
-    /// Everything up to here is committed; apply at your own pace.
+    /// All entries up to `index` are committed. The caller may apply them at its own pace.
     Commit {
         /// The commit index, greater than any reported before.
         index: Index,
     },
     /// The role, the term or the known leader changed.
     RoleChanged {
-        /// The role now.
+        /// The current role.
         role: Role,
-        /// The term now.
+        /// The current term.
         term: Term,
         /// The leader, if it is known.
         leader: Option<ReplicaNumber>,
     },
-    /// Others may no longer count on this replica, or may again. [`crate::Replica::standing`] has more.
+    /// The replica has stopped counting towards quorums, for example because it has lost data, or it counts again. See
+    /// [`crate::Replica::standing`].
     StandingChanged {
-        /// The standing now.
+        /// The new standing.
         standing: Standing,
     },
-    /// Another configuration is in force: by append, or by the rollback of an entry.
+    /// A different configuration is in force, for example because a configuration entry was appended or truncated.
     ConfigurationChanged {
         /// Index of the entry that contains the configuration.
         index: Index,
     },
-    /// The read may be served once `index` is applied here.
+    /// The read may be served once the local state machine has applied the entry at `index`.
     ReadReady {
         /// The id of the read.
         read: ReadId,
-        /// The index it must see.
+        /// The read index: the last entry that the read must see.
         index: Index,
     },
-    /// The read will not be served by this request; it may be asked again.
+    /// The read got no read index. The caller may retry it.
     ReadRefused {
         /// The id of the read.
         read: ReadId,
-        /// The reason.
+        /// The reason for the refusal.
         reason: ReadRefusal,
     },
 }

@@ -1,4 +1,6 @@
-//! Entries as the core sees them: a position, a kind and a size. The host keeps their bytes.
+//! Defines log entries as the Raft core sees them, and the hard state that a replica keeps on disk.
+//!
+//! The core works with an entry's position, kind and size. Its caller stores the entry's bytes.
 
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Term};
@@ -7,34 +9,34 @@ use margay_types::{Index, ReplicaNumber, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// First entry of a term; commits what earlier terms left (thesis 3.6.2).
+    /// The first entry of a term. Committing it also commits the entries of earlier terms (thesis 3.6.2).
     NoOp = 1,
-    /// The members of the group from here on; the only payload that the core reads.
+    /// The members of the group from this entry on. This is the only kind whose payload the Raft core reads.
     Configuration = 2,
-    /// A command whose entry is not needed once it was applied.
+    /// A command whose entry is no longer needed after it was applied.
     CommandPlain = 3,
-    /// A command whose entry may live on, in parts.
+    /// A command whose entry the state machine may retain, in whole or in part, as part of its state.
     CommandKeeping = 4,
     /// Opens a session.
     Open = 5,
     /// Closes a session.
     Close = 6,
-    /// Ends sessions whose clients were not heard from.
+    /// Ends sessions whose clients have been silent for too long.
     Expire = 7,
-    /// Tells the machine that idle sessions were heard from.
+    /// Records that the clients of idle sessions have sent keep-alives.
     Refresh = 8,
-    /// Moves log time on, so that timers fire without traffic.
+    /// Advances the group's replicated clock, so that timers fire even without other traffic.
     Tick = 9,
-    /// Puts an entry that no machine can apply out of the way.
+    /// Skips an earlier entry that the state machine cannot apply.
     Skip = 10,
-    /// The state at this index becomes a checkpoint.
+    /// Makes the replicas save their state at this index as a checkpoint (a snapshot).
     Checkpoint = 11,
-    /// A setting of the group.
+    /// Changes the settings of the group.
     Settings = 12,
 }
 
 impl EntryKind {
-    /// The kind with this number; `None` if no kind of entry has it.
+    /// Returns the kind with this number, or `None` if the number is unknown.
     #[must_use]
     pub const fn from_number(number: u8) -> Option<Self> {
         Some(match number {
@@ -54,71 +56,78 @@ impl EntryKind {
         })
     }
 
-    /// Is this entry a client's command? Each one uses up a sequence number of its session.
+    /// Returns whether the entry is a client's command. Each command consumes one sequence number of its session.
     #[must_use]
     pub const fn is_command(self) -> bool {
         matches!(self, Self::CommandPlain | Self::CommandKeeping)
     }
 
-    /// The number in a record header.
+    /// Returns the number that represents this kind in a record header.
     #[must_use]
     pub const fn number(self) -> u8 {
         self as u8
     }
 }
 
-/// A place in a log together with the term that filled it. Two logs that agree on one position agree on
-/// everything before it (thesis 3.5). Positions are ordered by term first, as logs are compared (3.6.1).
+/// The index and term of a log entry.
+///
+/// Two logs that contain the same position also agree on all earlier entries (thesis 3.5). Positions are ordered by
+/// term first and then by index, which is how elections compare logs (thesis 3.6.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// Term of the entry; compared first.
+    /// The term of the entry.
     pub term: Term,
-    /// Index of the entry.
+    /// The index of the entry.
     pub index: Index,
 }
 
 impl Position {
-    /// Before the first entry.
+    /// The position before the first entry.
     pub const ZERO: Self = Self {
         term: Term::ZERO,
         index: Index::ZERO,
     };
 }
 
-/// One entry of a received append, lent from the frame.
+/// An entry of a received append request. The payload is borrowed from the network frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryView<'a> {
     /// Term and index of the entry.
     pub position: Position,
     /// Kind of the entry.
     pub kind: EntryKind,
-    /// Bytes of its record on disk and wire, header included: what windows count.
+    /// The size of the entry's record on disk and on the wire, including the header. Flow control counts these bytes.
     pub size_bytes: u32,
-    /// Its payload; the core reads it for configurations only.
+    /// The entry's payload. The Raft core reads it only for configuration entries.
     pub payload: &'a [u8],
 }
 
-/// May others count on what this replica says? The header of `agreement/fence.rs` has the rules.
+/// The status of a replica, which decides whether the replica counts towards quorums.
+///
+/// A replica stops counting if it has lost data, for example in a disk rollback, or if its log has diverged from that
+/// of another member. `agreement/fence.rs` describes the transitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Standing {
-    /// Yes.
+    /// The replica counts towards quorums as usual.
     #[default]
     Intact = 0,
-    /// No: it forgot what it had promised. It stores entries until it is whole again.
+    /// The replica may have forgotten votes or acknowledged entries. It still stores entries, but counts towards no
+    /// quorum until a leader readmits it.
     Fenced = 1,
-    /// No: an entry that was committed here is another one at a leader. An operator must decide which of them counts.
+    /// The replica's log has diverged from another member's, for example because a leader has a different entry at a
+    /// committed index. The replica counts towards no quorum, and an operator must decide which log to keep.
     Split = 2,
 }
 
 impl Standing {
-    /// The number on disk.
+    /// Returns the number that represents this standing on disk.
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The standing with this number, if there is one.
+    /// Returns the standing with this number, or `None` if the number is unknown.
     #[must_use]
     pub const fn from_number(number: u16) -> Option<Self> {
         Some(match number {
@@ -129,13 +138,13 @@ impl Standing {
         })
     }
 
-    /// May others count on the replica?
+    /// Returns whether the replica counts towards quorums as usual.
     #[must_use]
     pub const fn is_intact(self) -> bool {
         matches!(self, Self::Intact)
     }
 
-    /// A short name for people and for programs.
+    /// Returns a short name for output that people or programs read. The name of `Intact` is `"whole"`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -146,21 +155,23 @@ impl Standing {
     }
 }
 
-/// The state that must be durable before a replica answers (thesis 3.8).
+/// The state that must be durable before a replica responds to a request (thesis 3.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The latest term this replica has seen.
     pub term: Term,
-    /// The candidate that it voted for in that term.
+    /// The candidate for which this replica voted in `term`.
     pub voted_for: Option<ReplicaNumber>,
-    /// May others count on it?
+    /// Whether this replica counts towards quorums.
     pub standing: Standing,
-    /// The member that got this replica's state before most voters had confirmed it. The core only stores it.
+    /// The member to which this replica sent a snapshot of its state machine before a majority of the voters had
+    /// confirmed that state. The Raft core only stores this value for its caller.
     pub copied_to: Option<ReplicaNumber>,
 }
 
 impl HardState {
-    /// What a replica finds on its disk when it ignores that it forgot something.
+    /// Injects a deliberate bug for mutation testing: if `Mutant::FenceForgotten` is active, the standing that was read
+    /// from disk is reset to intact. Otherwise returns the hard state unchanged.
     pub(crate) fn with_mutant(self) -> Self {
         match mutant::is(Mutant::FenceForgotten) {
             true => Self {

@@ -1,46 +1,56 @@
-//! The terms of a log, also of entries that it has released: enough to tell whether two logs have one history.
+//! Defines the *lineage* of a log: its terms with their index ranges, including entries that were compacted away.
+//!
+//! If members lose data in a disk rollback, two logs can diverge at a committed entry. Raft's consistency check cannot
+//! see that once the entry has been compacted away. Comparing the lineages of the logs reveals it:
 //!
 //! ```text
 //!   one log     │ term 1 │ term 2      │      not known      │ term 9    │
 //!   another     │ term 1 │ term 2 │ term 3 │
-//!                                 └─ from here on they differ
-//!
-//!   byte  0     4     8      16     24
-//!         term  mark  first  last          for each term
+//!                                 └─ the logs differ from here on
 //! ```
 //!
-//! Terms alone are enough as long as each has one leader. Members that forgot their votes may elect a second one, whose
-//! entries have the same positions. So each leader draws a *mark* for its term.
+//! Comparing terms is enough only as long as each term has one leader. Members that forgot their votes may elect a
+//! second leader in the same term, whose entries have the same indexes and term as those of the first. So each leader
+//! chooses a random *mark* for its term, and lineages include the marks.
+//!
+//! An encoded lineage has one record of 24 bytes for each term:
+//!
+//! ```text
+//!   byte  0     4     8            16          24
+//!         term  mark  first index  last index
+//! ```
 
 use crate::interface::entry::Position;
 use alloc::vec::Vec;
 use margay_types::{Index, Term};
 
-/// The most terms in a lineage that is sent or written down. Each replica repeats it in every segment of its log.
+/// The maximum number of terms in a lineage that is sent or saved. Each replica writes its lineage again in every
+/// segment (log file).
 /// Test: `a_long_lineage_keeps_the_terms_that_an_absent_member_needs`.
 const TERMS_MAX: usize = 16;
 
 const TERM_RECORD_BYTES: usize = 24;
 
-/// What is known of one term.
+/// The mark and the entries of one term, as far as they are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct TermRecord {
     term: Term,
-    /// Zero if it is not known.
+    /// The random number that the term's leader chose, or zero if it is not known.
     mark: u32,
-    /// The entries from the first to the last of these have this term; others may, too.
+    /// The first and the last index that are known to have this term. The term may extend beyond this range.
     entries: Option<(Index, Index)>,
 }
 
-/// The terms of a log, as far as they are known.
+/// The term history of a log: its terms with their index ranges, as far as they are known. It includes entries that
+/// were compacted away, and is used to detect that two logs have diverged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
-    /// Sorted by term.
+    /// The records, sorted by term.
     records: Vec<TermRecord>,
 }
 
 impl Lineage {
-    /// The term of an entry, if it is known.
+    /// Returns the term of the entry at `index`, if it is known.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         let mut spans = self.spans();
@@ -48,14 +58,14 @@ impl Lineage {
         found.map(|(term, ..)| term)
     }
 
-    /// The last entry; `ZERO` if there is none.
+    /// Returns the position of the last known entry, or `Position::ZERO` if there is none.
     #[must_use]
     pub fn last(&self) -> Position {
         let last = self.spans().last();
         last.map_or(Position::ZERO, |(term, _, index)| Position { term, index })
     }
 
-    /// An index at which the two logs are proven to differ, if there is one.
+    /// Returns an index at which the two logs are proven to differ, or `None` if the lineages show no difference.
     #[must_use]
     pub fn contradiction(&self, other: &Self) -> Option<Index> {
         let pairs = self.records.iter().flat_map(|own| {
@@ -65,13 +75,13 @@ impl Lineage {
         pairs.min()
     }
 
-    /// Is it proven that this log lacks an entry of the other one?
+    /// Returns whether this log is proven to lack an entry of the other log, because it is shorter or contradicts it.
     #[must_use]
     pub fn lacks(&self, other: &Self) -> bool {
         self.last().index < other.last().index || self.contradiction(other).is_some()
     }
 
-    /// The bytes for the disk and for other members.
+    /// Encodes the lineage for the disk or for a message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.records.len() * TERM_RECORD_BYTES);
@@ -85,7 +95,7 @@ impl Lineage {
         bytes
     }
 
-    /// Reads the bytes of [`Lineage::encode`]; `None` if they are not such bytes.
+    /// Decodes the output of [`Lineage::encode`]. Returns `None` if the bytes are malformed.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         if !bytes.len().is_multiple_of(TERM_RECORD_BYTES)
@@ -101,7 +111,7 @@ impl Lineage {
         is_sorted.then_some(Self { records })
     }
 
-    /// The entries from `first` to `last` have this term.
+    /// Records that the entries from `first` to `last` have this term.
     pub(crate) fn add(&mut self, term: Term, first: Index, last: Index) {
         assert!(first <= last, "term {term} has entries {first} to {last}");
         let entries = &mut self.record_mut(term).entries;
@@ -109,14 +119,14 @@ impl Lineage {
         *entries = Some((first.min(known_first), last.max(known_last)));
     }
 
-    /// The leader of this term drew this mark.
+    /// Records the mark that the leader of `term` chose. A mark of zero means "unknown", and is ignored.
     pub(crate) fn mark(&mut self, term: Term, mark: u32) {
         if mark != 0 {
             self.record_mut(term).mark = mark;
         }
     }
 
-    /// Adds what another lineage knows, whose marks count.
+    /// Adds the terms and marks of `other`. If both lineages have a mark for a term, the mark of `other` wins.
     pub(crate) fn merge(&mut self, other: &Self) {
         for record in &other.records {
             self.mark(record.term, record.mark);
@@ -126,7 +136,7 @@ impl Lineage {
         }
     }
 
-    /// The same without the entries behind `index`. The marks of their terms stay.
+    /// Removes the entries after `index`. The marks of their terms are kept.
     pub(crate) fn up_to(mut self, index: Index) -> Self {
         for record in &mut self.records {
             let entries = record.entries.filter(|(first, _)| *first <= index);
@@ -137,14 +147,17 @@ impl Lineage {
         self
     }
 
-    /// The same without the marks of terms that have no entries here.
+    /// Removes the terms that have only a mark and no entries.
     pub(crate) fn without_empty_terms(mut self) -> Self {
         self.records.retain(|record| record.entries.is_some());
         self
     }
 
-    /// The same with at most [`TERMS_MAX`] terms. A member that is away has everything up to `stable`, so its log can
-    /// only go another way behind that. The terms there are kept, and the newest ones.
+    /// Shortens the lineage to at most [`TERMS_MAX`] terms.
+    ///
+    /// An absent member already has the entries up to `stable`, so its log can diverge only after that index. The terms
+    /// that end before `stable` are therefore dropped first. If that is not enough, terms are dropped from the middle,
+    /// which keeps the terms just after `stable` and the newest terms.
     pub(crate) fn shortened(mut self, stable: Index) -> Self {
         let newest = self.last().term;
         self.records
@@ -185,7 +198,11 @@ impl Lineage {
 }
 
 impl TermRecord {
-    /// In one log, a term has one leader, and all its entries stand before those of later terms.
+    /// Returns an index at which the two records cannot belong to the same log, if there is one.
+    ///
+    /// Within one log, a term has one leader, and its entries precede those of later terms. So the records contradict
+    /// each other if they have different marks for the same term, or if the earlier term does not end before the later
+    /// one begins.
     fn contradiction(&self, other: &Self) -> Option<Index> {
         if self.term > other.term {
             return other.contradiction(self);
@@ -213,26 +230,29 @@ impl TermRecord {
     }
 }
 
-/// What members tell each other to find out whether they have one history.
+/// A message with which members compare their lineages (the terms of their logs), to detect that the logs have
+/// diverged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineageMessage {
     /// The sender's term.
     pub term: Term,
-    /// What it says.
+    /// The content of the message.
     pub body: LineageBody,
 }
 
-/// What a [`LineageMessage`] says.
+/// The content of a [`LineageMessage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LineageBody {
     /// A follower asks for the lineage of its leader.
     Request,
     /// The lineage of the leader's whole log.
     Leader(Lineage),
-    /// The lineage of what a follower has committed. It contradicts the leader's.
+    /// The lineage of a follower's committed entries. The follower sends it when it contradicts the leader's lineage.
     Committed(Lineage),
-    /// At its start, the sender's disk had this term, and entries up to this index. It has promised nothing to the
-    /// receiver since, and there was an election meanwhile.
+    /// The term and the last index that the sender found on its disk at startup.
+    ///
+    /// The sender has entered a later term since then, but has not followed the receiver or reported its log to it. The
+    /// receiver can use the position to detect that the sender may have voted after losing acknowledged entries.
     Started(Position),
 }
 

@@ -1,55 +1,65 @@
-//! The messages between the replicas of a group, named as in the thesis.
+//! Defines the messages between the replicas of a group. Standard Raft messages are named as in Ongaro's thesis.
 //!
-//! The envelope around a message names the group, the sender and the receiver. A message belongs to its connection, so
-//! a message from an earlier process of the sender cannot be mistaken for a new one.
+//! The messages do not name the group, the sender or the receiver, because the caller wraps them in an envelope that
+//! does. Each message belongs to the connection on which it arrived, so a message from before a restart of the sender
+//! cannot be mistaken for a new one.
+//!
+//! Five messages, from `Recall` to `Contradiction`, are not part of standard Raft. They handle replicas that have
+//! forgotten *promises* (their term, their vote, or entries that they acknowledged), for example in a disk rollback.
+//! Such a replica is *fenced*: it counts towards no quorum until a leader readmits it.
+//!
+//! A *passive* member is a non-voter that the group never waits for.
 
 use crate::interface::entry::Position;
 use crate::interface::recollection::MemberPromises;
 use margay_types::{Index, Term, Ticks};
 
-/// Counts a leader's confirmation rounds in its term. A round that started after a read arrived proves, when a
-/// quorum answers it, that the leader still led then (thesis 6.4). Rounds are never used again.
+/// A sequence number that a leader puts in its requests, and that the members echo in their responses.
+///
+/// If a round started after a read arrived, and a quorum responds to that round, the leader was still the leader when
+/// the read arrived (thesis 6.4). A leader never reuses a round number within its term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u64);
 
-/// Every message but the append, whose entries are lent by the host.
+/// A message between replicas. Append requests are separate (`AppendEntries`), because their entries are borrowed from
+/// the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Would you vote for me? Changes nothing (thesis 9.6).
+    /// Asks whether the receiver would grant a vote. The receiver's state does not change (thesis 9.6).
     PreVote(PreVote),
-    /// Answer to a [`PreVote`].
+    /// The response to a [`PreVote`].
     PreVoteResponse(PreVoteResponse),
     /// Asks for a vote (thesis 3.4).
     RequestVote(RequestVote),
-    /// Answer to a [`RequestVote`].
+    /// The response to a [`RequestVote`].
     RequestVoteResponse(RequestVoteResponse),
-    /// Answer to an [`AppendEntries`].
+    /// The response to an [`AppendEntries`].
     AppendResponse(AppendResponse),
-    /// The leader is alive; the same for many groups travels in one frame.
+    /// Shows that the leader is alive. The heartbeats of many groups can share one network frame.
     Heartbeat(Heartbeat),
-    /// Answer to a [`Heartbeat`].
+    /// The response to a [`Heartbeat`].
     HeartbeatResponse(HeartbeatResponse),
-    /// Start an election now (thesis 3.10).
+    /// Asks the receiver to start an election immediately (thesis 3.10).
     TimeoutNow(TimeoutNow),
     /// A follower asks for an index at which it may serve a linearizable read (thesis 6.4).
     ReadIndex(ReadIndex),
-    /// Answer to a [`ReadIndex`].
+    /// The response to a [`ReadIndex`].
     ReadIndexResponse(ReadIndexResponse),
-    /// What do you remember of me?
+    /// Asks which terms and entries the receiver remembers the sender to have acknowledged.
     Recall(Recall),
-    /// Answer to a [`Recall`].
+    /// The response to a [`Recall`]. It is also sent unrequested on a new connection.
     Recollection(Recollection),
-    /// A leader tells what it has itself, so that others can remember that, too.
+    /// Reports how much of the log the leader has on disk, so that the members can remember that.
     LeaderProgress(LeaderProgress),
-    /// A leader tells a member that forgot its promises when it may promise again.
+    /// Names the index up to which a fenced member needs the log in order to count towards quorums again.
     Readmission(Readmission),
-    /// The leader's log contradicts what is committed at the sender.
+    /// Reports that the leader's log contradicts an entry that the sender has committed.
     Contradiction(Contradiction),
 }
 
 impl Message {
-    /// Does this answer say all that an earlier one to the same member, in the same term, says or said of a time that
-    /// is over?
+    /// Returns whether this message makes `earlier` redundant, because it covers the same information or is more
+    /// recent. Both must be for the same member and the same term.
     pub(crate) fn supersedes(&self, earlier: &Self) -> bool {
         match (self, earlier) {
             (Self::AppendResponse(now), Self::AppendResponse(before)) => now.supersedes(before),
@@ -85,7 +95,8 @@ impl Message {
         }
     }
 
-    /// Does a leader or a candidate rely on this answer?
+    /// Returns whether the message is a promise, on which elections, commits or reads rely. This includes a vote
+    /// request, which implies the candidate's vote for itself.
     pub(crate) fn is_promise(&self) -> bool {
         match self {
             Self::PreVoteResponse(_)
@@ -107,21 +118,21 @@ impl Message {
     }
 }
 
-/// Would you vote for me in `term`? The asker has not moved to that term.
+/// Asks whether the receiver would vote for the sender in `term`. The sender has not entered that term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PreVote {
-    /// The term that the asker would campaign in.
+    /// The term in which the sender would campaign.
     pub term: Term,
-    /// Last entry of the asker's log.
+    /// The last entry of the sender's log.
     pub last: Position,
 }
 
-/// Answer to a [`PreVote`].
+/// The response to a [`PreVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PreVoteResponse {
-    /// If granted, the requested term. If refused, the term of the replica that refused.
+    /// The requested term if the pre-vote is granted. Otherwise, the term of the replica that refused it.
     pub term: Term,
-    /// Would it vote so?
+    /// Whether the sender would grant the vote.
     pub granted: bool,
 }
 
@@ -130,73 +141,79 @@ pub struct PreVoteResponse {
 pub struct RequestVote {
     /// The candidate's term.
     pub term: Term,
-    /// Last entry of the candidate's log.
+    /// The last entry of the candidate's log.
     pub last: Position,
-    /// The old leader asked for this election, so the rule of stickiness does not apply (thesis 4.2.3).
+    /// Whether the previous leader initiated this election. If so, a voter may grant its vote even if it has recently
+    /// heard from a leader (an exception to leader stickiness, thesis 4.2.3).
     pub transfer: bool,
 }
 
-/// A vote, or none. A granted one leaves only when it is durable.
+/// The response to a `RequestVote`. A granted vote is sent only after it is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestVoteResponse {
-    /// The answerer's term.
+    /// The sender's term.
     pub term: Term,
-    /// Is this a vote for the receiver in `term`?
+    /// Whether the sender votes for the receiver in `term`.
     pub granted: bool,
 }
 
-/// The entries after `previous`, up to `last`. The sending host adds their records; the receiving host passes them in
-/// as [`crate::EntryView`]s.
+/// An append request for the entries after `previous`, up to `last`.
+///
+/// The entries themselves are not part of this struct. On the leader, the caller adds their records to the message. On
+/// the follower, the caller passes them in as [`crate::EntryView`]s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendEntries {
     /// The leader's term.
     pub term: Term,
-    /// The entry right before the first one sent.
+    /// The entry just before the first entry of the request.
     pub previous: Position,
-    /// Last entry sent; equal to `previous.index` when none is.
+    /// The index of the request's last entry. It equals `previous.index` if the request has no entries.
     pub last: Index,
-    /// The host may send fewer entries, because it reads them from disk and does not know their sizes. The answer says
-    /// how many the receiver got.
+    /// Whether the request may carry fewer entries than `last` says. This is set if the entries must be read from disk
+    /// and their sizes are not known in advance. The response shows how many entries the follower received.
     pub may_shorten: bool,
     /// The leader's commit index.
     pub commit_index: Index,
-    /// Everything up to here is durable on every member that is waited for.
+    /// The index up to which the log is durable on all members except the passive ones.
     pub stable_index: Index,
-    /// The leader's newest round.
+    /// The leader's latest round.
     pub round: Round,
 }
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
-    /// The logs agree up to `proven`, the last entry of the request that this answers, and that is durable here.
+    /// The follower's log matches the leader's up to `proven`, and these entries are durable on the follower.
     Accepted {
-        /// Last entry that the request proved.
+        /// The last index that the request proved to match. This is the request's last entry, or an earlier one if the
+        /// follower had no space for new entries.
         proven: Index,
     },
-    /// The logs differ at or before the request's `previous`.
+    /// The follower rejected the request, usually because the logs differ at or before the request's `previous`.
     Refused {
-        /// `previous.index` of the refused request: tells late refusals from new ones.
+        /// The `previous.index` of the rejected request. The leader uses it to recognise outdated rejections.
         previous: Index,
-        /// The highest position at which the logs may still agree, by what the answerer holds.
+        /// The highest position in the follower's log at which the two logs may still match.
         hint: Position,
     },
 }
 
-/// Answer to an [`AppendEntries`].
+/// The response to an [`AppendEntries`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendResponse {
-    /// The answerer's term.
+    /// The follower's term.
     pub term: Term,
-    /// The result.
+    /// Whether the follower accepted the request.
     pub outcome: AppendOutcome,
     /// The request's round.
     pub round: Round,
-    /// The election timeout that the answerer honours.
+    /// For how long after hearing from the leader the follower refuses to vote for other candidates (leader
+    /// stickiness). The leader's lease relies on this.
     pub sticky_ticks: Ticks,
-    /// Does the answerer's machine still apply?
+    /// Whether the follower's state machine is still applying entries.
     pub applies: bool,
-    /// Did the answerer forget earlier promises? Then this answer says what it has, and counts for nothing else.
+    /// Whether the follower is excluded from quorums, for example because it has forgotten promises. If so, the
+    /// response only shows which entries the follower has.
     pub fenced: bool,
 }
 
@@ -222,105 +239,112 @@ impl AppendResponse {
     }
 }
 
-/// The leader is alive.
+/// A message with which the leader shows that it is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The leader's term.
     pub term: Term,
-    /// The leader's commit index; the receiver commits no further than its log is proven to agree.
+    /// The leader's commit index. The follower commits only as far as its log is proven to match the leader's.
     pub commit_index: Index,
-    /// Everything up to here is durable on every member that is waited for.
+    /// The index up to which the log is durable on all members except the passive ones.
     pub stable_index: Index,
-    /// The leader's newest round.
+    /// The leader's latest round.
     pub round: Round,
 }
 
-/// Answer to a [`Heartbeat`]: confirms the round for this group only, in this very term.
+/// The response to a [`Heartbeat`]. It confirms the heartbeat's round, but only for this group and this term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatResponse {
-    /// The answerer's term.
+    /// The follower's term.
     pub term: Term,
     /// The heartbeat's round.
     pub round: Round,
-    /// The last entry that the follower knows to agree with this leader's log. If it is older than what the leader has
-    /// sent and has no longer under way, a request was lost and must be repeated.
+    /// The last index at which the follower knows that its log matches the leader's, whether or not the entry is
+    /// durable. The leader uses it to detect lost append requests, and to decide which entries to send again.
     pub proven: Index,
-    /// The election timeout that the answerer honours.
+    /// For how long after hearing from the leader the follower refuses to vote for other candidates (leader
+    /// stickiness). The leader's lease relies on this.
     pub sticky_ticks: Ticks,
-    /// Does the answerer's machine still apply?
+    /// Whether the follower's state machine is still applying entries.
     pub applies: bool,
-    /// Does this group keep the answerer's log from freeing room, so that a checkpoint is wanted?
+    /// Whether the follower asks for a checkpoint (a snapshot), because this group's entries prevent it from freeing
+    /// log space.
     pub wants_checkpoint: bool,
-    /// Did the answerer forget earlier promises? Then this answer confirms nothing.
+    /// Whether the follower is excluded from quorums, for example because it has forgotten promises. If so, the
+    /// response does not confirm the round.
     pub fenced: bool,
 }
 
-/// Start an election now: the leader hands over.
+/// Asks the receiver to start an election immediately, because the leader is transferring leadership to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeoutNow {
     /// The leader's term.
     pub term: Term,
 }
 
-/// A follower's question for a read index.
+/// A follower's request for a read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadIndex {
-    /// The asker's term.
+    /// The follower's term.
     pub term: Term,
-    /// Chosen by the asker, never used again in its process life.
+    /// A request number that the follower chooses, and does not reuse until it restarts.
     pub request: u64,
 }
 
-/// The leader's answer: serve once that index is applied; or `None`, when it cannot say.
+/// The response to a `ReadIndex`. The follower may serve the read once it has applied the entry at `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadIndexResponse {
-    /// The answerer's term.
+    /// The sender's term.
     pub term: Term,
-    /// The asker's number.
+    /// The number of the request.
     pub request: u64,
-    /// Commit index confirmed by a round that started after the question arrived.
+    /// The commit index, confirmed by a round that started after the request arrived. `None` if the sender cannot
+    /// confirm an index, for example because it is not the leader.
     pub index: Option<Index>,
 }
 
-/// What do you remember of me? Changes nothing.
+/// Asks the receiver which promises (terms and acknowledged entries) it remembers of the sender, so that the sender can
+/// detect that it has lost some. The receiver does not adopt the term of this message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recall {
-    /// The asker's term.
+    /// The sender's term.
     pub term: Term,
 }
 
-/// What the answerer remembers of the asker.
+/// Reports the promises (terms and acknowledged entries) that the sender remembers of the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recollection {
-    /// The answerer's term. It is durable, so no earlier vote for the answerer was given in a later one.
+    /// The sender's term. A candidate makes its term durable before it requests votes, so the receiver cannot have
+    /// voted for the sender in a greater term.
     pub term: Term,
-    /// The asker's promises, as far as they were seen.
+    /// The receiver's promises, as far as the sender has seen them.
     pub promises: MemberPromises,
 }
 
-/// What a leader has on its own disk.
+/// Reports how much of the log the leader has on its own disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderProgress {
     /// The leader's term.
     pub term: Term,
-    /// The last entry that is both committed and on its disk.
+    /// The last entry that is both committed and on the leader's disk.
     pub committed: Position,
 }
 
-/// The receiver may promise again as soon as it holds everything up to `index`.
+/// Allows a fenced member (one that has lost data) to count towards quorums again, provided that it has the log up to
+/// `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Readmission {
     /// The leader's term.
     pub term: Term,
-    /// The leader's commit index. A quorum has everything up to it without the receiver.
+    /// A commit index of the leader. A quorum that does not include the receiver has all entries up to this index.
     pub index: Index,
 }
 
-/// The sender does not follow, because it would have to delete a committed entry.
+/// Reports that the sender cannot follow the leader, because it would have to delete a committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contradiction {
     /// The sender's term.
     pub term: Term,
-    /// A committed entry of the sender. The receiver has another one at this index.
+    /// An entry that the sender has committed. The leader has a different entry at this index.
     pub committed: Position,
 }

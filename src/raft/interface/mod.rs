@@ -1,9 +1,18 @@
-//! What a replica exchanges with its host and, as messages, with other replicas. It makes no decisions.
+//! Defines the data types that a replica exchanges with its caller and with other replicas, and some of their
+//! encodings.
 //!
 //! ```text
-//!   host     options, entries ──> Replica ──> effects         both know the configuration: who is a member
-//!   others          messages <──> Replica
+//!   caller           options, entry ──> Replica ──> effects ──> caller
+//!   other replicas  message, lineage <──> Replica
 //! ```
+//!
+//! `configuration` and `plan` describe the members of a group, which both the replica and its caller use. `lineage`
+//! describes the terms of a log, and `recollection` what a replica remembers about the other members. Both serve to
+//! detect data loss after a disk rollback.
+//!
+//! Invariants:
+//! * These modules make no protocol decisions, and import nothing from the other layers of the crate.
+//! * The `decode` functions report malformed bytes by their return value, and do not panic.
 
 pub mod configuration;
 pub(crate) mod effects;

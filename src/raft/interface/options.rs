@@ -1,51 +1,59 @@
-//! The options of a replica: timeouts in ticks, and limits for requests under way.
+//! Defines the options of a replica: its timeouts, which are measured in ticks, and its flow control limits.
 
 use margay_types::Ticks;
 
-/// The most that may be under way to one follower of a group.
+/// The flow control window: the limits on a leader's unanswered append requests to one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Requests sent and not answered.
+    /// The maximum number of unanswered requests.
     pub messages_max: usize,
-    /// Bytes of records in them. One request may be larger: an entry never waits for ever.
+    /// The total size of the records in unanswered requests at which the leader stops sending. The last request may
+    /// exceed this limit, so that even a very large entry is sent eventually.
     pub bytes_max: u64,
 }
 
-/// Settings of one replica. All replicas of a group should have the same; safety does not depend on it.
+/// The settings of a replica. All replicas of a group should use the same settings, but safety does not depend on that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Shortest election timeout; also the time for which a follower sticks to its leader.
+    /// The minimum election timeout. For the same time after hearing from its leader, a follower refuses to vote for
+    /// other candidates (leader stickiness).
     pub election_ticks_min: Ticks,
-    /// Timeouts are drawn from `[election_ticks_min, election_ticks_max)`.
+    /// The upper bound of the election timeout. Timeouts are drawn from `[election_ticks_min, election_ticks_max)`.
     pub election_ticks_max: Ticks,
-    /// The least difference between the timeouts of two voters of a group, in ticks, if the range has room for it; 0
-    /// allows equal timeouts. The default is two, because the ticks of two nodes happen at different moments, so a
-    /// difference of one may be no difference at all.
+    /// The minimum difference between the election timeouts of two voters of a group, if the range of timeouts is wide
+    /// enough. 0 allows equal timeouts. The default is two ticks, because two nodes tick at different moments, so
+    /// timeouts that differ by one tick may expire almost together.
     pub election_slot_ticks: Ticks,
-    /// A leader that has nothing to send is heard from this often.
+    /// The interval at which a leader sends heartbeats when it has no entries to send.
     pub heartbeat_ticks: Ticks,
-    /// The longest election timeout that a leader is told to rely on. The host promises that no later options, also
-    /// after a restart, have a shorter `election_ticks_min` while a leader may still rely on it.
+    /// The upper limit on the stickiness period that a follower reports to its leader, and on which the leader bases
+    /// its lease. The follower reports the smaller of this value and `election_ticks_min`.
+    ///
+    /// While a leader may still rely on the reported period, the caller must not set `election_ticks_min` below it, not
+    /// even after a restart.
     pub sticky_ticks_max: Ticks,
-    /// Bound of what is under way to one follower.
+    /// The limits on unanswered append requests to one follower.
     pub window: Window,
-    /// Bytes of records in one append; one entry may be larger.
+    /// The maximum total size of the records in one append request. A single entry may exceed it.
     pub append_bytes_max: u64,
-    /// For how many of its newest entries the core remembers sizes; older ones are sent one request at a time.
+    /// The number of newest entries whose sizes the replica keeps in memory. Older entries are sent one request at a
+    /// time.
     pub tail_entries_max: usize,
-    /// What the members remember of each other is written down this often, if it changes.
+    /// The interval at which a replica saves its record of the other members' acknowledgements, if the record has
+    /// changed. The record is used to detect disk rollbacks.
     pub memory_write_ticks: Ticks,
 }
 
 impl Options {
-    /// How long an answer may take, in ticks. Heartbeats may come more often, because they do not wait for each other.
+    /// Returns how many ticks a response may take. This can be longer than the heartbeat interval, because a heartbeat
+    /// does not wait for the response to the previous one.
     pub(crate) fn round_trip_ticks(&self) -> u32 {
         (self.election_ticks_min.number() / 5).max(self.heartbeat_ticks.number())
     }
 }
 
 impl Default for Options {
-    /// The product's defaults, with a tick of 10 ms.
+    /// Returns Margay's defaults, which assume a tick of 10 ms.
     fn default() -> Self {
         Self {
             election_ticks_min: Ticks::new(30),

@@ -1,22 +1,29 @@
-//! What a configuration remembers beside its members, so that any leader can go on with a change.
+//! Defines the *plan*: the state of membership changes that is stored in a configuration, next to the members.
+//!
+//! A change can take several steps, for example adding a learner and promoting it later. The leader may fail between
+//! the steps, so the plan is replicated in the log, and any new leader can continue the change. It is encoded as
+//! follows:
 //!
 //! ```text
-//!   greatest number · count of intents · each: number, intent · history and index of the last wishes
-//!   u16               u8                       u16     u8                   u64
+//!   greatest number · count of intents · for each intent: number, intent · wanted_at: history, index
+//!   u16               u8                                  u16     u8                  varies   u64
 //! ```
 
 use alloc::vec::Vec;
 use margay_types::{History, Index, ReplicaNumber, Revision};
 
-/// What a learner is there for. One without an intent votes as soon as it is filled, in the place of the voter on its
-/// node if there is one.
+/// The purpose of a learner.
+///
+/// A learner without an intent becomes a voter as soon as it has caught up. If there is a voter on the same node, the
+/// learner replaces that voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LearnerIntent {
-    /// It votes when the host says so.
+    /// The learner is meant to become a voter. The caller decides when to promote it.
     Vote = 1,
-    /// It gets all entries, but nobody waits for it.
+    /// The learner is passive: it receives all entries, but the group never waits for it.
     Passive = 2,
-    /// It is passive, and has voted before. So its number must never be created again.
+    /// The learner is passive, and was a voter before. A replica with its number must therefore never be created again,
+    /// because that replica would have forgotten its votes.
     Demoted = 3,
 }
 
@@ -24,14 +31,16 @@ impl LearnerIntent {
     const ALL: [Self; 3] = [Self::Vote, Self::Passive, Self::Demoted];
 }
 
-/// See the header of this file.
+/// The state of membership changes that is stored in a configuration, so that any new leader can continue a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The greatest number that a member ever had. It may be 0 as long as that member stays.
+    /// The greatest replica number that the group has ever used. It may be 0 as long as the replica with that number
+    /// remains a member.
     pub greatest_number: ReplicaNumber,
-    /// The learners that have an intent, sorted by number.
+    /// The learners that have an intent, sorted by replica number.
     pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
-    /// The version of the last wishes that the group has taken.
+    /// The revision of the latest desired membership that the group has accepted. The cluster's metadata group decides
+    /// which members each group should have.
     pub wanted_at: Revision,
 }
 
@@ -54,7 +63,8 @@ impl Plan {
         bytes.extend_from_slice(&self.wanted_at.index.number().to_le_bytes());
     }
 
-    /// Returns the bytes behind it, too. `None` if they end early, or name an unknown intent.
+    /// Decodes a plan from the start of `bytes`, and returns it with the remaining bytes. Returns `None` if the bytes
+    /// are truncated or malformed, for example if they contain an unknown intent.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (&[low, high, count], mut rest) = bytes.split_first_chunk()?;
         let number = |low, high| ReplicaNumber::new(u16::from_le_bytes([low, high]));

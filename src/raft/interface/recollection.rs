@@ -1,18 +1,22 @@
-//! What the members of a group remember of each other: enough to tell one whose disk went back in time that it did.
+//! Defines a replica's *memory*, the durable record of what the other members have promised, and its encoding.
+//!
+//! A member's *promises* are its term, its vote, and the entries that it has acknowledged. A member whose disk was
+//! rolled back cannot notice by itself that it has lost some of them, but the memory of another member can prove it.
+//! The caller stores the encoded memory without interpreting it:
 //!
 //! ```text
-//!   byte  0                8               12       14       15      16
-//!         committed index  committed term  members  version  zero    32 bytes for each member
+//!   header:
+//!   byte  0                8               12            14       15    16
+//!         committed index  committed term  member count  version  zero
 //!
+//!   for each member (32 bytes):
 //!         0       2     4         8               12            16               24            32
 //!         number  zero  answered  committed term  matched term  committed index  matched index
 //!
-//!   since version 2, behind the members:
+//!   in version 2, after the members:
 //!         0               8             16
-//!         state replaced  tail deleted  lineage
+//!         state replaced  tail deleted  lineage (the terms of the log)
 //! ```
-//!
-//! The host stores these bytes as they are.
 
 use crate::interface::configuration::MEMBERS_MAX;
 use crate::interface::entry::Position;
@@ -25,20 +29,22 @@ const VERSION_WITH_LINEAGE: u8 = 2;
 const HEADER_BYTES: usize = 16;
 const MEMBER_BYTES: usize = 32;
 
-/// What one member promised, as far as another one has seen it. Each part may be older than the truth, never newer.
+/// The terms and entries that a member has acknowledged, as far as another member has seen them. Each field may lag
+/// behind the member's actual state, but is never ahead of what the member has reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberPromises {
-    /// The last committed entry that it acknowledged.
+    /// The last committed entry that the member acknowledged.
     pub committed: Position,
-    /// The last entry that it acknowledged to the leader of this term, committed or not. A later leader may have
-    /// deleted it.
+    /// The last index that the member acknowledged, whether committed or not, and the term of the leader that received
+    /// the acknowledgement. A later leader may have deleted the entry.
     pub matched: Position,
-    /// The greatest term of its messages. They leave only when their term is durable.
+    /// The greatest term that was recorded from the member's messages. A member sends these messages only after their
+    /// term is durable.
     pub answered: Term,
 }
 
 impl MemberPromises {
-    /// Both of these, each part as new as it is known.
+    /// Combines two records of the same member, by taking the newer value of each field.
     #[must_use]
     pub(crate) fn merge(self, other: Self) -> Self {
         let later = |a: Position, b: Position| if b.index > a.index { b } else { a };
@@ -50,28 +56,33 @@ impl MemberPromises {
     }
 }
 
-/// What a replica gave up by itself, although it may have been the only copy of something that clients were told.
+/// Data that a replica has discarded or lost without an operator's decision, although it may have been the only copy of
+/// results that clients have seen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PossibleLosses {
-    /// Its machine had stopped at this entry, and got the state of the others.
+    /// The index at which the replica's state machine had stopped when its state was replaced by a snapshot from
+    /// another member.
     pub state_replaced: Option<Index>,
-    /// It deleted its entries from this one on, and learnt too late that a member had forgotten what it acknowledged.
+    /// The index from which on possibly committed entries are gone. Either the replica deleted them before it learned
+    /// that a member had lost acknowledged entries, or the replica's own disk was rolled back.
     pub tail_deleted: Option<Index>,
 }
 
-/// Everything that one member remembers.
+/// A replica's durable record of its own commit progress and of the other members' acknowledgements. It is used to
+/// detect that a member's disk was rolled back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// The last entry that is both committed and on the own disk.
+    /// The last entry that is both committed and on this replica's disk.
     pub committed: Position,
-    /// What the others promised, sorted by number.
+    /// The terms and entries that each other member has acknowledged, sorted by replica number.
     pub members: Vec<(ReplicaNumber, MemberPromises)>,
-    /// The terms of the committed entries, and what may be lost. `None` before the members compare their lineages.
+    /// The lineage (the terms) of the committed entries, and the data that this replica may have lost. `None` until the
+    /// comparison of lineages is enabled in the group.
     pub lineage: Option<(Lineage, PossibleLosses)>,
 }
 
 impl Memory {
-    /// The bytes for the host.
+    /// Encodes the memory, so that the caller can store it.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let count = u16::try_from(self.members.len()).expect("a group has few members");
@@ -104,7 +115,7 @@ impl Memory {
         bytes
     }
 
-    /// Reads the bytes of [`Memory::encode`]; `None` if they are not such bytes.
+    /// Decodes the output of [`Memory::encode`]. Returns `None` if the bytes are malformed.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;

@@ -1,31 +1,32 @@
-//! Elections: when a replica campaigns, when it grants a vote, and how votes are counted.
+//! Runs elections: decides when a replica campaigns and when it grants a vote, and counts the votes.
 //!
-//! Two rules protect a working leader and its promises:
-//! * **Stickiness.** A replica that heard from a leader within the shortest election timeout grants no vote and no
-//!   pre-vote, and ignores the term of the request. The only exception is an election that the leader asked for (thesis
-//!   4.2.3, 6.4.1).
-//! * **Silent start.** After a start, a replica does not know when it last heard from a leader. So for the same time it
-//!   grants no votes and does not campaign. A group with one voter needs no such wait.
+//! Two rules keep an election from disturbing a working leader, or from breaking its lease:
+//! * **Stickiness.** A replica that has heard from a leader within the minimum election timeout grants neither a vote
+//!   nor a pre-vote, and ignores the term of the request. The only exception is an election that the leader itself
+//!   initiated (thesis 4.2.3, 6.4.1).
+//! * **Silent start.** After startup, a replica does not know when it last heard from a leader. So for one minimum
+//!   election timeout, it grants no votes and does not campaign. The only voter of a group does not need to wait.
 //!
-//! A third rule keeps voters from campaigning at the same time: timeouts are random, but no two voters draw the same
-//! one. Voters that lose their leader at the same moment start their elections one after the other, however many groups
-//! a node has:
+//! These rules must not lock out a replica whose term is greater than the leader's. That replica responds to the
+//! leader's messages with its own term, which makes the leader step down. A refused pre-vote also carries the term of
+//! the replica that refused it.
+//!
+//! Voters that lose their leader at the same moment should not campaign at the same time. Election timeouts are
+//! therefore random, but each voter draws from its own set of values, if the range is wide enough. This holds in every
+//! group, however many groups a node has. With the default options, three voters draw from these values, in ticks:
 //!
 //! ```text
-//!   n1 | · · · · |   · · · |         all in [min, max), a slot apart
-//!   n2 |   | · · · · |   · ·
-//!   n3 |     |   · · · · |
+//!   voter 1   30    36    42    48    54
+//!   voter 2     32    38    44    50    56
+//!   voter 3       34    40    46    52    58
 //! ```
 //!
-//! These rules must not exclude a replica with a greater term. It answers the leader's messages with its term, and the
-//! leader steps down. A refused pre-vote also carries the term of the replica that refused it.
+//! A new replica does not vote until its log has a configuration that includes it. It was created to replace another
+//! replica, and cannot know which majorities have been formed without it.
 //!
-//! A replica whose log does not name it yet has no vote. It was born to replace another one, and cannot know which
-//! majorities have been formed without it.
-//!
-//! An election also waits for the disk. A replica does not campaign while its own term or vote is being written. If
-//! writes took longer than an election, every campaign would otherwise end before its requests were sent, and the group
-//! would never get a leader.
+//! A replica also does not campaign while its own term or vote is being written. Vote requests are sent only after that
+//! write. If writes took longer than the election timeout, each campaign would otherwise be replaced by the next before
+//! its requests were sent, and the group would never elect a leader.
 
 use crate::interface::effects::{Effect, WriteId};
 use crate::interface::entry::{HardState, Position};
@@ -42,8 +43,9 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{ReplicaNumber, Term};
 
 impl Replica {
-    /// Of this message's term, what is learnt before it is looked at? Questions that change nothing and questions
-    /// that must not disturb teach nothing.
+    /// Returns the term of a message, which the replica adopts before handling the message if it is greater than its
+    /// own. Returns `None` if the term must be ignored, as it is for a pre-vote, or for a vote request that would
+    /// disturb a working leader.
     pub(crate) fn term_to_learn(&self, message: &Message) -> Option<Term> {
         match message {
             Message::PreVote(_) => None,
@@ -56,7 +58,8 @@ impl Replica {
             Message::TimeoutNow(it) => Some(it.term),
             Message::ReadIndex(it) => Some(it.term),
             Message::ReadIndexResponse(it) => Some(it.term),
-            // What is remembered must be judged by the term that this replica had before.
+            // These messages serve to detect a disk rollback. That check needs the term that this replica had before
+            // the message arrived.
             Message::Recall(_) | Message::Recollection(_) => None,
             Message::LeaderProgress(it) => Some(it.term),
             Message::Readmission(it) => Some(it.term),
@@ -115,7 +118,7 @@ impl Replica {
         }
     }
 
-    /// The vote (thesis 3.4, 3.6.1). It leaves when it is durable.
+    /// Handles a vote request (thesis 3.4, 3.6.1). A granted vote is sent only after it is durable.
     pub(crate) fn on_request_vote(
         &mut self,
         from: ReplicaNumber,
@@ -163,9 +166,11 @@ impl Replica {
         }
     }
 
-    /// A write returned. Where that is the term and the vote, the time for an election begins: before, neither question
-    /// nor vote has left. Other disks are as slow as this one, so a candidate gives them as long, and once more for
-    /// what they may be at.
+    /// Records a completed write. If the write makes the term and the vote durable while no leader is known, the
+    /// election timer restarts, because no vote request or vote could be sent before.
+    ///
+    /// A candidate also extends its timeout by twice the time that it waited for its disk. The voters' disks are
+    /// probably just as slow, and each voter may have to finish another write before it can write its vote.
     pub(crate) fn note_written(&mut self, write: WriteId) {
         let was_durable = self.is_hard_state_durable();
         self.durability.on_written(write);
@@ -180,7 +185,7 @@ impl Replica {
         }
     }
 
-    /// A candidate's own vote counts as soon as it is durable, like everybody's.
+    /// Counts the candidate's own vote if that vote is durable, which is the same condition as for any other vote.
     pub(crate) fn count_own_vote(&mut self, effects: &mut Vec<Effect>) {
         let HardState {
             term, voted_for, ..
@@ -207,8 +212,8 @@ impl Replica {
         }
     }
 
-    /// A member whose vote elected this leader had forgotten earlier promises. Whether the others elect it as well is
-    /// still to be seen, in a new term.
+    /// Steps down, and starts an election in a new term if this replica may campaign. Called when the leader learns
+    /// that one of its voters has lost data, so that the vote of that member cannot be trusted.
     pub(crate) fn campaign_again(&mut self, effects: &mut Vec<Effect>) {
         assert!(self.is_leader(), "only a leader was elected");
         self.become_follower(self.hard_state.term, effects);
@@ -233,7 +238,7 @@ impl Replica {
         }
     }
 
-    /// Is a log that ends there at least as up to date as the one here (thesis 3.6.1)?
+    /// Returns whether a log that ends at `last` is at least as up to date as the local log (thesis 3.6.1).
     fn is_up_to_date(&self, last: Position) -> bool {
         let own = self.log.last_position();
         assert!(
@@ -246,8 +251,11 @@ impl Replica {
         last >= own
     }
 
-    /// Does a configuration that it knows have this replica? A new one stores and acknowledges entries, but has no vote
-    /// until it has the entry that added it. Nor has a former member, which knows that the others go on without it.
+    /// Returns whether this replica is a member of its latest committed configuration or of a later one. Otherwise it
+    /// must not vote.
+    ///
+    /// A new replica stores and acknowledges entries, but does not vote until it has the entry that added it. A removed
+    /// member does not vote once it knows that its removal is committed.
     fn is_known_member(&self) -> bool {
         if mutant::is(Mutant::UnnamedVotes) {
             return true;
@@ -256,7 +264,7 @@ impl Replica {
         configurations.any(|(_, configuration)| configuration.is_member(self.number))
     }
 
-    /// May this replica ask for votes now?
+    /// Returns whether this replica may start an election now.
     pub(crate) fn can_campaign(&self) -> bool {
         self.may_be_voter()
             && self.is_intact()
@@ -266,18 +274,19 @@ impl Replica {
             && self.hard_state.term < Term::new(u32::MAX)
     }
 
-    /// Did it start so recently that it may have forgotten a promise?
+    /// Returns whether this replica started so recently that a leader's lease may still rely on its stickiness from
+    /// before the restart. Always returns `false` for the only voter of a group.
     pub(crate) fn is_in_silent_start(&self) -> bool {
         self.age_ticks < self.silent_start_ticks && !self.is_alone()
     }
 
-    /// Is this replica the only voter? Not while a configuration with other voters may come back, or one of them may
-    /// still lead.
+    /// Returns whether this replica is the only voter. Returns `false` while the latest configuration is uncommitted,
+    /// because a configuration with other voters could come back, and one of those voters could still be the leader.
     pub(crate) fn is_alone(&self) -> bool {
         self.alone
     }
 
-    /// Was a leader heard so recently that it may rely on this replica?
+    /// Returns whether this replica is the leader, or has heard from a leader within the minimum election timeout.
     fn is_sticky(&self) -> bool {
         let (heard, age) = (self.since_leader_ticks, self.age_ticks);
         debug_assert!(
@@ -292,18 +301,18 @@ impl Replica {
         self.is_in_silent_start() || (self.is_sticky() && !request.transfer)
     }
 
-    /// Did writes wait longer than a leader may wait for its own disk?
+    /// Returns whether writes are pending, and none has completed for `stall_ticks`.
     pub(crate) fn is_disk_stalled(&self) -> bool {
         self.durability.stalled_ticks() >= self.stall_ticks()
     }
 
-    /// How long a leader waits for its own disk, in ticks.
+    /// Returns how many ticks a leader waits for its own disk before it gives up leadership.
     pub(crate) fn stall_ticks(&self) -> u32 {
         let elections = self.options.election_ticks_max.number();
         elections.saturating_mul(STALLED_WRITE_ELECTIONS)
     }
 
-    /// Draws another timeout and starts it.
+    /// Draws a new random election timeout, and restarts the timer.
     pub(crate) fn restart_election_timer(&mut self) {
         let (min, max) = self.election_timeout_range();
         assert!(min < max, "no timeout is in [{min}, {max})");
@@ -311,7 +320,9 @@ impl Replica {
         let count = u32::try_from(voters.len()).expect("a configuration is small");
         let before = voters.iter().filter(|voter| voter.number < self.number);
         let before = u32::try_from(before.count()).expect("a configuration is small");
-        // In one round every voter has its slot. With less than two nothing would be left to chance.
+        // Divide the range of timeouts into rounds, each with one slot per voter. The voter draws a round and uses its
+        // own slot in it. With fewer than two rounds the timeout would not be random, so the voter draws from the whole
+        // range instead.
         let slot_ticks = self.options.election_slot_ticks.number();
         let round_ticks = slot_ticks * count;
         let rounds = (max - min).checked_div(round_ticks).unwrap_or(0);
@@ -329,8 +340,8 @@ impl Replica {
         );
     }
 
-    /// Sets the replica that should lead first. If each group prefers another node, leaders are spread over the nodes.
-    /// This only decides which replica campaigns first in the very first election of the group.
+    /// Sets the voter that should become the group's first leader. If each group prefers a different node, the leaders
+    /// are spread over the nodes. This only decides which replica campaigns first in the group's very first election.
     pub fn set_preferred_leader(&mut self, preferred: ReplicaNumber) {
         let is_voter = self.configuration().is_voter(preferred);
         assert!(is_voter, "{preferred} cannot lead: it has no vote");
@@ -340,13 +351,14 @@ impl Replica {
         }
     }
 
-    /// A reluctant replica campaigns only after the other voters have had their chance, or when its leader asks it to.
+    /// Sets whether this replica is reluctant to lead. A reluctant replica campaigns only after the other voters have
+    /// had their chance, or when its leader asks it to.
     pub fn set_reluctant(&mut self, is_reluctant: bool) {
         self.is_reluctant = is_reluctant;
     }
 
-    /// Does it let the timeout that has just ended pass? It waits until those of all others have ended, but no longer:
-    /// it may have the only log that can win.
+    /// Returns whether a reluctant replica should ignore the election timeout that has just expired. It waits until the
+    /// timeouts of all other voters must have expired, but no longer, because it may have the only log that can win.
     pub(crate) fn defers_campaign(&self) -> bool {
         let earlier_ticks = self
             .since_leader_ticks
@@ -354,8 +366,10 @@ impl Replica {
         self.is_reluctant && earlier_ticks < self.options.election_ticks_max.number()
     }
 
-    /// Timeouts are drawn from here. In a group that has had no term yet, the preferred member asks again and again,
-    /// until the others are past their silent start, and the others leave it the time for that.
+    /// Returns the range from which the election timeout is drawn.
+    ///
+    /// Before the group's first term, the preferred leader uses short timeouts, so that it keeps retrying until the
+    /// other voters have finished their silent start. The other voters use long timeouts, to leave it time for that.
     fn election_timeout_range(&self) -> (u32, u32) {
         let min = self.options.election_ticks_min.number();
         let max = self.options.election_ticks_max.number();

@@ -1,14 +1,17 @@
-//! A group that cannot get its quorum back continues with the log of one replica, because an operator says so.
+//! Lets a group that cannot regain its quorum continue with the log of a single replica, on an operator's command.
 //!
 //! ```text
-//!   voters 1 2 3: 2 and 3 are gone, or stand still   ──take_over──>   voter 1, learners 4 5 on the nodes of 2 and 3
+//!   voters 1 2 3, of which 2 and 3 are lost or stuck
+//!       ──take_over──>  voter 1, and new learners 4 and 5 on the nodes of 2 and 3
 //! ```
 //!
-//! It leads alone, in a new term. Its first entries there name itself as the only voter, and a learner for each node
-//! that had another one. The host fills them, and makes them voters. What only other replicas had is lost.
+//! The chosen replica becomes the leader of a new term without asking other replicas. After its no-op, it appends a
+//! configuration with itself as the only voter, and with new learners in place of the other members. The caller brings
+//! the learners up to date and promotes them. Entries that only other replicas had are lost.
 //!
-//! Nobody else may go on with the old voters. Those that can be reached stand aside first, for good. Those that cannot
-//! do so when they learn of the new history, which the configuration names.
+//! The old voters must not continue the group in parallel. Those that can be reached are first made to *stand aside*,
+//! which means that they stop taking part permanently. The others stand aside when they learn of the group's new
+//! *history*. The history is the list of the group's forced recoveries, and is stored in the configuration.
 
 use crate::interface::configuration::{Configuration, Member};
 use crate::interface::effects::Effect;
@@ -20,11 +23,15 @@ use alloc::vec::Vec;
 use margay_types::{History, ReplicaNumber};
 
 impl Replica {
-    /// Leads alone from now on, whatever others have, and continues the group in `history`. `learners` are new replicas
-    /// in the places of the others. If the process ends before that is durable, the old members are in force again.
+    /// Starts a forced recovery: makes this replica the only voter, so that it elects itself regardless of the other
+    /// replicas' logs.
+    ///
+    /// `history` is the group's list of forced recoveries, including this one. `learners` are the new replicas that
+    /// replace the other members. Both are written to the log once this replica is the leader. If the process ends
+    /// before that entry is durable, the old members are in force again.
     ///
     /// # Panics
-    /// If no configuration names this replica.
+    /// Panics if this replica is not a member of any configuration that it knows.
     pub fn take_over(
         &mut self,
         learners: Vec<Member>,
@@ -49,7 +56,7 @@ impl Replica {
         self.memory.evidence = None;
         self.memory.recall = None;
         self.become_follower(self.hard_state.term, effects);
-        // Of those that are kept, the first one is committed.
+        // Keep only the first configuration, which is the committed one, and replace its members.
         self.configurations.truncate(1);
         if let Some((index, configuration)) = self.configurations.first_mut() {
             *configuration = alone;
@@ -65,13 +72,15 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Has it accepted to take over, and does not lead yet?
+    /// Returns whether `take_over` was called, and this replica is still waiting to become the leader.
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
         self.memory.takeover_configuration.is_some() && self.alone
     }
 
-    /// Each successor has the intent of the learner on its node, and no earlier number comes back.
+    /// Carries the plan (the state of membership changes) of the current configuration over to `new_configuration`.
+    /// Each new learner inherits the intent of the old learner on its node, such as staying a non-voter. The greatest
+    /// replica number is kept, so that no number is reused.
     fn with_plan_kept(&self, new_configuration: Configuration) -> Configuration {
         let before = self.configuration();
         if before.is_plain() && new_configuration.is_plain() {
@@ -98,13 +107,14 @@ impl Replica {
         new_configuration.with_plan(plan)
     }
 
-    /// Neither leads nor knows a leader any more, because the host will pass it nothing from now on.
+    /// Makes this replica a follower that knows no leader. Call this before the replica stops receiving inputs.
     pub fn resign(&mut self, effects: &mut Vec<Effect>) {
         self.become_follower(self.hard_state.term, effects);
         self.finish_input(effects);
     }
 
-    /// Stands aside for good, because an operator lets the group continue with the log of replica `kept`.
+    /// Makes this replica stop taking part permanently, because an operator lets the group continue with the log of the
+    /// replica `kept`. The replica's standing becomes `Standing::Split`.
     pub fn stand_aside(&mut self, kept: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.split(kept, Position::ZERO, effects);
         self.finish_input(effects);

@@ -1,13 +1,18 @@
-//! How a leader is heard. A round begins at least once in a heartbeat interval: with a heartbeat, or with an append
-//! that goes to all members anyway.
+//! Sends the leader's heartbeats, and omits them when appends can do their job.
+//!
+//! A *round* is a sequence number that the leader puts in its requests and the members echo. By echoing a new round, a
+//! member confirms that it still follows the leader. The leader starts a round at least once per heartbeat interval. An
+//! idle leader uses heartbeats for that. A busy leader saves these messages by starting the round with an append that
+//! goes to all members anyway:
 //!
 //! ```text
-//!   idle      H─────H─────H─────H─────H─────H       H  a heartbeat
-//!   appends   H··a··a··a··a··a··a··a··a··a··H       a  an append that begins a round
+//!   idle   H─────H─────H─────H─────H─────H       H  a heartbeat
+//!   busy   H··a··a··a··a··a··a··a··a··a··H       a  an append that starts a round
 //! ```
 //!
-//! The answer to an append waits for the member's disk. So appends begin a round only when all have confirmed the one
-//! before, and a member with a slow disk gets heartbeats again.
+//! Unlike a heartbeat response, an append response waits until the member has written the entries. So an append starts
+//! a round only if all members have confirmed the previous round. If a member's disk is slow, the leader falls back to
+//! heartbeats.
 
 use crate::interface::effects::Effect;
 use crate::interface::message::{Heartbeat, Message};
@@ -17,13 +22,17 @@ use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use margay_types::ReplicaNumber;
 
-/// One heartbeat in this many is always sent. Members of older versions ask for a checkpoint, and write down what they
-/// remember, at no other message.
+/// For how many heartbeat intervals after a real heartbeat appends may replace heartbeats. Members that run older
+/// releases need real heartbeats: only then do they request a checkpoint (a snapshot), or save their record of the
+/// other members' acknowledgements.
 const HEARTBEAT_INTERVALS_MAX: u32 = 5;
 
 impl Replica {
-    /// Sends the next heartbeat earlier than it is due, if this replica leads and has not just sent one: a host gathers
-    /// those of many groups into one frame. A group that appends waits, because it will probably need none.
+    /// Sends heartbeats before they are due, so that the caller can combine the heartbeats of many groups in one
+    /// network frame.
+    ///
+    /// Does nothing if this replica is not the leader, or has already started a round of heartbeats or appends in this
+    /// tick. Also does nothing while appends are replacing heartbeats, because the group will probably not need one.
     pub fn heartbeat_early(&mut self, effects: &mut Vec<Effect>) {
         if let RoleState::Leader(leader) = &self.role
             && leader.heartbeat_ticks > 0
@@ -34,7 +43,8 @@ impl Replica {
         }
     }
 
-    /// Begins a round without heartbeats, if one is due soon and each member is about to get an append.
+    /// Starts a round without sending heartbeats, if a round is due soon and every member is about to be sent an
+    /// append.
     pub(crate) fn start_append_round(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -59,7 +69,7 @@ impl Replica {
         }
     }
 
-    /// A new round, to everybody.
+    /// Starts a new round, and sends a heartbeat to every other member.
     pub(crate) fn send_heartbeats(&mut self, effects: &mut Vec<Effect>) {
         let (term, commit_index) = (self.hard_state.term, self.commit_index);
         let stable_index = self.stable_index;
@@ -95,7 +105,8 @@ impl Replica {
         self.write_memory_if_due(effects);
     }
 
-    /// Tells one member the commit index now, because clients read there. It repeats the last round's heartbeat.
+    /// Sends the commit index to one member immediately, because clients read from that member. The message is a
+    /// heartbeat that repeats the latest round. Does nothing unless this replica is the leader.
     pub fn send_commit_index(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &self.role else {
             return;

@@ -1,10 +1,15 @@
-//! Leases: until when a leader knows that nobody else can be elected (thesis 6.4.1).
+//! Computes the leader's *lease*: the time until which no other replica can be elected (thesis 6.4.1).
 //!
-//! A member that confirms a round has heard its leader after the round started. For the election timeout that its
-//! answer names, it neither votes nor campaigns, also if it restarts: see `election`. While that holds for a quorum,
-//! the leader's commit index is the group's.
+//! Without a lease, each linearizable read needs a round trip to a quorum. With a lease, the leader knows that its
+//! commit index is the group's latest, and can serve the read alone.
 //!
-//! Only confirmed rounds count. That a member is not silent proves nothing: a group that wakes takes all for heard.
+//! A *round* is a sequence number that the leader puts in its requests. A member that echoes a round has heard from the
+//! leader after that round started. Its response also states a period during which it will neither vote nor campaign,
+//! even if it restarts (leader stickiness, see `election`). The lease lasts as long as that period has not ended for a
+//! quorum.
+//!
+//! Only echoed rounds count. The leader's count of ticks since it last heard from a member proves nothing, because that
+//! count is reset when an idle group resumes its heartbeats.
 
 use crate::interface::message::Round;
 use crate::replica::Replica;
@@ -14,7 +19,8 @@ use margay_types::Ticks;
 use margay_types::mutant::{self, Mutant};
 
 impl Replica {
-    /// The first round that has not started, if this replica leads.
+    /// Returns the number of the leader's next round of heartbeats or appends, or `None` if this replica is not the
+    /// leader.
     #[must_use]
     pub fn next_round(&self) -> Option<Round> {
         let RoleState::Leader(leader) = &self.role else {
@@ -23,8 +29,11 @@ impl Replica {
         Some(Round(leader.round.0 + 1))
     }
 
-    /// The time on the host's clock before which a linearizable read may be served at the commit index; 0 without a
-    /// lease. `stickiness_end` says when the promise of a member ends that confirmed a round with an election timeout.
+    /// Returns the end of the leader's lease on the caller's clock, or 0 if this replica has no lease. Before that
+    /// time, a linearizable read may be served at the commit index.
+    ///
+    /// `stickiness_end` is given the latest round that a member has confirmed, and the period for which the member
+    /// refuses to vote for other candidates. It must return the time at which that period ends.
     #[must_use]
     pub fn lease_end(&self, stickiness_end: impl Fn(Round, Ticks) -> u64) -> u64 {
         let RoleState::Leader(leader) = &self.role else {
@@ -32,7 +41,8 @@ impl Replica {
         };
         let is_given_up = leader.has_sent_timeout_now;
         let is_given_up = is_given_up && !mutant::is(Mutant::LeaseAfterTimeoutNow);
-        // A change may leave one voter, which waits for nobody.
+        // There is no lease during a membership change. The change may leave a single voter, which elects itself
+        // without waiting for a timeout.
         let configuration = self.configuration();
         let is_changing = configuration.is_joint()
             || self.configuration_index() > self.commit_index
@@ -50,7 +60,8 @@ impl Replica {
         })
     }
 
-    /// May a leader's lease rest on this replica now? Whoever overrides its votes must wait until it does not.
+    /// Returns whether a leader's lease may currently rely on this replica not voting for another candidate. A forced
+    /// recovery, which bypasses this replica's vote, must wait until this returns `false`.
     #[must_use]
     pub fn may_back_lease(&self) -> bool {
         self.since_leader_ticks < self.options.election_ticks_min.number() && !self.is_alone()

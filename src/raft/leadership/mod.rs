@@ -1,11 +1,24 @@
-//! Who leads, and for how long: how replicas change their roles, and what time does to them.
+//! Decides which replica leads a group, and for how long: elections, role changes and timeouts.
 //!
 //! ```text
-//!   ticking ──> election ──> transitions <── transfer       rest: groups with nothing to send
-//!                                                           taking_over: one replica leads alone, for an operator
-//!                                                           lease: until when nobody else can be elected
-//!                                                           heartbeats: how a leader is heard
+//!   ticking ──> election ──> transitions <── transfer
 //! ```
+//!
+//! * `ticking` counts time and fires the timeouts.
+//! * `election` requests, grants and counts votes.
+//! * `transitions` switches between the roles.
+//! * `transfer` hands leadership over to another voter.
+//! * `heartbeats` keeps the followers informed that the leader is alive.
+//! * `lease` computes the time until which no other replica can be elected.
+//! * `quiescence` lets an idle group stop its heartbeats.
+//! * `forced_recovery` lets a single replica continue a group that has lost its quorum, on an operator's command.
+//!
+//! Invariants:
+//! * A replica's term never decreases, and the replica votes for at most one candidate per term.
+//! * A candidate becomes the leader only after its own term and vote are durable.
+//! * A replica that has heard from a leader within the minimum election timeout grants no vote, unless a leader
+//!   initiated the election. Leases depend on this.
+//! * A leader that has sent `TimeoutNow` has no lease for the rest of its term.
 
 pub(crate) mod transfer;
 pub(crate) mod transitions;

@@ -1,13 +1,20 @@
-//! Groups at rest. They have nothing to send, so one message between two hosts replaces the heartbeats of all of them.
+//! Decides when an idle group may become *quiescent*, which means that it stops sending heartbeats.
 //!
-//! ```text
-//!   leader     everybody has everything and knows it ──> rests, and tells the others
-//!   follower   the same here, and the leader is ours ──> rests
-//!   host       one beat for a pair of hosts stands for the heartbeats and answers of all their groups at rest
-//!   anything happens, or beats stay away ──> the replica goes on as if the last beat had been word of its group
-//! ```
+//! Heartbeats for thousands of idle groups would waste CPU time and network capacity. Instead, each pair of shards (the
+//! threads that run replicas on two nodes) exchanges a single *shard heartbeat* for all of their quiescent groups. The
+//! caller sends these messages, and this file supplies the conditions:
 //!
-//! Safety does not depend on this. A replica that rests by mistake notices it late, as if a message had been delayed.
+//! * The leader may become quiescent when all members have the whole log and have responded to its latest heartbeat or
+//!   append. It then notifies the followers.
+//! * A follower may become quiescent if the notification is from its current leader, and its own log is in the same
+//!   state.
+//! * Quiescence ends on any input, or if shard heartbeats stop arriving. The replica then continues as if the last
+//!   shard heartbeat had been a message from the other members.
+//!
+//! A group does not wait for an unresponsive *passive* member, which is a learner that is meant to stay a non-voter.
+//!
+//! Safety does not depend on any of this. A replica that is quiescent by mistake only notices changes late, as if a
+//! message had been delayed.
 
 use crate::interface::message::Round;
 use crate::replica::Replica;
@@ -16,7 +23,8 @@ use crate::state::role::RoleState;
 use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
-    /// Does it lead a group in which nothing is left to say?
+    /// Returns whether this replica is the leader of an idle group that may stop its heartbeats. That requires that the
+    /// log is fully replicated and committed, and that no read, transfer or write is pending.
     #[must_use]
     pub fn can_quiesce(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -39,7 +47,8 @@ impl Replica {
             && !self.has_unsaved_memory()
     }
 
-    /// Is it a passive member that does not answer this leader? The group rests without it.
+    /// Returns whether `member` is a passive member (a non-voter that the group never waits for) that has not responded
+    /// to this leader for an election timeout. The group may stop its heartbeats without regard to such a member.
     #[must_use]
     pub fn is_absent_passive(&self, member: ReplicaNumber) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -50,7 +59,8 @@ impl Replica {
         progress.is_some_and(|it| is_absent(it, timeout_ticks))
     }
 
-    /// A leader says that its group rests with everything up to `last`. Is that so here?
+    /// Returns whether this follower can do without heartbeats, after `leader` has announced that the group is idle in
+    /// `term` and that the log ends at `last`.
     #[must_use]
     pub fn can_quiesce_under(&self, leader: ReplicaNumber, term: Term, last: Index) -> bool {
         let RoleState::Follower(follower) = &self.role else {
@@ -65,18 +75,22 @@ impl Replica {
             && !self.has_unsaved_memory()
     }
 
-    /// Is `last` the last entry, committed and on the disks of all members?
+    /// Returns whether the log ends at `last`, all of it is committed and on the disks of all members but the passive
+    /// ones, and no local write is pending.
     fn is_fully_replicated_at(&self, last: Index) -> bool {
         let ends = [self.log.last_index(), self.commit_index, self.stable_index];
         ends == [last; 3] && !self.durability.is_waiting() && self.is_hard_state_durable()
     }
 
-    /// Ticks have passed at rest. They count towards the end of the silent start, and for nothing else.
+    /// Counts ticks that passed while the group was quiescent (idle, without heartbeats). They count only towards the
+    /// age of the replica, which ends the period after startup in which it does not vote.
     pub fn count_quiescent_ticks(&mut self, ticks: u32) {
         self.age_ticks = self.age_ticks.saturating_add(ticks);
     }
 
-    /// It rested, and there is word of everybody now. Ticks that passed since are counted next.
+    /// Resumes normal timing after the group was quiescent (idle, without heartbeats). The replica resets its timers as
+    /// if it had just heard from the other members. The caller must then pass in the ticks that have elapsed since it
+    /// actually last heard from their nodes.
     pub fn on_quiescence_ended(&mut self) {
         self.since_leader_ticks = 0;
         match &mut self.role {

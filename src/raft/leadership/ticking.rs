@@ -1,20 +1,20 @@
-//! Time, measured in ticks.
+//! Counts time in ticks, and fires a replica's timeouts.
 //!
-//! Almost all ticks only increment counters. A host with thousands of groups should not visit each of them a hundred
-//! times a second for that. So a replica says in how many ticks it has something to do, and can count several ticks at
-//! once:
+//! Almost all ticks only increment counters. A caller with thousands of groups should not have to visit each of them a
+//! hundred times a second for that. So a replica reports in how many ticks it next has something to do, and can count
+//! several ticks at once:
 //!
 //! ```text
 //!   ticks      1  2  3  4  5  6  7  8
-//!              c  c  c  c  c  !              ticks_until_due() = 6
-//!              └── advance(5) ──┘            the same as five times `tick`: nothing but counters moved
-//!                             └─ advance(1)  the sixth acts
+//!              c  c  c  c  c  !              ticks_until_due() = 6 (c: only counts, !: a timeout fires)
+//!              └─ advance(5) ┘               equals five calls of `tick`: only counters change
+//!                             └─ advance(1)  the sixth tick fires the timeout
 //! ```
 //!
 //! Invariants:
-//! * `advance(n)` is `tick` n times, whatever n is.
-//! * Between two inputs `ticks_until_due` only falls, by one per tick. An input may move it either way, but only
-//!   forward while `inputs_only_postpone_due` says so.
+//! * For any `n`, `advance(n)` has the same result as `n` calls of `tick`.
+//! * Between two inputs, the deadline that `ticks_until_due` reports does not move earlier. An input may move it in
+//!   either direction. `inputs_only_postpone_due` reports when ordinary inputs can only move it later.
 
 use crate::interface::effects::Effect;
 use crate::interface::options::Options;
@@ -26,7 +26,7 @@ use alloc::vec::Vec;
 use margay_types::{ReplicaNumber, Ticks};
 
 impl Replica {
-    /// One tick of the shard's clock passed.
+    /// Advances the replica's time by one tick, and fires any timeouts that expire.
     pub fn tick(&mut self, effects: &mut Vec<Effect>) {
         self.count_ticks(1);
         match self.role {
@@ -38,7 +38,7 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Counts the ticks since the last input. This is equal to as many calls of `tick`, but cheaper.
+    /// Advances the replica's time by several ticks. This is equivalent to calling `tick` that many times, but cheaper.
     pub fn advance(&mut self, ticks: u32, effects: &mut Vec<Effect>) {
         let mut left = ticks;
         while left > 0 {
@@ -54,7 +54,8 @@ impl Replica {
         }
     }
 
-    /// The number of ticks until one may do more than count, if there is no input before: 1 means the next tick.
+    /// Returns the number of ticks until a timeout may fire, assuming that no input arrives before then. 1 means the
+    /// next tick. All earlier ticks only increment counters.
     #[must_use]
     pub fn ticks_until_due(&self) -> u32 {
         let due = match &self.role {
@@ -70,20 +71,25 @@ impl Replica {
         due.max(1)
     }
 
-    /// Does every input, but for one that changes the role or the members or asks for something, leave what is due
-    /// where it is, or put it off? So it is while somebody leads: word of a leader puts off an election, and answers
-    /// put off the loss of the quorum.
+    /// Returns whether ordinary inputs can only postpone the deadline that `ticks_until_due` reports, or leave it
+    /// unchanged. This excludes inputs that change the role or the members, or that start an operation such as a read
+    /// or a transfer.
+    ///
+    /// That is normally the case while the group has a leader. Messages from the leader postpone a follower's election,
+    /// and responses postpone the leader's loss of its quorum.
     #[must_use]
     pub fn inputs_only_postpone_due(&self) -> bool {
         match &self.role {
-            // A member that says that it is fenced stops counting for the quorum at once.
+            // A member that reports that it is fenced (has lost data) stops counting towards the quorum immediately,
+            // which can bring the deadline forward.
             RoleState::Leader(leader) => leader.members.iter().all(|(_, it)| !it.is_fenced()),
             RoleState::Follower(follower) => follower.leader.is_some() && !self.alone,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => false,
         }
     }
 
-    /// Goes on with other timeouts. Ticks that have passed must be counted first, and it may be due earlier afterwards.
+    /// Replaces the replica's options, for example to change its timeouts. Pass in all elapsed ticks first. Afterwards,
+    /// `ticks_until_due` may report an earlier deadline.
     pub fn set_options(&mut self, options: Arc<Options>) {
         let restarts_timer = options.election_ticks_min != self.options.election_ticks_min;
         self.options = options;
@@ -92,13 +98,13 @@ impl Replica {
         }
     }
 
-    /// The shortest election timeout.
+    /// Returns the minimum election timeout.
     #[must_use]
     pub fn election_timeout(&self) -> Ticks {
         self.options.election_ticks_min
     }
 
-    /// Everything that counts ticks, and nothing else.
+    /// Adds `ticks` to all of the replica's timers, without emitting any effects.
     fn count_ticks(&mut self, ticks: u32) {
         debug_assert!(
             ticks <= self.ticks_until_due(),
@@ -129,7 +135,7 @@ impl Replica {
         }
     }
 
-    /// A tick of a leader was counted.
+    /// Fires the leader's timeouts after a tick has been counted.
     fn on_leader_tick(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &self.role else {
             return;
@@ -150,7 +156,7 @@ impl Replica {
         }
     }
 
-    /// A tick of a replica that does not lead was counted.
+    /// Fires the timeouts of a follower, pre-candidate or candidate after a tick has been counted.
     fn on_non_leader_tick(&mut self, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader waits for a leader");
         self.expire_forwarded_reads(effects);
@@ -173,7 +179,8 @@ impl Replica {
         }
     }
 
-    /// A heartbeat, the loss of the quorum, the patience with the own disk, the end of a transfer.
+    /// Returns the ticks until the leader's next deadline: a heartbeat, the loss of its quorum, the timeout for its own
+    /// disk, or the end of a leadership transfer.
     fn leader_due(&self, leader: &Leader) -> u32 {
         let repeat_ticks = self.options.heartbeat_ticks.number();
         let heartbeat = repeat_ticks.saturating_sub(leader.heartbeat_ticks);
@@ -191,7 +198,8 @@ impl Replica {
             .min(transfer)
     }
 
-    /// An election, or the end of the patience with a leader.
+    /// Returns the ticks until the election timeout expires. The only voter of a group is due on the next tick if it
+    /// can campaign.
     fn election_due(&self) -> u32 {
         let waits_for_own_vote = matches!(self.role, RoleState::Candidate(_));
         if self.is_alone() && !waits_for_own_vote && self.can_campaign() {
@@ -201,22 +209,24 @@ impl Replica {
             .saturating_sub(self.election_ticks)
     }
 
-    /// Is the term or the vote still being written, while no leader is known? The election continues when it is
-    /// durable.
+    /// Returns whether the term or the vote is still being written while no leader is known. The election continues
+    /// once the write is durable.
     fn waits_for_disk(&self) -> bool {
         self.leader().is_none() && !self.is_hard_state_durable()
     }
 
-    /// In how many ticks a leader gives up for want of a quorum, if nobody answers until then; 0 when it must now, and
-    /// a lower bound when that is further away than a heartbeat. It waits for an election timeout, and only answers
-    /// count: a leader that hears questions but no answers is not heard itself.
+    /// Returns the ticks until the leader must step down for lack of a quorum, assuming that no more responses arrive.
+    /// 0 means now. A result of at least one heartbeat interval may be only a lower bound.
+    ///
+    /// A member counts for one minimum election timeout after its last response. Requests from the member do not count,
+    /// because they do not show that the leader's own messages are arriving.
     fn quorum_ticks(&self, leader: &Leader) -> u32 {
         let timeout_ticks = self.options.election_ticks_min.number();
         let all = leader.members.iter();
         let all = all.map(|(_, member)| member.ticks_until_timeout(timeout_ticks));
         let first = all.min().unwrap_or(u32::MAX);
         if first >= self.options.heartbeat_ticks.number() {
-            // Nobody is missed: no need to count.
+            // No member times out before the next heartbeat, so there is no need to compute the quorum.
             return first;
         }
         let left_ticks = |number: ReplicaNumber| match leader.progress(number) {

@@ -1,14 +1,19 @@
-//! Handing leadership over (thesis 3.10).
+//! Transfers leadership to another voter (thesis 3.10).
+//!
+//! The leader stops accepting proposals, brings the target's log up to date, and asks the target to campaign
+//! immediately. The other voters grant their votes even though they have recently heard from a leader.
 //!
 //! ```text
-//!   leader                                transferee                      others
-//!     │ transfer: no proposals any more       │                              │
-//!     │ ── appends, until it has everything ─>│                              │
-//!     │ ── TimeoutNow ───────────────────────>│ ── RequestVote (transfer) ──>│  stickiness does not bind
-//!     │ <───────────── greater term ──────────│ <────────── votes ───────────│
+//!   leader                                    target                        others
+//!     │ stops accepting proposals               │                              │
+//!     │ ── appends, until the logs are equal ──>│                              │
+//!     │ ── TimeoutNow ─────────────────────────>│ ── RequestVote (transfer) ──>│
+//!     │ <───────────── greater term ────────────│ <────────── votes ───────────│
 //! ```
 //!
-//! If the transfer takes longer than an election timeout, the leader continues, but without a lease.
+//! If the transfer takes longer than the minimum election timeout, the leader abandons it and accepts proposals again.
+//! A leader that has sent `TimeoutNow` has no lease for the rest of its term, because the target could still win an
+//! election at any time.
 
 use crate::interface::effects::Effect;
 use crate::interface::message::{Message, TimeoutNow};
@@ -19,19 +24,20 @@ use alloc::vec::Vec;
 use core::fmt;
 use margay_types::{ReplicaNumber, Ticks};
 
-/// Why leadership cannot be transferred.
+/// The reason why a leadership transfer did not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferError {
-    /// Ask the leader.
+    /// This replica is not the leader. Send the request to the leader.
     NotLeader {
         /// The leader, if it is known.
         leader: Option<ReplicaNumber>,
     },
-    /// It leads already.
+    /// The target is already the leader.
     Leads,
-    /// It does not vote, or will not after the change under way.
+    /// The target is not a voter, will not be one after the membership change in progress, or is excluded from quorums
+    /// because it has lost data.
     NotVoter,
-    /// Another transfer is under way; it ends within an election timeout.
+    /// Another transfer is in progress. It will end within one election timeout.
     UnderWay,
 }
 
@@ -49,11 +55,12 @@ impl fmt::Display for TransferError {
 impl core::error::Error for TransferError {}
 
 impl Replica {
-    /// Starts to transfer leadership to `to`. The transfer ends with a `RoleChanged`, or when proposals are accepted
-    /// again.
+    /// Starts to transfer leadership to `to`. The transfer ends either with an `Effect::RoleChanged`, or with a timeout
+    /// after which the leader accepts proposals again.
     ///
     /// # Errors
-    /// If the transfer cannot start.
+    /// Fails if this replica is not the leader, if `to` is not a suitable target, or if another transfer is in
+    /// progress.
     pub fn transfer(
         &mut self,
         to: ReplicaNumber,
@@ -93,7 +100,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Is leadership on its way to another member?
+    /// Returns whether this replica is the leader and is transferring leadership to another member.
     #[must_use]
     pub fn is_transferring(&self) -> bool {
         match &self.role {
@@ -102,7 +109,8 @@ impl Replica {
         }
     }
 
-    /// Asks the transferee to campaign as soon as it has the whole log.
+    /// Sends `TimeoutNow` to the member `from` if it is the target of the transfer in progress and has the whole log.
+    /// The message is sent only once per transfer.
     pub(crate) fn continue_transfer(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) {
         let message = Message::TimeoutNow(TimeoutNow {
             term: self.hard_state.term,
@@ -129,8 +137,10 @@ impl Replica {
         }
     }
 
-    /// The disk of the host has completed no write for `stalled`. Leadership is transferred to a member whose disk
-    /// works, even if this group has written nothing: otherwise its next command would have to wait.
+    /// Reports that the disk, which this replica shares with other groups, has completed no write for `stalled` ticks.
+    ///
+    /// If that is too long, a leader that is not the only voter gives up leadership. It does so even if this group has
+    /// no pending write, because the group's next command would otherwise have to wait for the disk.
     pub fn on_stalled_disk(&mut self, stalled: Ticks, effects: &mut Vec<Effect>) {
         if self.is_leader() && !self.is_alone() && stalled.number() >= self.stall_ticks() {
             self.hand_over(effects);
@@ -138,7 +148,8 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Gives leadership up at once, and asks a voter that is there and has the whole log, if one does, to campaign.
+    /// Steps down immediately. If a voter has responded recently and has the whole log, the leader first asks that
+    /// voter to campaign.
     pub(crate) fn hand_over(&mut self, effects: &mut Vec<Effect>) {
         let message = Message::TimeoutNow(TimeoutNow {
             term: self.hard_state.term,

@@ -1,16 +1,17 @@
-//! The transitions between the roles.
+//! Switches a replica between the roles of follower, pre-candidate, candidate and leader.
 //!
 //! ```text
-//!                timeout                quorum would vote             quorum voted
+//!                timeout             quorum of pre-votes             quorum of votes
 //!   Follower ─────────────> PreCandidate ────────────────> Candidate ─────────────> Leader
 //!     ^  ^  │                   │                            ^   │                    │
 //!     │  │  └─ TimeoutNow ──────┼────────────────────────────┘   │                    │
-//!     │  └──── refused, leader ─┘                                │                    │
-//!     ├─────── refused, leader of this term, greater term ───────┘                    │
-//!     └─────── greater term, no quorum heard, own disk hangs, not a member any more ──┘
+//!     │  └─ lost, leader found ─┘                                │                    │
+//!     ├─────── lost, leader found, greater term ─────────────────┘                    │
+//!     └─────── greater term, quorum lost, disk stalled, no longer a voter ────────────┘
 //! ```
 //!
-//! The data of a role is in its variant and is dropped with it. Waiting reads are refused at the transition.
+//! The data of each role is stored in its variant of `RoleState`, and is dropped when the role ends. Reads that are
+//! still waiting for a read index are refused at that point.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::EntryKind;
@@ -25,7 +26,8 @@ use core::mem;
 use margay_types::{ReplicaNumber, Term};
 
 impl Replica {
-    /// Adopts a greater term. The replica becomes a follower, whatever its role was.
+    /// Adopts `term` if it is greater than the current term. The replica then becomes a follower, whatever its role
+    /// was.
     pub(crate) fn learn_term(&mut self, term: Term, effects: &mut Vec<Effect>) {
         if term > self.hard_state.term {
             self.become_follower(term, effects);
@@ -34,7 +36,7 @@ impl Replica {
         assert!(term <= known, "term {term} was seen, and {known} is known");
     }
 
-    /// Follows in `term`, with no leader known yet. The vote of the same term stays (thesis 3.4).
+    /// Becomes a follower in `term`, with no known leader. If the term does not change, the vote is kept (thesis 3.4).
     pub(crate) fn become_follower(&mut self, term: Term, effects: &mut Vec<Effect>) {
         assert!(
             term >= self.hard_state.term,
@@ -48,7 +50,8 @@ impl Replica {
         let followed = matches!(self.role, RoleState::Follower(_));
         let next = RoleState::Follower(Follower::new(self.commit_index));
         let previous = mem::replace(&mut self.role, next);
-        // A follower's clock goes on: a greater term alone is no reason to wait longer for a leader.
+        // If the replica was already a follower, its election timer keeps running. A greater term alone is no reason to
+        // wait longer for a leader.
         if !followed {
             self.restart_election_timer();
         }
@@ -61,7 +64,8 @@ impl Replica {
         );
     }
 
-    /// Asks whether an election could be won, without disturbing a working leader (thesis 9.6).
+    /// Requests pre-votes, to find out whether this replica could win an election without disturbing a working leader
+    /// (thesis 9.6).
     pub(crate) fn become_pre_candidate(&mut self, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader does not campaign");
         assert!(
@@ -85,7 +89,8 @@ impl Replica {
         }
     }
 
-    /// Asks for votes in the next term. Its own counts when it is durable; so do the messages wait for that.
+    /// Enters the next term and requests votes. The requests are sent, and the candidate's own vote is counted, only
+    /// after the new term and vote are durable.
     pub(crate) fn become_candidate(&mut self, cause: ElectionCause, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader does not campaign");
         self.enter_term(self.hard_state.term.next(), Some(self.number));
@@ -102,7 +107,8 @@ impl Replica {
         self.save_hard_state(effects);
     }
 
-    /// Leads; its first entry commits what earlier terms left (thesis 3.6.2).
+    /// Becomes the leader and appends a no-op. Committing the no-op also commits the entries of earlier terms (thesis
+    /// 3.6.2).
     pub(crate) fn become_leader(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Candidate(campaign) = &self.role else {
             unreachable!("only a candidate is elected")
@@ -142,19 +148,21 @@ impl Replica {
             "the term starts at {first}, not at {term_start}"
         );
         self.mark_term(effects);
-        // If another leader came first, it had a quorum after all.
+        // Complete a forced recovery by appending its configuration, but only if this replica is still the only voter.
+        // Otherwise another leader has changed the members first, so the group had a quorum after all.
         let taken_over = self.memory.takeover_configuration.take();
         if let Some(members) = taken_over.filter(|_| self.alone) {
             self.append_configuration(*members, effects);
         }
         if self.memory.stored_standing.take().is_some() {
-            // Nothing waits for this write: term and vote are the same.
+            // During the forced recovery, the disk kept the replica's previous standing (its exclusion from quorums).
+            // Save the current one. No message waits for this write, because the term and the vote do not change.
             let (write, hard_state) = (self.durability.issue(), self.hard_state);
             effects.push(Effect::SaveHardState { write, hard_state });
         }
     }
 
-    /// The term moves on: promises of earlier terms that did not leave yet will not.
+    /// Enters a greater term, and drops the messages of earlier terms that are still waiting for a disk write.
     fn enter_term(&mut self, term: Term, voted_for: Option<ReplicaNumber>) {
         assert!(
             term > self.hard_state.term,
@@ -165,7 +173,8 @@ impl Replica {
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;
         self.held.clear();
-        // The first election has timeouts of its own, with which the first failover would take several times as long.
+        // The first election uses special timeouts. If they stayed in force, the first failover would take several
+        // times as long.
         if had_first_timeout {
             self.restart_election_timer();
         }
@@ -193,11 +202,11 @@ impl Replica {
     }
 }
 
-/// Why an election starts.
+/// The reason why an election starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ElectionCause {
-    /// No leader was heard from.
+    /// The election timeout expired without a message from a leader.
     Timeout,
-    /// The leader hands over (thesis 3.10).
+    /// The leader initiated the election, usually to transfer leadership (thesis 3.10).
     Transfer,
 }

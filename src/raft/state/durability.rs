@@ -1,30 +1,35 @@
-//! Tracks which writes of this replica are durable, and up to which entry its log is.
+//! Tracks which writes of a replica are durable, and up to which index its log is on disk.
 //!
-//! All writes go into one log in order, so a single [`WriteId`] says which of them are durable. To conclude which
-//! entries are durable takes more care, because an entry may be overwritten while its write is under way:
+//! All writes go into one log in order, so a single [`WriteId`] shows which writes are durable. Deriving the durable
+//! index from that takes more care, because an entry may be replaced while its write is in flight:
 //!
 //! ```text
-//!   write 10  entry 5 of term 2 ──────────────────────────> returns late
+//!   write 10  entry 5 of term 2 ──────────────────────────> completes late
 //!   write 11        truncate from 5 (durable index back to 4)      │
 //!   write 12              entry 5 of term 3                        v
 //!                                           must not count for entry 5 of term 3
 //! ```
 //!
-//! So a truncation also shortens the pending writes: write 10 no longer covers an entry, and only write 12 makes entry
-//! 5 durable.
+//! So a truncation also removes the deleted entries from the pending writes. In the example, write 10 no longer covers
+//! an entry, and only write 12 makes entry 5 durable.
+//!
+//! Pending writes of entries are stored as *runs*. A run is either one write of any number of entries, or consecutive
+//! writes of one entry each. A leader issues one write per proposal, so it normally needs only one run, however many
+//! proposals are pending.
 //!
 //! Invariants:
-//! * Pending entry writes ascend without gaps, in writes and in entries, from the durable index to the last entry.
-//! * A run of several writes has one entry per write; so the hot path keeps one run, however many proposals.
+//! * The runs are in ascending order, both by write id and by index.
+//! * Together, the runs cover the entries after the durable index up to the last entry, without gaps.
 
 use crate::interface::effects::WriteId;
 use crate::state::queue::Queue;
 use margay_types::Index;
 
-/// How long a leader waits for its own disk before it hands over, in longest election timeouts.
+/// How long a leader waits for its own disk before it gives up leadership, in multiples of the maximum election
+/// timeout.
 pub(crate) const STALLED_WRITE_ELECTIONS: u32 = 2;
 
-/// Writes of entries that did not return yet.
+/// A run of pending writes, and the range of entries that they store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct EntryWrites {
     first_write: WriteId,
@@ -34,7 +39,8 @@ struct EntryWrites {
 }
 
 impl EntryWrites {
-    /// The last entry of these that is durable once `durable` is; the one before the first if none.
+    /// Returns the last index of this run that is on disk once the write `durable` has completed. If no entry of the
+    /// run is, returns the index just before the run.
     fn durable_up_to(&self, durable: WriteId) -> Index {
         debug_assert!(self.first <= self.last, "writes of no entries: {self:?}");
         debug_assert!(self.first_write <= self.last_write, "no writes: {self:?}");
@@ -48,7 +54,7 @@ impl EntryWrites {
     }
 }
 
-/// The writes that were given to the disk, and how many of them are durable.
+/// The writes that a replica has issued, and which of them are durable.
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub(crate) struct Durability {
@@ -60,7 +66,7 @@ pub(crate) struct Durability {
 }
 
 impl Durability {
-    /// Everything that recovery found is durable.
+    /// Creates the state for a log that was read from disk, so that all entries up to `last_index` are durable.
     pub(crate) fn new(last_index: Index) -> Self {
         Self {
             issued: WriteId(0),
@@ -71,7 +77,7 @@ impl Durability {
         }
     }
 
-    /// Highest index up to which every entry is on this disk.
+    /// Returns the highest index up to which all entries are on the local disk.
     pub(crate) fn durable_index(&self) -> Index {
         self.durable_index
     }
@@ -85,17 +91,17 @@ impl Durability {
         write <= self.durable
     }
 
-    /// The latest write that left.
+    /// Returns the id of the latest write that was issued.
     pub(crate) fn issued(&self) -> WriteId {
         self.issued
     }
 
-    /// For how long nothing returned although something is under way.
+    /// Returns for how many ticks writes have been pending without any of them completing.
     pub(crate) fn stalled_ticks(&self) -> u32 {
         self.stalled_ticks
     }
 
-    /// A write without entries.
+    /// Allocates the id of a write that stores no entries.
     pub(crate) fn issue(&mut self) -> WriteId {
         let (issued, durable) = (self.issued, self.durable);
         assert!(
@@ -106,7 +112,7 @@ impl Durability {
         self.issued
     }
 
-    /// A write of entries.
+    /// Allocates the id of a write that stores the entries from `first` to `last`.
     #[inline(always)]
     pub(crate) fn issue_entries(&mut self, first: Index, last: Index) -> WriteId {
         assert!(first <= last, "a write of no entries: {first} to {last}");
@@ -132,7 +138,8 @@ impl Durability {
         write
     }
 
-    /// Removes the entries from `from` on. Their writes may still complete, but prove nothing.
+    /// Removes the entries from index `from` on, and returns the id of the write that records the truncation. Pending
+    /// writes of the removed entries may still complete, but no longer advance the durable index.
     pub(crate) fn truncate(&mut self, from: Index) -> WriteId {
         self.durable_index = self.durable_index.min(from.previous());
         while self.pending.back().is_some_and(|run| run.first >= from) {
@@ -157,16 +164,17 @@ impl Durability {
         self.issue()
     }
 
-    /// The next write replaces all entries up to `last` by the state there, and there are none behind. Earlier writes
-    /// may still complete, but prove nothing. Until it is durable, only the entries up to `committed` are known to be
-    /// those that the state stands for.
+    /// Allocates the id of a write that replaces the whole log with a snapshot at index `last`.
+    ///
+    /// Earlier writes may still complete, but no longer advance the durable index. Until the snapshot is durable, the
+    /// durable index is at most `committed`, because later entries of the old log may conflict with the snapshot.
     pub(crate) fn replace(&mut self, committed: Index, last: Index) -> WriteId {
         self.durable_index = self.durable_index.min(committed);
         self.pending.clear();
         self.issue_entries(self.durable_index.next(), last)
     }
 
-    /// `write` and all before it are durable.
+    /// Records that `write` and all earlier writes are durable, and advances the durable index.
     pub(crate) fn on_written(&mut self, write: WriteId) {
         assert!(
             write <= self.issued,
@@ -194,12 +202,12 @@ impl Durability {
         assert!(now >= before, "durable {before} -> {now} by {write:?}");
     }
 
-    /// Is something under way?
+    /// Returns whether any write is still pending.
     pub(crate) fn is_waiting(&self) -> bool {
         self.durable < self.issued
     }
 
-    /// Counts ticks that passed.
+    /// Advances the timer that detects a stalled disk.
     pub(crate) fn count_ticks(&mut self, ticks: u32) {
         if self.is_waiting() {
             self.stalled_ticks = self.stalled_ticks.saturating_add(ticks);
@@ -213,7 +221,7 @@ impl Durability {
         );
     }
 
-    /// See the invariants in this file's header.
+    /// Asserts that the pending runs cover exactly the entries after the durable index, up to `last_index`.
     pub(crate) fn check(&self, last_index: Index) {
         let mut expected = self.durable_index.next();
         for run in self.pending.iter() {
@@ -233,7 +241,7 @@ impl Durability {
 }
 
 impl EntryWrites {
-    /// Is `write` the next of a run with one entry per write?
+    /// Returns whether `write` directly follows this run, and the run has exactly one entry per write.
     fn can_extend_with(&self, write: WriteId) -> bool {
         assert!(write > self.last_write, "{write:?} is not behind {self:?}");
         let writes = self.last_write.0 - self.first_write.0;

@@ -1,4 +1,7 @@
-//! Messages that promise something wait for the write that makes it true (thesis 3.8).
+//! Queues outgoing messages until the disk writes on which they depend are durable (thesis 3.8).
+//!
+//! If a vote or an acknowledgement were sent earlier, a crash could make the replica forget something that another
+//! replica already relies on.
 
 use crate::interface::effects::WriteId;
 use crate::interface::message::Message;
@@ -6,8 +9,8 @@ use crate::state::durability::Durability;
 use crate::state::queue::Queue;
 use margay_types::ReplicaNumber;
 
-/// The maximum number of messages that wait for writes. Newer answers replace older ones, so this is reached only while
-/// the disk hangs. Further messages are dropped, as a network may drop them.
+/// The maximum number of messages that wait for writes. Newer responses replace older ones, so this limit is reached
+/// only while the disk is stalled. Further messages are dropped, which is safe because the network may drop them too.
 /// Tests: `answers_that_wait_for_a_write_are_bounded`,
 /// `answers_do_not_pile_up_behind_a_hard_state_that_is_not_durable`.
 pub(crate) const HELD_MESSAGES_MAX: usize = 4_096;
@@ -68,8 +71,11 @@ impl HeldMessages {
         }
     }
 
-    /// Takes the place of an earlier answer that waits for the same write, if there is one. While a disk hangs, others
-    /// go on asking, and only the newest answer to each of them is worth a place.
+    /// Overwrites a queued message that `held` makes redundant, if one waits for the same write and has the same
+    /// receiver. Returns whether there was one.
+    ///
+    /// While the disk is stalled, peers keep sending requests, and only the newest response to each peer is worth
+    /// keeping.
     fn replace(&mut self, held: &HeldMessage) -> bool {
         let newest_first = self.0.iter_mut_from_back();
         let mut same_write = newest_first
@@ -84,8 +90,9 @@ impl HeldMessages {
         is_replaced
     }
 
-    /// Takes the next message whose write is durable. Of several answers to appends, only the last is sent, because it
-    /// covers the others.
+    /// Removes and returns the next message whose write is durable. A message is skipped if the one after it is also
+    /// ready, and makes it redundant. For example, of consecutive acknowledgements to the leader, only the last is
+    /// sent.
     pub(crate) fn pop_durable(&mut self, durability: &Durability) -> Option<HeldMessage> {
         loop {
             let first = self.0.pop_front_if(|it| durability.is_durable(it.write))?;

@@ -1,21 +1,25 @@
-//! What the core knows about the log: where each term begins, and the sizes of the newest entries.
+//! Keeps the Raft core's in-memory view of the log: where each term begins, and the sizes of the newest entries.
+//!
+//! The entries themselves are stored outside this crate. The *floor* is the position just before the first entry; the
+//! entries up to there were compacted away. A *run* is a range of entries with the same term. The *tail* consists of
+//! the newest entries, whose sizes are known.
 //!
 //! ```text
-//!         floor                    tail_first        last_index
-//!           │                          │                 │
-//!   gone    │ term 3  │ term 4         │     │ term 7    │
-//!   ────────┼─────────┴────────────────┼─────┴───────────┤
-//!           └── term runs: one per term ─────────────────┘
-//!                                      └── sizes ────────┘
+//!           floor                    tail_first        last_index
+//!             │                          │                 │
+//!   compacted │ term 3  │ term 4         │     │ term 7    │
+//!   ──────────┼─────────┴────────────────┼─────┴───────────┤
+//!             └── term runs: one per term ─────────────────┘
+//!                                        └── sizes ────────┘
 //! ```
 //!
-//! A run takes the same memory for one entry as for a million, so the terms of all entries above the floor are in
-//! memory. Sizes are kept only for the tail, which is what followers that keep up need. Older entries are sent without
-//! known sizes, one request at a time.
+//! A run takes the same memory for one entry as for a million, so the terms of all entries after the floor are kept in
+//! memory. Sizes are kept only for the tail, which is enough to build appends for followers that keep up. Older entries
+//! are sent without knowing their sizes, one request at a time.
 //!
 //! Invariants:
-//! * Runs ascend in index and in term; none starts at or below the floor or after the last entry.
-//! * The tail ends at the last entry and never reaches down to the floor.
+//! * The runs ascend in both index and term. No run starts at or below the floor, or after the last entry.
+//! * The tail ends at the last entry, and never includes the floor.
 
 use crate::interface::entry::Position;
 use crate::interface::lineage::Lineage;
@@ -23,12 +27,13 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use margay_types::{Index, Term};
 
-/// Entries from `first` on have this term, up to the next run.
+/// A range of log entries that have the same term. It extends from `first` up to the start of the next run, or to the
+/// end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermRun {
-    /// First entry of the run.
+    /// The index of the run's first entry.
     pub first: Index,
-    /// Term of its entries.
+    /// The term of the run's entries.
     pub term: Term,
 }
 
@@ -41,12 +46,14 @@ impl TermRun {
     }
 }
 
-/// Positions, terms and sizes of entries, without their bytes. The fields that every entry needs come first.
+/// The indexes, terms and sizes of the log's entries, without their bytes. The fields that every append uses come
+/// first.
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub(crate) struct Log {
     last_index: Index,
-    /// The last of the runs, or the floor as one: what nearly every question is about, without a look at the list.
+    /// A copy of the last run, or a run that stands for the floor if the log is empty. Nearly all lookups are for the
+    /// newest term, and can then skip `runs`.
     newest: TermRun,
     sizes: VecDeque<u32>,
     tail_entries_max: usize,
@@ -55,7 +62,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// The log that recovery found; the sizes of its entries are not known.
+    /// Creates the view of a log that was read from disk. The sizes of its entries are not known.
     pub(crate) fn new(
         floor: Position,
         runs: Vec<TermRun>,
@@ -86,19 +93,20 @@ impl Log {
         }
     }
 
-    /// The position before the first entry held.
+    /// Returns the position just before the first entry.
     pub(crate) fn floor(&self) -> Position {
         self.floor
     }
 
-    /// First entry whose size is known.
+    /// Returns the first index whose entry size is known, or the index after the last entry if no sizes are known.
     pub(crate) fn tail_first(&self) -> Index {
         let (last, count) = (self.last_index.number(), self.sizes.len() as u64);
         assert!(count <= last, "{count} sizes are known of {last} entries");
         Index::new(last + 1 - count)
     }
 
-    /// Term of the entry, or of the floor; `None` below it and after the last entry.
+    /// Returns the term of the entry at `index`, which may be the floor. Returns `None` below the floor and after the
+    /// last entry.
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         if index > self.last_index || index < self.floor.index {
             return None;
@@ -113,7 +121,7 @@ impl Log {
         self.runs.get(after.checked_sub(1)?).map(|run| run.term)
     }
 
-    /// Adds the terms of the floor and of all entries.
+    /// Adds the terms of the floor and of all entries to `lineage`, a list of terms with their index ranges.
     pub(crate) fn add_terms(&self, lineage: &mut Lineage) {
         let mut last = self.last_index;
         for run in self.runs.iter().rev() {
@@ -125,7 +133,7 @@ impl Log {
         }
     }
 
-    /// The runs changed.
+    /// Updates `newest`. Must be called whenever the runs or the floor change.
     fn note_newest(&mut self) {
         self.newest = self.find_newest();
     }
@@ -135,14 +143,16 @@ impl Log {
         newest.unwrap_or(TermRun::of_floor(self.floor))
     }
 
-    /// The entry's position, if it is held or is the floor.
+    /// Returns the position of the entry at `index`, if that entry is in the log or is the floor.
     pub(crate) fn position_at(&self, index: Index) -> Option<Position> {
         self.term_at(index).map(|term| Position { term, index })
     }
 
-    /// The highest position whose index and term are not greater than those of `other`. This log may still agree up to
-    /// there with a log that contains `other`. Both sides use it, so a conflict costs one round trip per term, not per
-    /// entry.
+    /// Returns the highest position in this log whose index and term are both at most those of `other`, or the floor if
+    /// no entry qualifies. A log that contains `other` can match this log at most up to there.
+    ///
+    /// Both the leader and the follower use this after a rejected append, so resolving a conflict costs one round trip
+    /// per term, not per entry.
     pub(crate) fn last_possible_match(&self, other: Position) -> Position {
         let mut index = other.index.min(self.last_index);
         for run in self
@@ -163,7 +173,7 @@ impl Log {
         self.floor
     }
 
-    /// An entry joins at the end.
+    /// Appends an entry, and returns its position.
     #[inline(always)]
     pub(crate) fn append(&mut self, term: Term, size_bytes: u32) -> Position {
         let last = self.last_position();
@@ -185,7 +195,7 @@ impl Log {
         Position { term, index }
     }
 
-    /// Removes the entries from `from` on.
+    /// Removes the entries from index `from` on.
     pub(crate) fn truncate(&mut self, from: Index) {
         assert!(
             from > self.floor.index,
@@ -213,7 +223,8 @@ impl Log {
         );
     }
 
-    /// Entries up to `floor` may be gone. A floor that does not rise changes nothing.
+    /// Forgets the entries up to `floor`, which may have been compacted away. Does nothing unless `floor` is above the
+    /// current floor.
     pub(crate) fn raise_floor(&mut self, floor: Position) {
         if floor.index <= self.floor.index {
             return;
@@ -241,8 +252,9 @@ impl Log {
         self.check();
     }
 
-    /// The last of the entries from `first` on that fit into one request, and their size: up to `bytes_max`, but at
-    /// least one entry. `None` if there are none, or if their sizes are not known.
+    /// Chooses the entries for an append request that starts at `first`, and returns the last index and the total size.
+    /// The request has at most `bytes_max` bytes, but at least one entry. Returns `None` if there is no entry at
+    /// `first`, or if its size is not known.
     pub(crate) fn batch_from(&self, first: Index, bytes_max: u64) -> Option<(Index, u64)> {
         assert!(
             first > self.floor.index,
@@ -250,7 +262,7 @@ impl Log {
             self.floor
         );
         if first == self.last_index {
-            // Nearly always one entry is sent, the newest.
+            // Fast path: nearly always, only the newest entry is sent.
             return Some((first, u64::from(*self.sizes.back()?)));
         }
         let skipped = first.number().checked_sub(self.tail_first().number())?;
@@ -274,7 +286,7 @@ impl Log {
         Some((last, bytes))
     }
 
-    /// See the invariants in this file's header.
+    /// Asserts the invariants in the file header.
     pub(crate) fn check(&self) {
         assert!(
             self.floor.index <= self.last_index,

@@ -1,4 +1,17 @@
-//! What this replica remembers of the other members, and what it asked them about itself.
+//! Holds the state with which a replica detects that a disk was rolled back, whether its own or another member's.
+//!
+//! After a rollback, a replica may have forgotten *promises*: its term, its vote, or entries that it acknowledged. It
+//! cannot notice that by itself, so the members keep track of each other. The protocol is in `agreement`, and uses
+//! these terms:
+//!
+//! * The *memory* is a replica's record of the other members' promises. It is saved to disk periodically.
+//! * In a *recall*, a replica asks the other members what they remember about it, for example after startup.
+//! * A *lineage* lists the terms of a log with their index ranges, including compacted entries. It also has each term's
+//!   *mark*, a random number that the term's leader chose. Replicas compare lineages to detect diverged logs.
+//! * A replica's *standing* says whether it counts towards quorums. It does not if it has forgotten promises, or if its
+//!   log has diverged.
+//!
+//! The log's *floor* is the position just before its first entry; the entries up to there were compacted away.
 
 use crate::interface::configuration::Configuration;
 use crate::interface::entry::{Position, Standing};
@@ -9,82 +22,88 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// The memory of one replica. The fields that every message and tick needs come first.
+/// A replica's memory, and the state of the checks that use it. The fields that every message and tick use come first.
 #[derive(Clone, Debug, Default)]
 #[repr(C)]
 pub(crate) struct MemoryState {
-    /// Present while there is something to ask.
+    /// The recall in progress, if there is one.
     pub(crate) recall: Option<Box<RecallState>>,
-    /// Do all members know how to ask and how to answer?
+    /// Whether rollback detection is enabled, which requires that all members understand its messages.
     pub(crate) healing_enabled: bool,
-    /// Was the replica created by this process?
+    /// Whether this process created the replica, as opposed to reading it from disk.
     pub(crate) is_newly_created: bool,
-    /// Ticks since the last write, saturating.
+    /// Ticks since the last periodic save of the memory, saturating.
     pub(crate) since_write_ticks: u32,
-    /// Did a member promise something since then?
+    /// Whether the memory has changed since it was last saved.
     pub(crate) is_changed: bool,
-    /// The last committed entry of the last write.
+    /// The last committed entry, as recorded in the last saved memory.
     committed: Position,
-    /// Sorted by number.
+    /// The promises of the other members, sorted by replica number.
     members: Vec<(ReplicaNumber, MemberPromises)>,
-    /// What proved that this replica forgot something, or that others did.
+    /// The proof that this replica has forgotten promises, or that its log has diverged from another member's.
     pub(crate) evidence: Option<Box<Evidence>>,
-    /// The members to write down when this replica leads, because an operator lets it take over.
+    /// During a forced recovery, the configuration to append once this replica is the leader. In a forced recovery, an
+    /// operator lets this replica continue the group alone.
     pub(crate) takeover_configuration: Option<Box<Configuration>>,
-    /// The standing from before a take-over. The disk keeps it until it has those members: a crash brings the old
-    /// voters back, who must not count on this replica.
+    /// The standing from before a forced recovery. It is saved instead of the current standing until the new
+    /// configuration has been appended. A crash before then restores the old voters, which must not count on this
+    /// replica.
     pub(crate) stored_standing: Option<Standing>,
-    /// Present since the members compare their lineages.
+    /// The state of the lineage comparison, or `None` until that comparison is enabled.
     pub(crate) lineage_state: Option<Box<LineageState>>,
-    /// The first entry that this process appended as a leader, until it follows another one.
+    /// The first entry of the latest term in which this process was the leader. Cleared when it follows another leader.
     pub(crate) own_term_start: Option<Position>,
 }
 
-/// What a replica knows of its history beyond the entries that it holds.
+/// The state with which a replica detects that its log has diverged from the leader's.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LineageState {
-    /// The terms up to the floor, and the marks of later ones.
+    /// The terms of the entries up to the floor, and the known marks, including those of later terms.
     pub(crate) past_terms: Lineage,
-    /// The term of the last leader whose lineage has all that is committed here.
+    /// The term of the last leader whose lineage was compared, and did not contradict any locally committed entry.
     pub(crate) compared_term: Term,
-    /// Where that leader's log contradicts entries here that are not known to be committed.
+    /// The index at which the log of the leader of `compared_term` contradicts local entries that are not known to be
+    /// committed.
     pub(crate) conflict: Option<Index>,
-    /// A member that forgot its promises, and the last entry here when that was proven.
+    /// A member that was proven to have forgotten promises, and the last entry of the local log at the time of the
+    /// proof.
     pub(crate) forgetful_member: Option<(ReplicaNumber, Position)>,
-    /// The term in which entries were deleted last, and the first of them.
+    /// The term in which this replica last deleted conflicting entries, and the first index that it deleted.
     pub(crate) last_deletion: Option<(Term, Index)>,
     pub(crate) losses: PossibleLosses,
-    /// What was remembered of members when their processes were restarted.
+    /// For each member that has restarted, the promises that were known when its restart was noticed.
     pub(crate) promises_before_restart: Vec<(ReplicaNumber, MemberPromises)>,
 }
 
-/// What a replica found out about itself since its start.
+/// The progress of a recall, in which this replica asks the other members what they remember about it.
 #[derive(Clone, Debug)]
 pub(crate) struct RecallState {
-    /// Do promises wait for the answers, as long as the start is silent? Not of a replica that is alone.
+    /// Whether the recall checks the state that was found on disk at startup. If so, the replica briefly sends no votes
+    /// or acknowledgements while it waits for the responses. The only voter of a group skips this check.
     pub(crate) is_startup_check: bool,
-    /// The term and the last entry when it began to ask.
+    /// The replica's term when the recall began. `last` is its last index at that time.
     pub(crate) term: Term,
     pub(crate) last: Index,
-    /// Who answered.
+    /// The members that have responded.
     pub(crate) responders: Vec<ReplicaNumber>,
-    /// Who may remember promises that were given since.
+    /// The members that may remember promises which this replica made after the recall began.
     pub(crate) contacted: Vec<ReplicaNumber>,
-    /// The age of the replica when it asked all others last.
+    /// The age of the replica, in ticks, when it last sent its recall requests.
     pub(crate) sent_at_ticks: u32,
 }
 
-/// What a member remembers, and this replica forgot.
+/// The proof that a replica has lost data, or that its log has diverged from another member's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// The member that remembers.
+    /// The member that revealed the problem.
     pub by: ReplicaNumber,
-    /// What it remembers.
+    /// The terms and entries that are missing or different in the replica's own state.
     pub promises: MemberPromises,
 }
 
 impl MemoryState {
-    /// What an earlier process wrote down, whose log now begins behind `floor`.
+    /// Restores the state from the memory that was saved before a restart, if there is one. `floor` is the index of the
+    /// log's current floor.
     pub(crate) fn new(memory: Option<Memory>, floor: Index) -> Self {
         let healing_enabled = memory.is_some();
         let memory = memory.unwrap_or_default();
@@ -103,7 +122,7 @@ impl MemoryState {
         }
     }
 
-    /// What was written down as committed is committed, unless the log lost it since.
+    /// Returns the commit index that was saved in the memory, or zero if `log` no longer has that entry.
     pub(crate) fn committed_in(&self, log: &Log) -> Index {
         let is_held = log.position_at(self.committed.index) == Some(self.committed);
         match is_held {
@@ -112,7 +131,7 @@ impl MemoryState {
         }
     }
 
-    /// What is remembered of a member.
+    /// Returns the remembered promises of `member`.
     pub(crate) fn of(&self, member: ReplicaNumber) -> MemberPromises {
         let search = self.search(member).ok();
         search
@@ -120,12 +139,12 @@ impl MemoryState {
             .map_or_else(MemberPromises::default, |(_, promises)| *promises)
     }
 
-    /// A member promised this, and perhaps more before.
+    /// Merges `seen` into the remembered promises of `member`.
     pub(crate) fn add(&mut self, member: ReplicaNumber, seen: MemberPromises) {
         self.replace(member, self.of(member).merge(seen));
     }
 
-    /// Forgets what a member promised before this.
+    /// Replaces the remembered promises of `member` with `seen`.
     pub(crate) fn replace(&mut self, member: ReplicaNumber, seen: MemberPromises) {
         if self.of(member) == seen {
             return;
@@ -137,7 +156,7 @@ impl MemoryState {
         }
     }
 
-    /// A message of that term came from a member.
+    /// Records that `member` has sent a message in the term `answered`.
     pub(crate) fn note_term(&mut self, member: ReplicaNumber, answered: Term) {
         if self.healing_enabled && self.of(member).answered < answered {
             let seen = MemberPromises {
@@ -148,7 +167,8 @@ impl MemoryState {
         }
     }
 
-    /// A member gets promises of this process, or word of its log.
+    /// Records that `member` may learn of new promises of this replica, or of the state of its log. Does nothing
+    /// outside a recall.
     pub(crate) fn note_contact(&mut self, member: ReplicaNumber) {
         if let Some(recall) = self
             .recall
@@ -159,17 +179,18 @@ impl MemoryState {
         }
     }
 
-    /// The term of an entry below the floor, if it is known.
+    /// Returns the term of an entry at or below the floor, if it is known.
     pub(crate) fn past_term_at(&self, index: Index) -> Option<Term> {
         self.lineage_state.as_ref()?.past_terms.term_at(index)
     }
 
-    /// Is there something new since the last write?
+    /// Returns whether the saved memory is outdated, given that `committed` is now the last committed entry.
     pub(crate) fn is_stale(&self, committed: Position) -> bool {
         self.is_changed || self.committed != committed
     }
 
-    /// What is to be written down now; only of those that are still members.
+    /// Returns the memory to save, and marks it as saved. The promises of replicas that are no longer members are
+    /// dropped.
     pub(crate) fn take_snapshot(
         &mut self,
         committed: Position,

@@ -1,27 +1,34 @@
-//! What a leader knows about the log of a member, and how much it may send to it.
+//! Tracks how much of the log a member has, and how much the leader may send to it.
+//!
+//! The leader replicates to each member in one of three modes:
 //!
 //! ```text
-//!              proof of where logs agree             needs what is below the floor
-//!      Probe ─────────────────────────────> Replicate        (from either)
-//!        ^                                   │    │                │
-//!        ├── refusal, loss, new life ────────┘    └─ proof:        v
-//!        │                                           window     Stream
-//!        └───────────── holds enough again ──────────slides────────┘
+//!                the logs are proven to match
+//!      Probe ─────────────────────────────────> Replicate
+//!       ^ ^ │                                     │   │
+//!       │ └─┼── rejection, loss, reconnection ────┘   │
+//!       │   └── needs compacted entries ──> Stream <──┘ needs compacted entries
+//!       └────── has received a snapshot ──────┘
 //! ```
 //!
-//! * `Probe`: the leader sends one request at a time and repeats it with the heartbeats, until an answer proves where
-//!   the logs agree and that the member accepts entries. A member without room reports what it has, and gets one entry
-//!   at a time. A member that has the entries but waits for its disk is asked for the entries after them; proof of any
-//!   of them is enough.
-//! * `Replicate`: the leader sends further requests without waiting for answers, up to the window.
-//! * `Stream`: the leader's log no longer has the entries that the member needs. It sends entries again when the member
-//!   has received a checkpoint.
+//! * `Probe`: the leader sends one request at a time, and repeats it after a timeout. This continues until a response
+//!   proves where the logs match, and that the member accepts entries. A member without free space reports which
+//!   entries it has, and is sent one entry at a time. If a member has received entries but is still writing them, the
+//!   leader probes for the position after them, and an acknowledgement of any of them ends the probing.
+//! * `Replicate`: the leader sends further requests without waiting for responses, up to the flow control window.
+//! * `Stream`: the leader's log no longer has the entries that the member needs. The leader resumes sending entries
+//!   once the member has received a snapshot.
+//!
+//! A *round* is a sequence number that the leader puts in its requests and the member echoes, so that the leader knows
+//! how recent a response is. A *fenced* member has lost data, for example in a disk rollback. It is sent entries, but
+//! counts towards no quorum until the leader readmits it.
 //!
 //! Invariants:
 //! * `match_index < next_index`.
-//! * `match_index` is only what an answer *proved*: the last index of the request that it answers. A member's
-//!   own last index proves nothing: its tail may belong to another term (Copycat committed entries that way).
-//! * The window limits unanswered requests, in messages and in bytes.
+//! * `match_index` rises only to an index that an append response has *proved*, which is at most the last index of the
+//!   request. The member's own last index proves nothing, because its log may end in entries of another term. (Copycat,
+//!   a Raft library for Java, wrongly committed entries on that basis.)
+//! * The window limits both the number and the total size of unanswered requests.
 
 use crate::interface::message::Round;
 use crate::interface::options::Window;
@@ -32,59 +39,64 @@ use margay_types::{Index, ReplicaNumber, Ticks};
 /// How a leader sends entries to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationMode {
-    /// Looks for where the logs agree.
+    /// The leader sends one request at a time, to find the point up to which the logs match.
     Probe,
-    /// Several requests at a time.
+    /// The leader sends several requests without waiting for their responses.
     Replicate,
-    /// Waits for the member to be refilled; the log does not reach back far enough.
+    /// The member needs entries that were compacted away, so the leader waits until it has received a snapshot.
     Stream,
 }
 
-/// A leader's view of one member, for status.
+/// The leader's view of one member's replication progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProgress {
     /// The replica number of the member.
     pub number: ReplicaNumber,
-    /// Everything up to here is durable there.
+    /// The index up to which the member is known to have the leader's log on disk.
     pub match_index: Index,
-    /// The next entry to send.
+    /// The index of the next entry to send.
     pub next_index: Index,
-    /// How the leader sends to it.
+    /// How the leader currently sends entries to the member.
     pub mode: ReplicationMode,
-    /// Requests sent and not answered.
+    /// The number of unanswered append requests.
     pub in_flight_messages: usize,
-    /// Bytes of records in them.
+    /// The total size of the records in the unanswered requests. Probes count as 0.
     pub in_flight_bytes: u64,
-    /// For how long nothing new was heard from it.
+    /// The time since the member last responded to a new round of heartbeats or appends.
     pub silent: Ticks,
-    /// The election timeout that it honours, as far as it told.
+    /// For how long after hearing from the leader the member refuses to vote for other candidates (leader stickiness).
+    /// `None` if the member has not reported that yet.
     pub sticky_ticks: Option<Ticks>,
-    /// Does its machine apply, as far as it told?
+    /// Whether the member has reported that its state machine is applying entries.
     pub applies: bool,
-    /// Did it forget earlier promises? Then it counts for nothing until it is whole again.
+    /// Whether the member is excluded from quorums, for example because it has lost data and has not been readmitted
+    /// yet.
     pub is_fenced: bool,
 }
 
-/// One request under way: its last index and its size.
+/// The last index and the size of an unanswered append request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct InFlightAppend {
     last: Index,
     bytes: u64,
 }
 
-/// [`ReplicationMode`] with the data that only one way needs.
+/// A [`ReplicationMode`] together with the data that only this mode needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ModeState {
     Probe {
+        /// Ticks since the unanswered probe was sent, or `None` if a probe may be sent now.
         waited_ticks: Option<u32>,
-        /// Did entries come with the last request?
+        /// Whether the last probe carried entries.
         has_entries: bool,
-        /// Did the member say that all before the next request is there? Proof of it may wait for its disk.
+        /// Whether the member has reported that it has all entries before `next_index`. Its acknowledgement may still
+        /// be waiting for its disk.
         is_held: bool,
     },
     Replicate {
         in_flight: Queue<InFlightAppend>,
         in_flight_bytes: u64,
+        /// Ticks for which requests have been in flight without the match index advancing.
         quiet_ticks: u32,
     },
     Stream,
@@ -106,18 +118,20 @@ pub(crate) struct Progress {
     silent_ticks: u32,
     pub(crate) sticky_ticks: Option<Ticks>,
     pub(crate) applies: bool,
-    /// Did it forget earlier promises? Then it is sent entries, and counts for nothing.
+    /// Whether the member is fenced, so that it counts towards no quorum.
     is_fenced: bool,
-    /// Does nobody wait for it?
+    /// Whether the member is passive: a non-voter that the group never waits for.
     pub(crate) is_passive: bool,
-    /// Has it yet to answer on a new connection? It may know that this leader has forgotten entries.
+    /// Whether the member has yet to respond on a new connection. Until it does, it is sent only empty probes, because
+    /// it may be about to report that this leader has lost entries.
     pub(crate) awaits_first_response: bool,
-    /// Up to where a fenced member must hold the log to count again. It stays, however fast the log grows.
+    /// The index up to which a fenced member needs the log in order to be readmitted. It is chosen once, and does not
+    /// rise as the log grows.
     readmission: Option<Index>,
     send_limit: SendLimit,
 }
 
-/// The fields that every answer has.
+/// The fields that append responses and heartbeat responses have in common.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResponseHeader {
     pub(crate) round: Round,
@@ -126,8 +140,8 @@ pub(crate) struct ResponseHeader {
 }
 
 impl Progress {
-    /// A member about which nothing is proven yet. The first request starts after `last_index`, the last entry of the
-    /// leader.
+    /// Creates the progress of a member about which nothing is known yet. The first request starts after `last_index`,
+    /// the leader's last entry.
     pub(crate) fn new(last_index: Index) -> Self {
         Self {
             match_index: Index::ZERO,
@@ -145,12 +159,12 @@ impl Progress {
         }
     }
 
-    /// Highest index known to be durable there, as part of *this* leader's log.
+    /// Returns the index up to which the member is known to have *this* leader's log on disk.
     pub(crate) fn match_index(&self) -> Index {
         self.match_index
     }
 
-    /// The same, as far as it counts for a commit.
+    /// Returns the match index for the purpose of committing entries, which is zero for a fenced member.
     pub(crate) fn counted_index(&self) -> Index {
         match self.is_fenced {
             true => Index::ZERO,
@@ -171,23 +185,25 @@ impl Progress {
         self.readmission
     }
 
-    /// Everything that was committed with the help of what it forgot ends at `index`.
+    /// Sets the index up to which a fenced member needs the log. All entries that were committed with the help of its
+    /// lost acknowledgements are at or below `index`.
     pub(crate) fn set_readmission(&mut self, index: Index) {
         assert!(self.is_fenced, "a member that counts needs no readmission");
         self.readmission = Some(index);
     }
 
-    /// First index of the next request.
+    /// Returns the index of the first entry of the next request.
     pub(crate) fn next_index(&self) -> Index {
         self.next_index
     }
 
-    /// The newest round that it confirmed.
+    /// Returns the latest round that the member has echoed.
     pub(crate) fn confirmed(&self) -> Round {
         self.confirmed
     }
 
-    /// The same, as far as it counts for a read.
+    /// Returns the latest echoed round for the purpose of confirming reads and leases, which is zero for a fenced
+    /// member.
     pub(crate) fn counted_round(&self) -> Round {
         match self.is_fenced {
             true => Round(0),
@@ -195,7 +211,7 @@ impl Progress {
         }
     }
 
-    /// In how many ticks a leader that hears no more from it can no longer count on it.
+    /// Returns for how many more ticks the member counts towards the leader's quorum if it stays silent.
     pub(crate) fn ticks_until_timeout(&self, timeout_ticks: u32) -> u32 {
         match self.is_fenced {
             true => 0,
@@ -203,12 +219,12 @@ impl Progress {
         }
     }
 
-    /// Ticks since it last confirmed a newer round.
+    /// Returns the ticks since the member last echoed a new round.
     pub(crate) fn silent_ticks(&self) -> u32 {
         self.silent_ticks
     }
 
-    /// There is word of it now.
+    /// Treats the member as just heard from, because the group resumes its heartbeats after being idle.
     pub(crate) fn on_quiescence_ended(&mut self) {
         self.silent_ticks = 0;
     }
@@ -221,7 +237,7 @@ impl Progress {
         }
     }
 
-    /// May another request leave now?
+    /// Returns whether another request may be sent to the member now.
     pub(crate) fn can_send(&self, window: Window) -> bool {
         match &self.state {
             ModeState::Probe { waited_ticks, .. } => waited_ticks.is_none(),
@@ -237,12 +253,12 @@ impl Progress {
         }
     }
 
-    /// The size limit of the next request. A single entry may exceed it.
+    /// Returns the size limit of the next request. A single entry may exceed it.
     pub(crate) fn request_bytes_max(&self) -> u64 {
         self.send_limit.bytes_max()
     }
 
-    /// Is nothing under way?
+    /// Returns whether no request to the member is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         match &self.state {
             ModeState::Probe { waited_ticks, .. } => waited_ticks.is_none(),
@@ -251,7 +267,7 @@ impl Progress {
         }
     }
 
-    /// A request that ends at `last` and carries `bytes` of records has left.
+    /// Records that a request was sent which ends at index `last` and carries `bytes` of records.
     pub(crate) fn on_sent(&mut self, last: Index, bytes: u64) {
         match &mut self.state {
             ModeState::Probe {
@@ -287,8 +303,8 @@ impl Progress {
         }
     }
 
-    /// An answer of this term arrived. Only a newer round than before is news of the member: a duplicate or a late
-    /// answer confirms nothing.
+    /// Records a response of the current term. The member counts as heard from only if it echoes a newer round than
+    /// before, because a duplicate or delayed response does not show that it is still alive.
     pub(crate) fn on_response(&mut self, header: ResponseHeader) {
         self.awaits_first_response = false;
         if header.round > self.confirmed {
@@ -299,7 +315,8 @@ impl Progress {
         }
     }
 
-    /// It holds our log up to `proven`, durably. Answers may come twice or late; nothing moves back.
+    /// Records that the member has the leader's log on disk up to `proven`. Responses may be duplicated or delayed, so
+    /// the indexes never decrease here.
     pub(crate) fn on_accepted(&mut self, proven: Index) {
         let has_advanced = proven > self.match_index;
         self.match_index = self.match_index.max(proven);
@@ -310,9 +327,10 @@ impl Progress {
             self.send_limit.grow();
         }
         match &mut self.state {
-            // It took what an earlier request brought, and its disk was slower than heartbeats are.
+            // The member did accept the entries of an earlier request. Its disk was only slower than the leader's
+            // timeout.
             ModeState::Probe { is_held: true, .. } if has_advanced => self.become_replicate(),
-            // Entries came with the request, and none is there: sending ahead would send in vain.
+            // The probe carried entries, but the member accepted none. Sending more would be wasted.
             ModeState::Probe { has_entries, .. } if *has_entries && !took_entries => {
                 self.send_limit = SendLimit::ONE_ENTRY;
             }
@@ -323,7 +341,8 @@ impl Progress {
                 in_flight_bytes,
                 quiet_ticks,
             } => {
-                // What was sent in pieces is answered in pieces.
+                // A request may be delivered in several pieces, each with its own response. So any advance counts as
+                // progress, even if it completes no request.
                 if has_advanced {
                     *quiet_ticks = 0;
                     self.send_limit.grow();
@@ -342,13 +361,13 @@ impl Progress {
         self.check();
     }
 
-    /// The member refused the request that starts after `previous`. The logs agree up to `possible_match` at most. A
-    /// refusal of a request that is no longer under way is late and changes nothing.
+    /// Records that the member rejected the request that starts after `previous`. The logs match at most up to
+    /// `possible_match`. A delayed rejection of a request that is no longer in flight is ignored.
     pub(crate) fn on_refused(&mut self, previous: Index, possible_match: Index) {
         let next = possible_match.max(self.match_index).next();
         match &mut self.state {
             ModeState::Probe { .. } if previous != self.next_index.previous() => {}
-            // Asking the same again at once would only go in circles; it is repeated at heartbeat pace.
+            // Repeating the same probe immediately would loop. It is repeated after its timeout instead.
             ModeState::Probe { .. } if next == self.next_index => {}
             ModeState::Probe { .. } => self.become_probe(next),
             ModeState::Replicate { .. } if previous <= self.match_index => {}
@@ -358,8 +377,11 @@ impl Progress {
         self.check();
     }
 
-    /// A heartbeat's answer says up to where the member's log agrees with ours, durable or not. When requests had no
-    /// answer for a while, they or their answers were lost: ask again from there.
+    /// Handles a heartbeat response, which reports that the member's log matches the leader's up to `agreed`. These
+    /// entries need not be durable yet.
+    ///
+    /// If the requests in flight have made no progress for `timeout_ticks`, they or their responses are assumed to be
+    /// lost, and the leader probes again from `agreed`.
     pub(crate) fn on_heartbeat_response(&mut self, agreed: Index, timeout_ticks: u32) {
         match &mut self.state {
             ModeState::Replicate {
@@ -368,7 +390,8 @@ impl Progress {
                 ..
             } => {
                 if in_flight.is_empty() && agreed < self.match_index {
-                    // It forgot what it proved, with the leader that it lost sight of, and commits nothing more.
+                    // The member lost contact with the leader for a while, and no longer knows how far the logs match.
+                    // It cannot commit further entries until a probe shows it again.
                     self.become_probe(self.match_index.next());
                 } else if !in_flight.is_empty() && *quiet_ticks >= timeout_ticks {
                     let agreed = agreed.min(self.next_index.previous()).max(self.match_index);
@@ -379,7 +402,7 @@ impl Progress {
             ModeState::Stream if agreed.next() >= self.next_index => {
                 self.become_probe(agreed.next())
             }
-            // What the probe brought is there, and waits for the disk: the same need not come again.
+            // The member has the probe's entries and is still writing them, so they need not be sent again.
             ModeState::Probe { has_entries, .. } if agreed >= self.next_index => {
                 *has_entries = false;
                 self.next_index = agreed.next();
@@ -390,17 +413,18 @@ impl Progress {
         self.check();
     }
 
-    /// All before the next request is there, as the member said.
+    /// Records that the member has reported having all entries before `next_index`.
     fn note_held(&mut self) {
         if let ModeState::Probe { is_held, .. } = &mut self.state {
             *is_held = true;
         }
     }
 
-    /// It was restarted, or has connected again: nothing is known to be durable there but by new proof.
+    /// Discards the match index after the member has restarted or reconnected. The member must acknowledge its entries
+    /// again.
     pub(crate) fn on_member_restart(&mut self) {
-        // Where to ask next stays the best guess, however often the process restarts: a guess that starts from nothing
-        // would ask for entries below the floor.
+        // Keep the best known starting point for the probe, however often the member restarts. A probe that started
+        // from index 0 would need entries that were compacted away.
         let next = match &self.state {
             ModeState::Replicate { .. } => self.match_index.next(),
             ModeState::Probe { .. } | ModeState::Stream => self.next_index,
@@ -410,7 +434,8 @@ impl Progress {
         self.become_probe(next);
     }
 
-    /// Counts ticks that passed. A probe that has waited for `repeat_ticks` may be repeated.
+    /// Advances the member's timers by `passed` ticks. A probe that has been unanswered for `repeat_ticks` may be sent
+    /// again.
     pub(crate) fn count_ticks(&mut self, passed: u32, repeat_ticks: u32) {
         self.silent_ticks = self.silent_ticks.saturating_add(passed);
         match &mut self.state {
@@ -426,15 +451,15 @@ impl Progress {
         }
     }
 
-    /// The next request starts at `next`, alone.
+    /// Switches to `Probe` mode, with a first probe that starts at index `next`.
     pub(crate) fn become_probe(&mut self, next: Index) {
         self.next_index = next;
         self.state = NEW_PROBE;
         self.check();
     }
 
-    /// The leader's log no longer has the entries that the member needs. Entries can be sent again when the member has
-    /// all entries before `first_held`.
+    /// Switches to `Stream` mode, because the leader's log no longer has the entries that the member needs. Entries can
+    /// be sent again once the member has everything before `first_held`, the first entry of the leader's log.
     pub(crate) fn become_stream(&mut self, first_held: Index) {
         let next = self.next_index;
         assert!(
@@ -446,8 +471,8 @@ impl Progress {
         self.check();
     }
 
-    /// Entries that the member has but has not proven count as one request under way. The proof arrives, or the leader
-    /// asks again.
+    /// Switches to `Replicate` mode. Entries that the member has received but not yet acknowledged count as one request
+    /// in flight, so that the leader probes again if the acknowledgement never arrives.
     fn become_replicate(&mut self) {
         let (matched, last) = (self.match_index, self.next_index.previous());
         let is_held = matches!(self.state, ModeState::Probe { is_held: true, .. });

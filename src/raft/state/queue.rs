@@ -1,17 +1,17 @@
-//! A queue that nearly always holds one thing, or nothing: the first lies in the queue itself.
+//! A FIFO queue that stores its first item inline, for queues that nearly always have at most one item.
 //!
-//! With thousands of groups a list of its own for each write, request or message that is under way would be one more
-//! look at cold memory.
+//! Each replica has queues of pending writes, requests and messages. With thousands of groups, a separate heap
+//! allocation for each queue would cost an additional cache miss on each access.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use core::mem;
 
-/// A queue, first in, first out. If `first` is empty, the queue is empty.
+/// A FIFO queue. If `first` is `None`, the whole queue is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Queue<T> {
     first: Option<T>,
-    /// Made when it is needed first.
+    /// The items after the first. Allocated when the queue first holds two items.
     #[expect(
         clippy::box_collection,
         reason = "an empty one would take four words of every replica"

@@ -1,4 +1,7 @@
-//! What a majority has in common: counted per half, and a joint configuration needs both (thesis 4.3).
+//! Computes quorums: the outcome of an election, or the highest index or other value that a majority has reached.
+//!
+//! In a joint configuration, the old and the new voters are counted separately, and a quorum needs a majority of each
+//! set (thesis 4.3).
 
 use crate::interface::configuration::{Configuration, Member, VOTERS_MAX};
 use margay_types::ReplicaNumber;
@@ -7,15 +10,16 @@ use margay_types::mutant::{self, Mutant};
 /// The state of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tally {
-    /// A quorum said yes.
+    /// A quorum has granted its votes.
     Won,
-    /// No quorum can say yes any more.
+    /// Too many voters have refused for a quorum to be possible.
     Lost,
-    /// Not decided.
+    /// The election is not decided yet.
     Open,
 }
 
-/// The greatest number that a quorum has reached; 0 without voters.
+/// Returns the greatest value that a quorum has reached or exceeded, where `number_of` gives each voter's value.
+/// Returns 0 if there are no voters.
 pub(crate) fn reached(
     configuration: &Configuration,
     number_of: impl Fn(ReplicaNumber) -> u64,
@@ -28,7 +32,7 @@ pub(crate) fn reached(
     }
 }
 
-/// Is it true of a quorum?
+/// Returns whether the voters for which `is_true_of` returns `true` form a quorum.
 pub(crate) fn holds(
     configuration: &Configuration,
     is_true_of: impl Fn(ReplicaNumber) -> bool,
@@ -36,7 +40,7 @@ pub(crate) fn holds(
     reached(configuration, |number| u64::from(is_true_of(number))) == 1
 }
 
-/// Counts votes; `None` is one that has not answered.
+/// Counts the votes of an election. `vote_of` returns `None` for a voter that has not responded.
 pub(crate) fn tally(
     configuration: &Configuration,
     vote_of: impl Fn(ReplicaNumber) -> Option<bool>,
@@ -58,7 +62,8 @@ fn reached_by(voters: &[Member], number_of: &impl Fn(ReplicaNumber) -> u64) -> u
     reached_by_majority(voters.iter().map(|voter| number_of(voter.number)))
 }
 
-/// The greatest number that more than half of these have reached, one of each voter; 0 of none.
+/// Returns the greatest value that more than half of the voters have reached or exceeded, given one value per voter.
+/// Returns 0 if there are no values.
 pub(crate) fn reached_by_majority(each: impl Iterator<Item = u64>) -> u64 {
     let (mut numbers, mut count) = ([0; VOTERS_MAX], 0);
     for number in each {
@@ -68,7 +73,7 @@ pub(crate) fn reached_by_majority(each: impl Iterator<Item = u64>) -> u64 {
     }
     let numbers = &mut numbers[..count];
     numbers.sort_unstable();
-    // Of n sorted upwards, the one at (n - 1) / 2 is reached by itself and all behind it: n / 2 + 1 of them.
+    // Of n values in ascending order, n / 2 + 1 are at position (n - 1) / 2 or later, which is a majority.
     let at = count.saturating_sub(1) / 2;
     let at = if mutant::is(Mutant::QuorumOfHalf) {
         count.saturating_sub((count / 2).max(1))

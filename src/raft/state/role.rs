@@ -1,4 +1,7 @@
-//! The roles, each with its own data, which is dropped when the role ends.
+//! Defines the data that belongs to each Raft role, and is dropped when the role ends.
+//!
+//! A *round* is a sequence number that the leader puts in its heartbeats and appends, and that the members echo. It
+//! shows the leader how recent a response is.
 
 use crate::interface::configuration::{Configuration, VOTERS_MAX};
 use crate::interface::effects::Role;
@@ -10,13 +13,13 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber};
 
-/// A role with its data.
+/// A replica's current role, with the data of that role.
 #[derive(Clone, Debug)]
 pub(crate) enum RoleState {
     Follower(Follower),
     PreCandidate(Campaign),
     Candidate(Campaign),
-    /// In a box: it is large, and most replicas follow.
+    /// The leader's data is boxed, because it is large and most replicas are followers.
     Leader(Box<Leader>),
 }
 
@@ -24,14 +27,14 @@ pub(crate) enum RoleState {
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<ReplicaNumber>,
-    /// Last entry that is proven to agree with the log of this term's leader.
+    /// The last index at which the log is proven to match that of the current term's leader.
     pub(crate) proven: Index,
-    /// The newest round that it has heard of.
+    /// The latest round that this follower has received from its leader.
     pub(crate) round: Round,
     pub(crate) forwarded_reads: ForwardedReads,
 }
 
-/// The answers to a candidate or a pre-candidate.
+/// The votes or pre-votes that a candidate or pre-candidate has received, including refusals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Campaign {
     votes: Vec<(ReplicaNumber, bool)>,
@@ -40,23 +43,25 @@ pub(crate) struct Campaign {
 /// The data of a leader.
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
-    /// Every member but itself, sorted by number.
+    /// The progress of every other member, sorted by replica number.
     pub(crate) members: Vec<(ReplicaNumber, Progress)>,
-    /// The no-op of its term: nothing before it is committed by counting (thesis 3.6.2).
+    /// The index of the no-op that begins this leader's term. Earlier entries are not committed merely because a quorum
+    /// has them (thesis 3.6.2).
     pub(crate) term_start: Index,
-    /// The newest round.
+    /// The latest round that this leader has started.
     pub(crate) round: Round,
-    /// Ticks since it began.
+    /// Ticks since the latest round started.
     pub(crate) heartbeat_ticks: u32,
-    /// Did it begin without heartbeats?
+    /// Whether the latest round was started by an append instead of heartbeats.
     pub(crate) is_round_of_append: bool,
-    /// For how many more ticks appends may take the place of heartbeats.
+    /// For how many more ticks appends may replace heartbeats.
     pub(crate) append_rounds_ticks: u32,
     pub(crate) reads: LeaderReads,
     pub(crate) transfer: Option<Transfer>,
-    /// Was a member told to campaign in this term? It may do so at any later time, and stickiness does not bind then.
+    /// Whether this leader has asked a member to campaign in this term. The member may do so at any later time, and the
+    /// voters would not wait for their election timeouts, so the leader can no longer hold a lease.
     pub(crate) has_sent_timeout_now: bool,
-    /// Who voted for it.
+    /// The members that voted for this leader.
     pub(crate) elected_by: Vec<ReplicaNumber>,
 }
 
@@ -72,7 +77,8 @@ impl RoleState {
 }
 
 impl Follower {
-    /// Nobody leads; what is committed agrees with every leader to come (leader completeness, thesis 3.6.3).
+    /// Creates a follower that knows no leader yet. Its committed entries count as proven, because every future leader
+    /// has them (leader completeness, thesis 3.6.3).
     pub(crate) fn new(commit_index: Index) -> Self {
         Self {
             leader: None,
@@ -84,7 +90,7 @@ impl Follower {
 }
 
 impl Campaign {
-    /// The first answer of a member counts; it does not change its mind.
+    /// Records a member's vote or refusal. Only the first response of each member counts.
     pub(crate) fn record(&mut self, from: ReplicaNumber, granted: bool) {
         if !self.votes.iter().any(|(number, _)| *number == from) {
             self.votes.push((from, granted));
@@ -100,7 +106,7 @@ impl Campaign {
         self.votes.retain(|(number, _)| *number != member);
     }
 
-    /// Those that voted for this replica.
+    /// Returns the members that voted for this replica.
     pub(crate) fn granted(&self) -> Vec<ReplicaNumber> {
         let granted = self.votes.iter().filter(|(_, granted)| *granted);
         granted.map(|(number, _)| *number).collect()
@@ -118,7 +124,7 @@ impl Campaign {
 }
 
 impl Leader {
-    /// A member must prove again what it has, and its requests need no answers.
+    /// Discards the match index and the pending read requests of a member that has restarted or reconnected.
     pub(crate) fn forget(&mut self, member: ReplicaNumber) {
         self.reads.forget(member);
         self.append_rounds_ticks = 0;
@@ -127,7 +133,7 @@ impl Leader {
         }
     }
 
-    /// Whatever is sent from now on belongs to the next round.
+    /// Starts a new round. All requests from now on carry its number.
     pub(crate) fn start_round(&mut self) {
         self.round = Round(self.round.0 + 1);
         self.heartbeat_ticks = 0;
@@ -147,7 +153,8 @@ impl Leader {
             .map(|(_, progress)| progress)
     }
 
-    /// One entry of progress for each member but `own`; what is known of those that stay is kept.
+    /// Updates `members` to have one `Progress` for each member of `configuration` except the leader itself, `own`.
+    /// Remaining members keep their progress.
     pub(crate) fn sync_members(
         &mut self,
         configuration: &Configuration,
@@ -182,18 +189,18 @@ impl Leader {
     }
 }
 
-/// Leadership on its way to another member.
+/// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Transfer {
     pub(crate) to: ReplicaNumber,
-    /// In how many ticks it is given up.
+    /// The number of ticks until the transfer is abandoned.
     pub(crate) left_ticks: u32,
-    /// Was the member told to campaign?
+    /// Whether the target has been asked to campaign.
     pub(crate) is_timeout_now_sent: bool,
 }
 
 impl Transfer {
-    /// Counts ticks that passed. After an election timeout the transfer is over, and the leader continues.
+    /// Returns the transfer after `ticks` more ticks, or `None` if it has timed out. The leader then continues to lead.
     pub(crate) fn after(self, ticks: u32) -> Option<Self> {
         let left_ticks = self.left_ticks.saturating_sub(ticks);
         (left_ticks > 0).then_some(Self { left_ticks, ..self })

@@ -1,33 +1,37 @@
-//! How much a leader sends to a member at once, depending on how much the member accepted before.
+//! Limits how much a leader sends to a member that has recently accepted no entries.
 //!
-//! A member whose disk is full, or whose disk hangs while its memory is full, accepts no entries and says so in each
-//! answer. Now and then it has room for a few. If the leader kept sending everything, it would waste the network and
-//! the disks that others need:
+//! A member accepts no entries if its disk is full, or if its disk is stalled and its memory is full. Its responses
+//! show that. Occasionally it has space for a few entries. If the leader kept sending at the full rate, it would waste
+//! network and disk bandwidth that other members need.
+//!
+//! So when the member accepts none of the entries in a probe (a single append that tests the member's log), the limit
+//! drops to one entry. It then grows with each response that acknowledges new entries:
 //!
 //! ```text
-//!   took nothing ──> one entry ──took it──> 4 KiB ──took them──> 8 KiB ──> ... ──> no limit
-//!        ^                                    │                    │                  │
-//!        └────────────────────────────────────┴────────────────────┴── took nothing ──┘
+//!   one entry ──accepted──> 4 KiB ──accepted──> 8 KiB ──> ... ──> no limit
+//!       ^                     │                   │                  │
+//!       └─────────────────────┴───────────────────┴── none accepted ─┘
 //! ```
 
-/// The first limit above one entry is twice this.
+/// The base of the limit, which doubles with each step. The first limit after "one entry" is twice this value.
 const STEP_BYTES: u64 = 2 << 10;
-/// After this many proofs a member that had accepted nothing has no limit any more. That is far more than a window.
+/// The number of steps after which the limit is lifted. By then, the limit is far larger than the default flow control
+/// window.
 /// Tests: `it_grows_by_proof_from_one_entry_to_no_limit`,
 /// `a_member_that_takes_single_entries_is_sent_little_more_than_it_takes`.
 const STEPS: u8 = 16;
 
-/// Counts the proofs since the member took nothing, up to [`STEPS`].
+/// The send limit for one member, stored as the number of steps that it has grown, up to [`STEPS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SendLimit(u8);
 
 impl SendLimit {
     /// No limit: the member accepts everything, as far as the leader knows.
     pub(crate) const UNLIMITED: Self = Self(STEPS);
-    /// It took nothing of what it was sent last.
+    /// The lowest limit, for a member that accepted none of the entries that it was last sent.
     pub(crate) const ONE_ENTRY: Self = Self(0);
 
-    /// The bytes that may be under way to the member. A single entry may exceed this.
+    /// Returns how many bytes may be in flight to the member. A single entry may exceed this.
     pub(crate) fn bytes_max(self) -> u64 {
         match self.0 {
             0 => 1,
@@ -36,7 +40,7 @@ impl SendLimit {
         }
     }
 
-    /// It took what it was sent.
+    /// Raises the limit by one step, because the member has accepted entries.
     pub(crate) fn grow(&mut self) {
         self.0 = STEPS.min(self.0 + 1);
     }

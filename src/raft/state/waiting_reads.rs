@@ -1,4 +1,8 @@
-//! Reads that wait for the index at which they may be served: at a leader, and at a follower that asked its leader.
+//! Queues linearizable reads that are waiting for their *read index*, the log index at which they may be served.
+//!
+//! A leader must first confirm that it is still the leader. It does so with a *round*: heartbeats with a new sequence
+//! number, to which a quorum must respond. A follower forwards each read to its leader, and waits for the response. The
+//! protocol is in `agreement/reads.rs`.
 
 use crate::interface::effects::{Effect, ReadId, ReadRefusal};
 use crate::interface::message::Round;
@@ -7,18 +11,18 @@ use alloc::vec::Vec;
 use core::mem;
 use margay_types::{Index, ReplicaNumber};
 
-/// Most reads that wait in one replica for their index; more are refused.
+/// The maximum number of reads that may wait in one replica. Further reads are refused.
 /// Tests: `more_reads_than_a_leader_keeps_are_refused_whoever_asks`, `more_reads_than_a_follower_keeps_are_refused`.
 pub(crate) const READS_WAITING_MAX: usize = 16_384;
 
-/// Where a read came from.
+/// The origin of a read: either the local caller (`Host`), or a follower that forwarded it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requester {
     Host(ReadId),
     Follower { number: ReplicaNumber, request: u64 },
 }
 
-/// Reads whose round is on its way.
+/// A round that has been started to confirm reads, and is waiting for a quorum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadRound {
     pub(crate) round: Round,
@@ -26,7 +30,8 @@ pub(crate) struct ReadRound {
     pub(crate) index: Index,
 }
 
-/// Reads for which a leader has to find an index.
+/// The reads that are waiting on a leader. Those in `confirming` belong to the round in flight, and those in `arrived`
+/// wait for the next round.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderReads {
     arrived: Vec<Requester>,
@@ -34,7 +39,7 @@ pub(crate) struct LeaderReads {
     current_round: Option<ReadRound>,
 }
 
-/// A read that was passed on to the leader.
+/// A read that a follower has forwarded to its leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForwardedRead {
     pub(crate) request: u64,
@@ -42,7 +47,7 @@ pub(crate) struct ForwardedRead {
     waited_ticks: u32,
 }
 
-/// Reads for which a follower has asked its leader.
+/// The reads that a follower has forwarded to its leader, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ForwardedReads {
     waiting: VecDeque<ForwardedRead>,
@@ -53,7 +58,7 @@ impl LeaderReads {
         self.arrived.len() + self.confirming.len() >= READS_WAITING_MAX
     }
 
-    /// Are there no waiting reads?
+    /// Returns whether no reads are waiting.
     pub(crate) fn is_empty(&self) -> bool {
         self.arrived.is_empty() && self.confirming.is_empty()
     }
@@ -63,7 +68,7 @@ impl LeaderReads {
         self.arrived.push(requester);
     }
 
-    /// Does a round wait to be started?
+    /// Returns whether reads are waiting for a new round, and no round is in flight.
     pub(crate) fn wants_round(&self) -> bool {
         self.current_round.is_none() && !self.arrived.is_empty()
     }
@@ -78,7 +83,7 @@ impl LeaderReads {
         self.current_round = Some(ReadRound { round, index });
     }
 
-    /// The round in progress.
+    /// Returns the round in flight, if there is one.
     pub(crate) fn current_round(&self) -> Option<ReadRound> {
         self.current_round
     }
@@ -89,17 +94,18 @@ impl LeaderReads {
         mem::take(&mut self.confirming)
     }
 
-    /// Takes back the empty list of a round that ended, so that the next one allocates nothing.
+    /// Takes back the emptied vector that `end_round` returned, so that later rounds can reuse its allocation.
     pub(crate) fn reuse(&mut self, served: Vec<Requester>) {
         self.confirming = served;
     }
 
-    /// All waiting reads, the oldest first.
+    /// Returns the requesters of all waiting reads, oldest first.
     pub(crate) fn into_requesters(self) -> impl Iterator<Item = Requester> {
         self.confirming.into_iter().chain(self.arrived)
     }
 
-    /// Questions of an earlier life of that member: its new life may use their numbers again.
+    /// Drops the reads that `member` forwarded. Called when the member has restarted or reconnected, because a new
+    /// process may reuse the same request numbers.
     pub(crate) fn forget(&mut self, member: ReplicaNumber) {
         let is_other = |requester: &Requester| match requester {
             Requester::Host(_) => true,
@@ -115,7 +121,7 @@ impl ForwardedReads {
         self.waiting.len() >= READS_WAITING_MAX
     }
 
-    /// Adds a read that is passed on to the leader.
+    /// Adds a read that is being forwarded to the leader.
     pub(crate) fn push(&mut self, request: u64, read: ReadId) {
         let newest = self.waiting.back().map(|forwarded| forwarded.request);
         assert!(
@@ -129,7 +135,7 @@ impl ForwardedReads {
         });
     }
 
-    /// Takes the read of this request, unless it was answered before.
+    /// Removes and returns the read with this request number, if it is still waiting.
     pub(crate) fn take(&mut self, request: u64) -> Option<ReadId> {
         let at = self
             .waiting
@@ -139,20 +145,20 @@ impl ForwardedReads {
             .map(|forwarded| forwarded.read)
     }
 
-    /// Takes the oldest read, if it has waited that long.
+    /// Removes and returns the oldest read if it has waited for at least `timeout_ticks`.
     pub(crate) fn pop_expired(&mut self, timeout_ticks: u32) -> Option<ForwardedRead> {
         self.waiting
             .pop_front_if(|forwarded| forwarded.waited_ticks >= timeout_ticks)
     }
 
-    /// Counts ticks that passed.
+    /// Adds `ticks` to the waiting time of each read.
     pub(crate) fn count_ticks(&mut self, ticks: u32) {
         for forwarded in &mut self.waiting {
             forwarded.waited_ticks = forwarded.waited_ticks.saturating_add(ticks);
         }
     }
 
-    /// For how long the oldest question has waited.
+    /// Returns for how many ticks the oldest read has waited, or `None` if no read is waiting.
     pub(crate) fn oldest_ticks(&self) -> Option<u32> {
         let oldest = self.waiting.front().map(|forwarded| forwarded.waited_ticks);
         let newest = self.waiting.back().map(|forwarded| forwarded.waited_ticks);

@@ -1,4 +1,7 @@
-//! Which rule is broken in this process, and the proof that a test notices it.
+//! Selects the *mutant* (the deliberate bug) that is active in this process, and checks that tests detect mutants.
+//!
+//! A test that passes even when the behaviour that it covers is broken proves nothing. So `demand_noticed` runs a test
+//! in a child process with a mutant active, and requires it to fail.
 
 use super::Mutant;
 use core::sync::atomic::{AtomicU8, Ordering};
@@ -7,23 +10,24 @@ use std::fs::File;
 use std::io::Write;
 use std::process::Command;
 
-/// The environment was not asked yet.
+/// The value of `CHOSEN` before a mutant has been chosen, or `MARGAY_MUTANT` has been read.
 const UNASKED: u8 = u8::MAX;
-/// No rule is broken.
+/// The value of `CHOSEN` when no mutant is active.
 const NONE: u8 = u8::MAX - 1;
 
 static CHOSEN: AtomicU8 = AtomicU8::new(UNASKED);
 
-/// Breaks this rule from now on, or none.
+/// Activates `mutant` for the whole process, replacing any earlier choice. `None` deactivates all mutants.
 pub fn choose(mutant: Option<Mutant>) {
     let number = mutant.map_or(NONE, |mutant| mutant as u8);
     CHOSEN.store(number, Ordering::Relaxed);
 }
 
-/// Is this rule broken?
+/// Returns whether this mutant is active. Unless `choose` was called, the environment variable `MARGAY_MUTANT` decides.
 ///
 /// # Panics
-/// When `MARGAY_MUTANT` is no mutant's name: a run that breaks nothing by mistake would prove nothing.
+/// Panics if `MARGAY_MUTANT` is not the name of a mutant. A run that injects no bug because of a typo would prove
+/// nothing.
 #[must_use]
 #[inline]
 pub fn is(mutant: Mutant) -> bool {
@@ -33,11 +37,13 @@ pub fn is(mutant: Mutant) -> bool {
     }
 }
 
-/// Does somebody notice? Each rule is broken in a process of its own, which runs one test of the calling program and
-/// must fail; and pass when no rule is broken. `script` goes to the test as `MARGAY_SCRIPT`.
+/// Checks that each guard's test detects its mutant.
+///
+/// The test belongs to the calling test binary, and runs twice in a child process. It must pass without a mutant, and
+/// fail with the mutant active. The guard's `script` is passed to the test as `MARGAY_SCRIPT`.
 ///
 /// # Panics
-/// When a test allows what it should notice, or fails anyway.
+/// Panics if a test passes with its mutant active, or fails without it.
 pub fn demand_noticed<'a>(guards: impl IntoIterator<Item = Guard<'a>>) {
     for guard in guards {
         let Guard {
@@ -55,11 +61,11 @@ pub fn demand_noticed<'a>(guards: impl IntoIterator<Item = Guard<'a>>) {
     }
 }
 
-/// Records that this rule was broken, and that a test failed for it. The line goes to the file that `MARGAY_NOTICED`
-/// names, which `.ci/mutants` reads.
+/// Records that the test named in `by` failed because of this mutant. The line is printed to stderr. If
+/// `MARGAY_NOTICED` is set, the line is also appended to that file, which `.ci/mutants` reads.
 ///
 /// # Panics
-/// When that file cannot be written.
+/// Panics if that file cannot be written.
 pub fn noticed(mutant: Mutant, by: &str) {
     let line = std::format!("{mutant:?} is noticed by {by}\n");
     std::eprint!("{line}");
@@ -70,19 +76,19 @@ pub fn noticed(mutant: Mutant, by: &str) {
     }
 }
 
-/// A test that stands guard over a rule.
+/// A mutant, and a test that must fail when that mutant is active.
 #[derive(Clone, Copy, Debug)]
 pub struct Guard<'a> {
-    /// The rule.
+    /// The deliberate bug that the test must detect.
     pub mutant: Mutant,
-    /// The whole name of the test.
+    /// The full name of the test, including its module path.
     pub test: &'a str,
-    /// Which of its scripts it plays; empty when it has none.
+    /// The script that the test should run, or empty if the test has no scripts.
     pub script: &'a str,
 }
 
 impl Guard<'_> {
-    /// A test without scripts.
+    /// Creates a guard for a test that has no scripts.
     #[must_use]
     pub const fn of(mutant: Mutant, test: &str) -> Guard<'_> {
         Guard {

@@ -1,19 +1,26 @@
-//! All replicas of one core. Combines `raft`, `machine` and `storage`, turn by turn.
+//! A shard: all Raft replicas that run on one core. It combines the Raft core, the state machines and the log on disk.
+//!
+//! A shard works in *turns*. In each turn it takes all inputs, sends entries to followers, submits one write to its
+//! log, applies committed entries, and answers clients. The modules are layers:
 //!
 //! ```text
-//!   turn       dispatch, the order of a turn, reports     Shard
-//!   control    the node and the cluster                   SystemGroup
-//!   repair     damage, forced recovery                    Repairs
-//!   replica    running replicas                           Group, ShardContext
-//!   parts      links, queues, tables                      their own state
-//!   capacity   what still fits                            numbers
-//!   stored     what the disk says                         records
+//!   layer      job                                                       main types
+//!   turn       dispatches inputs, orders a turn, gathers reports         Shard
+//!   control    manages the node and the cluster, using group 0           SystemGroup
+//!   repair     repairs damaged replicas, carries out forced recoveries   Repairs
+//!   replica    runs the replicas                                         Group, ShardContext
+//!   parts      connections, queues and tables that know no replica
+//!   capacity   calculates what fits on the disk and into memory
+//!   stored     interprets the records that a replica has on disk
 //! ```
 //!
-//! A layer uses only those below it, and the methods of a type are in the layer of that type.
-//! `src/manual/architecture.md` has the whole picture.
+//! Group 0 is the Raft group that stores the cluster's metadata. `src/manual/architecture.md` describes the design.
 //!
-//! Nothing here blocks, and the time comes only from `parts::links::clock`.
+//! Invariants:
+//!
+//! * A layer uses only the layers below it, and the methods of a type are in the layer of that type.
+//! * No code here blocks.
+//! * The time comes only from `parts::links::clock`.
 
 mod capacity;
 mod control;

@@ -1,36 +1,47 @@
-//! How many ticks and cleanups a leader may append while it refuses commands for lack of room.
+//! Limits the entries that a leader appends on its own while it refuses commands for lack of disk space or memory.
+//!
+//! Two kinds of entries can end such a shortage. A *cleanup* is a command that the state machine supplies to free
+//! space. A *tick entry* fires the machine's timers, in which machines finish large deletions. Both take space in the
+//! log, and timers could keep firing forever. So cleanups are spaced out, and tick entries are taken from a budget.
+//!
+//! Values named `tick` are points in time, counted in the shard's ticks of 10 ms.
 
 use crate::limits::{CLEANUP_DELAY_TICKS, CLEANUP_TICKS, HOUSEKEEPING_TICKS};
 
-/// A tick that is alone in its batch takes this much of the log.
+/// The space that a tick entry takes in the log if it is the only record of its batch.
 const TICK_BYTES_MAX: u64 = 4096;
 
-/// What a leader knows of the present lack of room.
+/// A leader's budget for tick entries and cleanups during a shortage of disk space or memory.
 #[derive(Debug, Default)]
 pub(crate) struct CleanupBudget {
-    /// The ticks that timers may still have. `None` until they are earned.
+    /// The number of tick entries that may still be appended for timers. `None` until a deletion or a cleanup grants a
+    /// budget.
     spare_ticks: Option<u64>,
-    /// The ticks of the first and the last of the looks in a row that have found no room.
+    /// The times of the first and the last of the consecutive checks that found a shortage.
     shortage_ticks: Option<(u64, u64)>,
-    /// No cleanup comes before this tick.
+    /// The earliest time of the next cleanup.
     cleanup_tick: u64,
 }
 
 impl CleanupBudget {
-    /// Earns ticks that fit into a quarter of a segment, once in a shortage: clients can send any number of deletions.
+    /// Called when a command that frees space is let through despite the shortage. Grants as many tick entries as fit
+    /// into a quarter of a log segment. An earlier grant is not topped up, because clients can send any number of
+    /// deletions.
     pub(crate) fn on_deletion(&mut self, segment_bytes: u64) {
         self.spare_ticks
             .get_or_insert(segment_bytes / 4 / TICK_BYTES_MAX);
     }
 
-    /// The machine itself says when it needs no more ticks.
+    /// Called after a cleanup was appended. Delays the next cleanup, and refills the budget of tick entries. Unlike
+    /// deletions, cleanups may refill it repeatedly, because the machine itself stops supplying them when it is done.
     pub(crate) fn on_cleanup(&mut self, tick: u64, segment_bytes: u64) {
         self.cleanup_tick = tick + CLEANUP_TICKS;
         self.spare_ticks = None;
         self.on_deletion(segment_bytes);
     }
 
-    /// Returns whether a timer gets its tick.
+    /// Returns whether a tick entry may be appended for a timer that is due. During a shortage, the entry is taken from
+    /// the budget. If there is space, the entry is allowed and the budget is discarded.
     pub(crate) fn take_tick(&mut self, has_space: bool) -> bool {
         let is_allowed = has_space || self.spare_ticks > Some(0);
         self.spare_ticks = self
@@ -40,18 +51,19 @@ impl CleanupBudget {
         is_allowed
     }
 
-    /// A look has found no room. Returns whether it is time for a cleanup.
+    /// Called when a periodic check finds a shortage. Returns whether a cleanup is due.
     pub(crate) fn on_full(&mut self, tick: u64, is_urgent: bool) -> bool {
         let before = self
             .shortage_ticks
             .filter(|(_, last)| tick - last <= HOUSEKEEPING_TICKS);
         if before.is_none() {
-            // The last shortage may have used them up.
+            // A new shortage begins. If an earlier one used up the budget, allow a new grant.
             self.spare_ticks.take_if(|it| *it == 0);
         }
         let first = before.map_or(tick, |(first, _)| first);
         self.shortage_ticks = Some((first, tick));
-        // A log is full for a moment whenever it reuses a segment. Nothing is given up for that.
+        // A log is full for a moment whenever it reuses a segment. The delay keeps the machine from discarding data
+        // because of such a moment.
         (is_urgent || tick - first >= CLEANUP_DELAY_TICKS) && tick >= self.cleanup_tick
     }
 }

@@ -1,23 +1,32 @@
-//! What checkpoints need of a disk. Only a checkpoint frees old entries, and it is written while they are still there.
+//! Calculates the disk space that checkpoints (snapshots of a group's state) need.
+//!
+//! Old log entries are freed only after a checkpoint has replaced them, and the checkpoint is written to the same log
+//! while those entries are still there. So a log that lacks the space for its next checkpoints cannot shrink.
 
 use crate::limits::RESERVE_SEGMENTS;
 
-/// An early checkpoint must replace entries of this share of its size.
+/// An early checkpoint is useful only if the entries that it replaces take at least its own size divided by this
+/// number.
 const REPLACED_SHARE_MIN: u64 = 4;
-/// Deletions go on while a checkpoint is written. The reserve has this share of its size for them.
+/// Deletions are still appended while a checkpoint is written. The reserve includes the size of the checkpoints divided
+/// by this number for them.
 const DELETIONS_SHARE: u64 = 8;
 
-/// What a log keeps free for its next checkpoints. The states may grow as much again as the log just has.
+/// Returns the space that a log keeps free for its next checkpoints, whose estimated size is `needed_bytes`.
+///
+/// `grown_bytes` were written to the log since the previous estimate. The states may grow by as much again, so that
+/// amount is added, up to `needed_bytes`.
 pub(crate) fn reserve_bytes(needed_bytes: u64, grown_bytes: u64) -> u64 {
     needed_bytes + grown_bytes.min(needed_bytes) + needed_bytes / DELETIONS_SHARE
 }
 
-/// The bytes that checkpoints can take before the log refuses commands.
+/// Returns how many of `free_bytes` checkpoints can use before the log refuses commands.
 pub(crate) const fn usable_bytes(free_bytes: u64, segment_bytes: u64) -> u64 {
     free_bytes.saturating_sub((RESERVE_SEGMENTS as u64 + 1) * segment_bytes)
 }
 
-/// Should a checkpoint be taken before it is due, because a later one may not fit?
+/// Returns whether a checkpoint of size `bytes` is worth taking before it is due, when a later checkpoint may not fit.
+/// It must fit into `usable_bytes`, and replace enough entries (`replaced_bytes`).
 pub(crate) const fn is_early_checkpoint_useful(
     bytes: u64,
     replaced_bytes: u64,
@@ -26,8 +35,10 @@ pub(crate) const fn is_early_checkpoint_useful(
     bytes <= usable_bytes && replaced_bytes >= bytes / REPLACED_SHARE_MIN
 }
 
-/// How large a checkpoint may become while commands are refused. The old one stays beside it, and both must leave the
-/// last two segments alone.
+/// Returns the size to which a checkpoint may grow while commands are refused for lack of space.
+///
+/// The old and the new checkpoint are on disk at the same time, so two of this size must fit into `left_bytes` without
+/// using the last two segments. A quarter of a segment is always allowed.
 pub(crate) fn checkpoint_bytes_max(left_bytes: u64, segment_bytes: u64) -> u64 {
     (left_bytes.saturating_sub(2 * segment_bytes) / 2).max(segment_bytes / 4)
 }

@@ -1,25 +1,30 @@
-//! Which state a node drops when its memory stays exhausted: the largest one of all its shards, if that helps.
+//! Chooses the shard that drops the state of a group from memory when the node's memory stays exhausted.
+//!
+//! All shards (one for each core) share the memory of the process, but each knows only its own groups. So they report
+//! the sizes of their largest states to each other, and each runs the same calculation. The shard with the largest
+//! droppable state is chosen, unless that state is too small to help. A dropped state remains on disk.
 
 use crate::limits::{MEMORY_CRITICAL_PERCENT, MemoryUse};
 use margay_types::ShardId;
 use std::collections::BTreeMap;
 
-/// To drop a state with less than this share of the largest one would not help.
+/// Dropping a state does not help if it is smaller than the node's largest state divided by this number.
 const NEGLIGIBLE_SHARE: u64 = 100;
-/// A state below this share of the limit stays in memory, whatever happens.
+/// A state that is smaller than the memory limit divided by this number is *tiny*, and is never chosen to be dropped.
 const TINY_SHARE: u64 = 10_000;
 
 pub(crate) const fn is_tiny(state_bytes: u64, limit_bytes: u64) -> bool {
     state_bytes < limit_bytes / TINY_SHARE
 }
 
-/// The largest states of one shard.
+/// The sizes of the largest states of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LargestStates {
-    /// Of all, also of those on disk: an attempt to read one takes the memory for a moment.
+    /// The size of the largest state. States that are only on disk count too, because an attempt to load one takes that
+    /// much memory for a moment.
     bytes: u64,
     droppable_bytes: u64,
-    /// A checkpoint holds memory that is about to come back.
+    /// Whether the shard is writing a checkpoint, which holds memory that will soon be freed.
     is_writing: bool,
 }
 
@@ -33,17 +38,18 @@ impl LargestStates {
     }
 }
 
-/// What each shard of a node has told last.
+/// The latest report of each shard of the node.
 #[derive(Debug, Default)]
 pub(crate) struct Candidates(BTreeMap<ShardId, LargestStates>);
 
 impl Candidates {
-    /// Returns whether that is new.
+    /// Records the report of a shard. Returns whether it differs from that shard's previous report.
     pub(crate) fn set(&mut self, shard: ShardId, largest: LargestStates) -> bool {
         self.0.insert(shard, largest).unwrap_or_default() != largest
     }
 
-    /// The shard that must drop its largest state.
+    /// Returns the shard that must drop its largest droppable state. Returns `None` if that state is too small to help,
+    /// or if a checkpoint is about to free memory and the usage is still below `MEMORY_CRITICAL_PERCENT`.
     pub(crate) fn choose(&self, usage: MemoryUse) -> Option<ShardId> {
         if usage.bytes_below(MEMORY_CRITICAL_PERCENT) > 0 && self.0.values().any(|it| it.is_writing)
         {

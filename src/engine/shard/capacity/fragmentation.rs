@@ -1,45 +1,51 @@
-//! When a node repacks its states: scattered values keep pages from the allocator, which only values of the same size
-//! can use.
+//! Decides when a node defragments its memory.
+//!
+//! Deleting scattered values leaves *holes*: unused space in pages that the allocator cannot give back, and that only
+//! values of the same size can fill. A node frees the holes by *repacking*, which rebuilds the state of a group from a
+//! new checkpoint. A *pass* repacks the states of a shard one after another. That is expensive, so a pass begins only
+//! when memory is short and the holes are large and steady, and the pause between passes grows.
 
 use crate::limits::{
     FRAGMENTATION_PERCENT, MEMORY_REPACK_PERCENT, MemoryUse, REPACK_PAUSE_NS_MAX,
     REPACK_PAUSE_NS_MIN,
 };
 
-/// The holes must keep their size for this long. By then a deletion has ended, and whole pages have been given back.
+/// How long the total size of the holes must be steady before a pass begins. By then a deletion has ended, and the
+/// pages that it emptied have been given back.
 const STEADY_NS: u64 = 1_500_000_000;
-/// They may waver by this share of the limit meanwhile.
+/// The total size of the holes counts as steady while it varies by at most the memory limit divided by this number.
 const STEADY_SHARE: u64 = 25;
-/// States that a pass had to leave out are tried at least this often.
+/// The longest pause after a pass that had to skip some states.
 const RETRY_NS_MAX: u64 = 300_000_000_000;
 
 const fn threshold_bytes(usage: MemoryUse) -> u64 {
     usage.limit_bytes / 100 * FRAGMENTATION_PERCENT
 }
 
-/// Is the node short of memory, and would it gain much by repacking?
+/// Returns whether the node is short of memory, and has enough holes to make repacking worthwhile.
 pub(crate) const fn is_high(usage: MemoryUse) -> bool {
     usage.bytes_below(MEMORY_REPACK_PERCENT) == 0 && usage.hole_bytes >= threshold_bytes(usage)
 }
 
-/// Is the rest of a pass not worth its checkpoints?
+/// Returns whether so few holes are left that the rest of a pass is not worth the checkpoints that it would write.
 pub(crate) const fn is_low(usage: MemoryUse) -> bool {
     usage.hole_bytes < threshold_bytes(usage) / 2
 }
 
-/// What a shard remembers of the holes of its node.
+/// A shard's record of the holes in the node's memory, from which it decides when to begin a pass.
 #[derive(Debug, Default)]
 pub(crate) struct Fragmentation {
-    /// Since when they have had about this size.
+    /// The time since which the total size of the holes has been steady, and the size at that time.
     steady: Option<(u64, u64)>,
-    /// The least that there were since the last pass. The allocator's rounding, or memory of other kinds, stays.
+    /// The smallest total size of the holes since the last pass. Some holes survive repacking, because they come from
+    /// the allocator's rounding, or from memory other than states.
     left_bytes: u64,
     pause_ns: u64,
     ended_ns: u64,
 }
 
 impl Fragmentation {
-    /// Returns whether a pass through the states begins.
+    /// Records a measurement of the memory. Returns whether a pass should begin.
     pub(crate) fn on_sample(&mut self, usage: MemoryUse, now_ns: u64) -> bool {
         let bytes = usage.hole_bytes;
         self.left_bytes = self.left_bytes.min(bytes);
@@ -52,12 +58,14 @@ impl Fragmentation {
         is_high(usage) && now_ns - steady.0 >= STEADY_NS && now_ns - self.ended_ns >= self.pause_ns
     }
 
-    /// Have many come since the last pass?
+    /// Returns whether the holes have grown by at least `FRAGMENTATION_PERCENT` of the memory limit, counted from their
+    /// smallest size since the last pass.
     pub(crate) const fn has_grown(&self, usage: MemoryUse) -> bool {
         usage.hole_bytes >= self.left_bytes + threshold_bytes(usage)
     }
 
-    /// A pass has ended. The holes that it has left are tried less and less often.
+    /// Called when a pass ends. Lengthens the pause before the next pass, so that holes which repacking does not free
+    /// are tried less and less often. `is_complete` is false if the pass skipped some states.
     pub(crate) fn on_pass(&mut self, usage: MemoryUse, is_complete: bool, now_ns: u64) {
         let (factor, pause_ns_max) = match is_complete {
             true => (8, REPACK_PAUSE_NS_MAX),

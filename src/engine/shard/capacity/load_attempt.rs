@@ -1,14 +1,18 @@
-//! Whether a state is worth reading into memory. Only reading it tells what it needs.
+//! Decides whether to try loading the state of a group into memory, when memory is short.
+//!
+//! The memory that a state needs is known only after loading it, because it can be many times the encoded size. A
+//! failed attempt is therefore remembered. It is repeated only when clearly more memory is free in relation to the
+//! state's size, or after a pause that doubles with each attempt.
 
 use crate::limits::{RELOAD_BACKOFF_NS_MAX, RELOAD_BACKOFF_NS_MIN};
 
-/// A state that was read in, with the room that there was for it.
+/// One attempt to load a state, with the state's encoded size and the memory that was free at the time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoadAttempt {
     state_bytes: u64,
     free_bytes: u64,
     at_ns: u64,
-    /// How long its failure is believed.
+    /// The time after which a failure of this attempt no longer prevents another attempt.
     pause_ns: u64,
 }
 
@@ -22,7 +26,8 @@ impl LoadAttempt {
         }
     }
 
-    /// Takes the place of the attempt before.
+    /// Stores this attempt in `before`. If that replaces an earlier attempt, the pause is twice the earlier one, up to
+    /// `RELOAD_BACKOFF_NS_MAX`.
     pub(crate) fn replace_previous(self, before: &mut Option<Self>) {
         let pause_ns = before.map_or(self.pause_ns, |it| {
             RELOAD_BACKOFF_NS_MAX.min(2 * it.pause_ns)
@@ -30,7 +35,10 @@ impl LoadAttempt {
         *before = Some(Self { pause_ns, ..self });
     }
 
-    /// Is it worth making, after the one before has failed? It needs an eighth more room for each byte.
+    /// Returns whether this attempt is worth making, given the failed attempt `before`.
+    ///
+    /// The free memory must exceed the state's encoded size. After a failure, the free memory per byte of state must
+    /// also have grown by more than an eighth, or the pause must be over.
     pub(crate) fn is_worth_trying(self, before: Option<Self>) -> bool {
         let is_better = |before: Self| {
             let weigh = |free: u64, state: u64| u128::from(free) * u128::from(state.max(1));
@@ -38,7 +46,7 @@ impl LoadAttempt {
             weigh(self.free_bytes, before.state_bytes) > weigh(free_before, self.state_bytes)
                 || self.at_ns - before.at_ns > before.pause_ns
         };
-        // Without a limit, no attempt has failed for lack of memory.
+        // `u64::MAX` means that there is no memory limit, so no attempt has failed for lack of memory.
         self.free_bytes == u64::MAX
             || (self.free_bytes > self.state_bytes && before.is_none_or(is_better))
     }

@@ -1,19 +1,26 @@
-//! Which mark of its memory a node has reached, and how much may be under way there.
+//! Calculates which memory watermark (*mark*) a node has reached, and how many bytes of commands may be in flight.
+//!
+//! The marks are percentages of the memory limit: low, full and exhausted. They let a node refuse growth before the
+//! kernel kills it. `reserve_bytes` is memory that the node keeps free for the timers of its machines and for its
+//! caches.
 
 use crate::limits::{
     COMMAND_BYTES_MAX, MEMORY_EXHAUSTED_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
 };
 
-/// The commands under way in one group may take this share of the room. A state can be several times as large as the
-/// commands that make it.
+/// The commands in flight in one group may take the free memory divided by this number. The margin is large because a
+/// state can be several times as large as the commands that build it.
 const IN_FLIGHT_SHARE: u64 = 8;
-/// A mark is left only when this share of the limit is free below it, so that the log has no line for each byte.
+/// The node leaves a mark only when its usage is below the mark by the memory limit divided by this number. Otherwise,
+/// a usage that hovers around a mark would flood the node's text log.
 const HYSTERESIS_SHARE: u64 = 200;
 
+/// Returns the mark for the current usage, given the previous mark `before`.
 pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64) -> MemoryMark {
     let mark_with =
         |more_bytes: u64| MemoryUse::new(usage.used_bytes + more_bytes, usage.limit_bytes).mark();
-    // The reserve only stops growth. It is there to be used.
+    // The reserve counts as used up to the mark `Full`, which stops growth. It does not count towards `Exhausted`,
+    // because the reserved memory is meant to be used.
     let mark_at = |more_bytes: u64| {
         mark_with(more_bytes + reserve_bytes)
             .min(MemoryMark::Full)
@@ -22,7 +29,7 @@ pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64
     before.clamp(mark_at(0), mark_at(usage.limit_bytes / HYSTERESIS_SHARE))
 }
 
-/// The most bytes that the commands under way in one group may have.
+/// Returns the maximum total size of the commands in flight in one group.
 pub(crate) fn in_flight_bytes_max(usage: MemoryUse, reserve_bytes: u64) -> usize {
     let free_bytes = usage.bytes_below(MEMORY_EXHAUSTED_PERCENT);
     usize::try_from(free_bytes.saturating_sub(reserve_bytes) / IN_FLIGHT_SHARE)

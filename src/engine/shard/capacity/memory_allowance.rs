@@ -1,21 +1,28 @@
-//! How much memory a checkpoint may take. While it is written, all that changes in its state is there twice.
+//! Limits the extra memory that a checkpoint takes while it is written.
+//!
+//! The group keeps applying commands while its frozen state is written, so each part of the state that changes is in
+//! memory twice. A checkpoint is therefore granted an *allowance* of memory when it begins. When it has used a quarter
+//! of the allowance, it is written faster. When it has used all of it, the group is slowed down.
 
 use crate::limits::{MEMORY_FULL_PERCENT, MEMORY_LOW_PERCENT, MemoryUse, SLOWED_BYTES_PER_SECOND};
 
-/// A checkpoint may take this share of the limit even if that makes `health` warn.
+/// A checkpoint is granted the memory limit divided by this number even if that passes `MEMORY_LOW_PERCENT`, where
+/// `margay health` warns. The grant still stays below `MEMORY_FULL_PERCENT`.
 const LEAST_SHARE: u64 = 25;
-/// A command copies the parts of the state around what it changes.
+/// The estimated memory that a command takes beyond its payload, because it copies the parts of the state around its
+/// change.
 const COPIED_BYTES_PER_COMMAND: u64 = 4 << 10;
-/// A slowed group may take the commands of this time at once.
+/// A slowed group may accept a burst of as many commands as its rate allows in this time.
 const BURST_NS: u64 = 100_000_000;
 
-/// What a checkpoint asks of its group.
+/// The measures that keep a checkpoint within its allowance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CheckpointPace {
     Usual,
     /// The checkpoint is written as fast as it can be.
     Hurried,
-    /// Besides, a leader takes few commands that grow the state, and a follower applies nothing.
+    /// The checkpoint is hurried, and its group is slowed down: a leader limits the rate of commands that grow the
+    /// state, and a follower applies no entries.
     Slowed,
 }
 
@@ -24,12 +31,13 @@ pub(crate) enum CheckpointPace {
 pub(crate) struct MemoryAllowance {
     before_bytes: u64,
     bytes: u64,
-    /// When the commands that the slowed group has taken are paid for.
+    /// The time at which the rate limit of a slowed group will have covered all commands that the group has accepted.
     paid_ns: u64,
 }
 
 impl MemoryAllowance {
-    /// Three quarters of the room below the next mark. The rest is for other groups, and for what is under way.
+    /// Grants three quarters of the memory that is free below `MEMORY_LOW_PERCENT`, or the minimum of `LEAST_SHARE` if
+    /// that is more. The last quarter is left for other groups, and for commands in flight.
     pub(crate) fn new(usage: MemoryUse) -> Self {
         let below = |percent: u64| usage.bytes_below(percent) / 4 * 3;
         let least_bytes = below(MEMORY_FULL_PERCENT).min(usage.limit_bytes / LEAST_SHARE);
@@ -40,7 +48,10 @@ impl MemoryAllowance {
         }
     }
 
-    /// A state cannot be copied more than once, so a small one is not slowed for what others have taken.
+    /// Returns the measures that are needed now that the node uses `used_bytes`.
+    ///
+    /// All growth since the checkpoint began is attributed to it. But a state cannot be copied more than once, so a
+    /// group with a small state is not slowed down for memory that other groups must have taken.
     pub(crate) const fn pace(&self, used_bytes: u64, state_bytes: u64) -> CheckpointPace {
         match used_bytes.saturating_sub(self.before_bytes) {
             taken if taken > self.bytes && state_bytes > self.bytes / 8 => CheckpointPace::Slowed,
@@ -49,7 +60,7 @@ impl MemoryAllowance {
         }
     }
 
-    /// Returns whether the slowed group may take this command.
+    /// Returns whether the rate limit of a slowed group allows this command, and counts the command if so.
     pub(crate) fn take(&mut self, payload_bytes: u64, now_ns: u64) -> bool {
         let is_taken = self.paid_ns <= now_ns + BURST_NS;
         if is_taken {

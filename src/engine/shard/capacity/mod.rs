@@ -1,5 +1,7 @@
-//! What still fits on the disk and into memory. Everything here takes numbers and returns decisions.
-//! `replica::pressure` gathers the numbers, and acts.
+//! Calculates what still fits on the disk and into memory, so that a node can act before either runs out.
+//!
+//! Invariant: the code here takes plain numbers and returns decisions. It does no I/O, reads no clock and knows no
+//! replica. Its callers, mainly `replica::pressure`, gather the numbers and act on the decisions.
 
 pub(crate) mod cleanup_budget;
 pub(crate) mod disk;

@@ -1,20 +1,22 @@
-//! Which groups need which tick: a timer wheel, so that the cost of a tick depends on the groups that are due, and not
-//! on all groups.
+//! A timer wheel that tells which groups need attention in each tick (10 ms) of a shard.
+//!
+//! A shard can have many groups, and few of them are due in any one tick. With the wheel, the cost of a tick depends
+//! only on the number of groups that are due.
 //!
 //! ```text
-//!   now          in 1     in 2     in 3     in 4
-//!                ├ 7      ├        ├ 1 9    ├ 4        groups, by the tick in which their alarm rings
-//!                └───── rings, then the wheel turns
+//!   slot     next tick   in 2 ticks   in 3 ticks   in 4 ticks      each tick removes the first slot
+//!   groups   7                        1, 9         4
 //! ```
 //!
-//! A group has one alarm and remembers its tick. If the alarm is moved to an earlier tick, the old place stays in the
-//! wheel; when it rings there, the group ignores it. Most alarms ring too early, because every heartbeat postpones an
-//! election. They are set again only then, so a heartbeat costs nothing here.
+//! Each group has one alarm, and remembers the tick for which it is set. If the group moves its alarm to an earlier
+//! tick, the old entry stays in the wheel, and the group ignores it when it fires. An alarm is not moved when its
+//! deadline becomes later: it fires early, and is set again then. That is the usual case, because every heartbeat
+//! postpones an election timeout. Receiving a heartbeat therefore causes no work here.
 
 use margay_types::GroupId;
 use std::collections::VecDeque;
 
-/// The furthest tick of an alarm. Alarms beyond it ring early and are set again.
+/// How many ticks ahead an alarm can be set. An alarm for a later tick fires early, and is then set again.
 /// Test: `an_alarm_that_is_far_away_rings_early`.
 const WHEEL_TICKS_MAX: u64 = 1_024;
 
@@ -22,14 +24,15 @@ const WHEEL_TICKS_MAX: u64 = 1_024;
 #[derive(Debug)]
 pub(crate) struct Alarms {
     tick: u64,
-    /// Leaders send their heartbeats together, in ticks that are multiples of this.
+    /// The heartbeat interval. The leaders of the shard send their heartbeats together, in ticks that are multiples of
+    /// it.
     heartbeat_ticks: u64,
-    /// The groups whose alarms ring in the next tick, in the one after it, and so on.
+    /// The groups whose alarms fire in each of the coming ticks, beginning with the next tick.
     slots: VecDeque<Vec<GroupId>>,
 }
 
 impl Alarms {
-    /// No alarms, at tick 0.
+    /// Creates an empty wheel at tick 0.
     pub(crate) fn new(heartbeat_ticks: u64) -> Self {
         assert!(heartbeat_ticks > 0, "heartbeats have an interval");
         Self {
@@ -39,29 +42,29 @@ impl Alarms {
         }
     }
 
-    /// Heartbeats have another interval from now on.
+    /// Changes the heartbeat interval.
     pub(crate) fn set_heartbeat_ticks(&mut self, heartbeat_ticks: u64) {
         assert!(heartbeat_ticks > 0, "heartbeats have an interval");
         self.heartbeat_ticks = heartbeat_ticks;
     }
 
-    /// Ticks since the shard started.
+    /// Returns the number of ticks since the shard started.
     pub(crate) fn tick(&self) -> u64 {
         self.tick
     }
 
-    /// Whether all leaders of the shard send heartbeats in this tick.
+    /// Returns whether the current tick is one in which the leaders of the shard send their heartbeats.
     pub(crate) fn is_heartbeat_tick(&self) -> bool {
         self.tick.is_multiple_of(self.heartbeat_ticks)
     }
 
-    /// The next tick in which leaders send heartbeats.
+    /// Returns the next tick in which the leaders send their heartbeats.
     pub(crate) fn next_heartbeat_tick(&self) -> u64 {
         (self.tick / self.heartbeat_ticks + 1) * self.heartbeat_ticks
     }
 
-    /// Sets the alarm of a group to this tick, or to an earlier one if it is too far away. Returns the tick that was
-    /// set.
+    /// Sets an alarm for the group at tick `at`, or earlier if `at` is more than `WHEEL_TICKS_MAX` ahead. Returns the
+    /// tick that was set.
     pub(crate) fn set(&mut self, group: GroupId, at: u64) -> u64 {
         assert!(at > self.tick, "tick {at} has passed at {}", self.tick);
         let at = at.min(self.tick + WHEEL_TICKS_MAX);
@@ -74,7 +77,7 @@ impl Alarms {
         at
     }
 
-    /// Begins the next tick. Returns the groups whose alarm may ring in it.
+    /// Advances to the next tick, and returns the groups in its slot. Some of them may have moved their alarm since.
     pub(crate) fn advance(&mut self) -> Vec<GroupId> {
         self.tick += 1;
         self.slots.pop_front().unwrap_or_default()

@@ -1,39 +1,41 @@
-//! What a node knows about itself before it belongs to a cluster.
+//! The identity and the local settings of a node, which each of its shards gets at startup.
 
 use margay_raft::Options;
 use margay_types::{Incarnation, ProcessLife, ShardId, Ticks};
 use margay_wire::admin::{Durability, IoReport, IoSettings, Services, is_elsewhere};
 
-/// What a node knows about itself before it belongs to a cluster.
+/// The identity and the local settings of a node, as given to one of its shards. They are known before the node belongs
+/// to a cluster.
 #[derive(Clone, Debug)]
 pub struct NodeFacts {
-    /// Identifies its data directory.
+    /// The identity of the node's data directory.
     pub incarnation: Incarnation,
-    /// Identifies its process.
+    /// The identity of this run of the node's process.
     pub boot_id: ProcessLife,
-    /// The `host:port` that it listens on.
+    /// The `host:port` that the node listens on.
     pub address: String,
-    /// The version of its binary.
+    /// The version of the node's binary.
     pub version: String,
-    /// Whether synced writes are proven to be durable.
+    /// Whether synced writes to the node's disk are proven to be durable.
     pub durability: Durability,
-    /// How it writes to the disk.
+    /// How the node writes to its disk.
     pub io: IoSettings,
-    /// Its I/O driver.
+    /// Whether the node uses io_uring and direct I/O, the reasons if it does not, and warnings about its file system.
     pub driver: IoReport,
-    /// Its settings that bear on speed.
+    /// The node's settings that affect performance, as names and values.
     pub settings: Vec<(String, String)>,
-    /// Its settings for founding a cluster, and its door.
+    /// The node's settings for founding a cluster, and for its door (the proxy that serves the etcd API).
     pub services: Services,
-    /// The windows of its replicas, and their election timeout unless the cluster sets one.
+    /// The Raft options of the node's replicas: their replication windows, and the election timeout that applies unless
+    /// the cluster sets one.
     pub raft: Options,
-    /// Its election timeout is never shorter, whatever the cluster sets.
+    /// The lower bound of the node's election timeout, which also overrides the cluster's setting.
     pub election_timeout_min: Ticks,
-    /// Whether it is known that no hypervisor can stop its clock.
+    /// Whether the host is known to run without a hypervisor, which could stop its clock.
     pub is_bare_metal: bool,
-    /// How many ticks a leader other than the preferred one leads before it hands over.
+    /// How many ticks a replica leads a group before it hands over to the group's preferred leader.
     pub rebalance_delay_ticks: u64,
-    /// Seeds election timeouts. Differs between all lives of all nodes.
+    /// The random seed for election timeouts. It differs between nodes, and between runs of a node's process.
     pub seed: u64,
     /// The number of this shard.
     pub shard: ShardId,
@@ -42,7 +44,7 @@ pub struct NodeFacts {
 }
 
 impl NodeFacts {
-    /// A warning if this node cannot be the one at `known`, the `host:port` that its cluster has for it.
+    /// Returns a warning if the node's listen address cannot be `known`, the `host:port` that the cluster has for it.
     pub(crate) fn listens_elsewhere(&self, known: &str) -> Option<String> {
         is_elsewhere(&self.address, known).then(|| {
             format!(

@@ -1,4 +1,9 @@
-//! Which groups exist, and which were deleted.
+//! Tracks which groups exist and which were deleted, so that a shard can remove replicas of deleted groups, and can
+//! refuse requests for them with the right reason.
+//!
+//! The source is the *census*: the list of created and deleted groups that group 0 (the cluster's metadata group)
+//! keeps. After a forced recovery, group 0 may have lost entries, and may give a group id out again. So each group also
+//! has a *stamp*, a number that distinguishes groups with the same id.
 
 use crate::storage::Sequence;
 use margay_types::{GroupId, Index, Stamp};
@@ -7,20 +12,22 @@ use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a shard knows about the groups that group 0 created and deleted.
+/// A shard's knowledge of the groups that group 0 has created and deleted.
 #[derive(Debug, Default)]
 pub(crate) struct GroupInventory {
-    /// `None` until group 0 has applied what it had applied in earlier lives, and under rules without stamps.
+    /// The latest census. `None` until group 0 has again applied the creations that this node carried out earlier, and
+    /// while the cluster's version is too old to have stamps.
     census: Option<Arc<Census>>,
-    /// After a recovery of group 0: the census knows all groups up to this one. The index at which a forgotten group
-    /// was created may lie ahead for ever.
+    /// After a forced recovery of group 0, the census counts as complete for all group ids up to this one. Comparing
+    /// indexes is not enough then: a lost entry may have created a group at an index that the census never reaches.
     last_group: GroupId,
-    /// Deleted replicas whose removal is not durable yet.
+    /// The deleted replicas whose removal is not durable yet, each with the log batch that records the removal.
     removing: BTreeMap<GroupId, Sequence>,
 }
 
 impl GroupInventory {
-    /// What became of a group. `None` if that is not known.
+    /// Returns the census's status of a group that has this stamp, and that the entry `created` of group 0 created.
+    /// Returns `None` for group 0 itself, without a census, and if the census is too old to cover the group.
     pub(crate) fn standing_of(
         &self,
         group: GroupId,
@@ -39,7 +46,8 @@ impl GroupInventory {
         self.census = None;
     }
 
-    /// The entry that has last changed the census, if that was taken with this `last_group`.
+    /// Returns the index of the entry of group 0 that last changed the census. Returns `None` without a census, or if
+    /// the census was stored with a different `last_group`.
     pub(crate) fn last_change(&self, last_group: GroupId) -> Option<Index> {
         let census = self.census.as_ref()?;
         (last_group == self.last_group).then_some(census.changed)
@@ -49,14 +57,14 @@ impl GroupInventory {
         self.census.as_ref().is_some_and(|it| it.is_deleted(group))
     }
 
-    /// Is it known that no group was ever deleted?
+    /// Returns whether there is a census, and it shows that no group was ever deleted.
     pub(crate) fn has_all_groups(&self) -> bool {
         let has_no_deletions =
             |it: &Arc<Census>| it.deleted.is_empty() && it.forgotten == Index::ZERO;
         self.census.as_ref().is_some_and(has_no_deletions)
     }
 
-    /// The removal of a replica is in this batch.
+    /// Records that the removal of the group's replica was appended to the log in `batch`.
     pub(crate) fn on_removed(&mut self, group: GroupId, batch: Sequence) {
         self.removing.insert(group, batch);
     }
@@ -65,12 +73,11 @@ impl GroupInventory {
         self.removing.contains_key(&group)
     }
 
-    /// Has group 0 said which groups there are?
     pub(crate) fn has_census(&self) -> bool {
         self.census.is_some()
     }
 
-    /// The stamp of a group that exists.
+    /// Returns the stamp of an existing group, or 0 if it is not known.
     pub(crate) fn stamp_of(&self, group: GroupId) -> Stamp {
         let census = self.census.as_ref();
         census
@@ -78,14 +85,14 @@ impl GroupInventory {
             .unwrap_or_default()
     }
 
-    /// The stamp of the groups that this entry of group 0 created.
+    /// Returns the stamp of the groups that the entry `created` of group 0 created, or 0 if it is not known.
     pub(crate) fn stamp_at(&self, created: Index) -> Stamp {
         let census = self.census.as_ref();
         census.map_or(Stamp::new(0), |census| census.stamp_at(created))
     }
 
-    /// The answer to requests for a group that has no replica here. That it was deleted is said only when a restart
-    /// cannot bring it back.
+    /// Returns the refusal for a request to a group that has no replica here. A deletion is reported only after the
+    /// replica's removal is durable, because until then a restart could bring the replica back.
     pub(crate) fn refusal_of(&self, group: GroupId) -> Refusal {
         if self.removing.contains_key(&group) {
             return Refusal::NotReady {
@@ -98,7 +105,7 @@ impl GroupInventory {
         }
     }
 
-    /// Everything up to this batch is durable.
+    /// Called when all log batches up to `durable` are durable.
     pub(crate) fn on_durable(&mut self, durable: Sequence) {
         self.removing.retain(|_, removed| *removed > durable);
     }

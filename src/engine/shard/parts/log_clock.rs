@@ -1,19 +1,20 @@
-//! The log time of a group while this replica leads. It grows with the observed turns, and never by a pause.
+//! The clock from which a leader takes *log time*, the replicated time that it writes into its entries.
 //!
-//! A leader continues from the last log time in the log that it inherited. Each turn of the shard adds the time since
-//! the previous turn, but at most [`TURN_NS_MAX`]. If a process was stopped for a minute, log time has not advanced by
-//! a minute, so no session expires because its *leader* slept (semantics, 9).
+//! Sessions and timers expire by log time. If it followed real time, a leader whose process was stopped for a minute
+//! would expire sessions whose clients had no chance to keep them alive. So a leader continues from the last log time
+//! in its log, and each turn (one iteration of the shard's event loop) adds the time since the previous turn, but at
+//! most [`TURN_NS_MAX`].
 //!
-//! All groups of a shard see the same turns. So the shard measures them once ([`ObservedTime`]), and the clock of a
-//! group is only an offset into that time.
+//! All groups of a shard see the same turns. The shard therefore sums them once, in [`ObservedTime`], and the clock of
+//! a group is only an offset from that sum.
 
 use crate::limits::HEARTBEAT_NS;
 use margay_types::LogTime;
 
-/// The most that one turn may add: two heartbeat intervals.
+/// The most time that one turn can add: two default heartbeat intervals.
 const TURN_NS_MAX: u64 = 2 * HEARTBEAT_NS;
 
-/// The time that a shard has observed, turn by turn, in nanoseconds since its start.
+/// The time since the shard started, in nanoseconds, where each gap between two turns counts as at most `TURN_NS_MAX`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ObservedTime {
     passed_ns: u64,
@@ -21,7 +22,7 @@ pub(crate) struct ObservedTime {
 }
 
 impl ObservedTime {
-    /// Nothing is observed yet. `now_ns` is the time of the shard's clock.
+    /// Starts counting at zero. `now_ns` is the current time of the shard's clock.
     pub(crate) fn new(now_ns: u64) -> Self {
         Self {
             passed_ns: 0,
@@ -29,7 +30,7 @@ impl ObservedTime {
         }
     }
 
-    /// A turn happens at `now_ns`.
+    /// Adds the time since the previous turn. Called in each turn, with the time of the shard's clock.
     pub(crate) fn observe(&mut self, now_ns: u64) {
         assert!(
             now_ns >= self.seen_ns,
@@ -40,23 +41,23 @@ impl ObservedTime {
         self.seen_ns = now_ns;
     }
 
-    /// The observed time since the start of the shard.
+    /// Returns the observed time since the start of the shard.
     pub(crate) fn ns(self) -> u64 {
         self.passed_ns
     }
 }
 
-/// The clock that stamps the entries of one group.
+/// The clock that gives the entries of one group their log time, while this replica leads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogClock {
     inherited: LogTime,
     since_ns: u64,
-    /// The observed time at which it was stopped; `u64::MAX` while it runs.
+    /// The observed time at which the clock was stopped, or `u64::MAX` while it runs.
     stopped_ns: u64,
 }
 
 impl LogClock {
-    /// A clock that continues from `inherited` at the time `observed`.
+    /// Creates a clock that shows the log time `inherited` at the time `observed`, and runs from there.
     pub(crate) fn new(inherited: LogTime, observed: ObservedTime) -> Self {
         Self {
             inherited,
@@ -65,7 +66,7 @@ impl LogClock {
         }
     }
 
-    /// Stops the clock, or lets it go on from where it was stopped.
+    /// Stops the clock, or resumes it at the log time at which it was stopped.
     pub(crate) fn set_stopped(&mut self, is_stopped: bool, observed: ObservedTime) {
         self.since_ns += observed.passed_ns.saturating_sub(self.stopped_ns);
         self.stopped_ns = if is_stopped {
@@ -75,7 +76,7 @@ impl LogClock {
         };
     }
 
-    /// The log time for entries of this turn.
+    /// Returns the log time for entries that are appended in this turn.
     pub(crate) fn now(self, observed: ObservedTime) -> LogTime {
         assert!(
             observed.passed_ns >= self.since_ns,
@@ -85,12 +86,13 @@ impl LogClock {
             .plus_ns(observed.passed_ns.min(self.stopped_ns) - self.since_ns)
     }
 
-    /// The log time at which this leader was elected.
+    /// Returns the log time from which this leader continued when it was elected.
     pub(crate) fn inherited(self) -> LogTime {
         self.inherited
     }
 
-    /// The observed time at which this log time is reached. Never earlier than the start of this clock.
+    /// Returns the observed time at which the running clock reaches `log_time`. The result is never earlier than the
+    /// start of this clock.
     pub(crate) fn observed_at(self, log_time: LogTime) -> u64 {
         let ahead_ns = log_time.since_ns(self.inherited);
         self.since_ns.saturating_add(ahead_ns)

@@ -1,6 +1,7 @@
-//! What a shard counts for the metrics of its node.
+//! The counters and latency histograms that a shard keeps for the metrics of its node.
 //!
-//! The numbers are plain, belong to the shard, and only grow. All times are those that the shard has read anyway.
+//! Counting is cheap. The counters are plain integers that belong to one shard and only grow. Durations are calculated
+//! from clock readings that the shard takes anyway.
 
 use crate::limits::WRITE_DELAYED_NS;
 use crate::shard::parts::stage_sampler::StageSampler;
@@ -8,10 +9,11 @@ use crate::storage::Sequence;
 use margay_wire::code::Code;
 use std::collections::BTreeMap;
 
-/// A histogram of durations. Each bucket is twice as wide as the one before, so that one instruction finds it.
+/// A histogram of durations. Each bucket is twice as wide as the previous one, so a single instruction finds the bucket
+/// of a duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Latencies {
-    /// By the highest bit of the duration in nanoseconds.
+    /// The count of each bucket, indexed by the highest set bit of the duration in nanoseconds.
     counts: [u64; 64],
     sum_ns: u64,
 }
@@ -26,7 +28,7 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// The highest bits of the first and the last bucket that are shown. They end at 1 µs and at 17 s.
+    /// The indexes of the first and the last bounded bucket that `buckets` returns. They end at about 1 µs and 17 s.
     const SHOWN: (usize, usize) = (9, 33);
 
     #[inline]
@@ -44,7 +46,7 @@ impl Latencies {
         self.sum_ns = self.sum_ns.wrapping_add(other.sum_ns);
     }
 
-    /// What was recorded after `earlier`.
+    /// Returns a histogram of the durations that were recorded after the copy `earlier` was taken.
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
             counts: std::array::from_fn(|at| self.counts[at].saturating_sub(earlier.counts[at])),
@@ -62,7 +64,7 @@ impl Latencies {
         self.sum_ns as f64 / 1e9
     }
 
-    /// The end of each bucket in seconds, and its count. The last one has no end.
+    /// Returns the upper bound of each bucket in seconds, with the bucket's count. The last bound is infinite.
     pub fn buckets(&self) -> Vec<(f64, u64)> {
         let (first, last) = Self::SHOWN;
         let end = |bit: usize| (2_u64 << bit) as f64 / 1e9;
@@ -72,7 +74,8 @@ impl Latencies {
         buckets
     }
 
-    /// The time in seconds that this share of all durations is below, estimated as Prometheus does.
+    /// Returns the duration in seconds below which the fraction `share` of all recorded durations lies, interpolated as
+    /// Prometheus does. Returns `None` if the histogram is empty.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let (mut left, mut begin) = (share * self.count() as f64, 0.0);
         for (end, count) in self.buckets() {
@@ -87,16 +90,17 @@ impl Latencies {
     }
 }
 
-/// What has happened since the start of the process.
+/// A shard's counters and histograms since the start of the process.
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct Counts {
-    /// At the leader, from the turn that appends a command to the turn that applies it.
+    /// The latencies of commands at the leader, from the iteration of the event loop that appends a command to the
+    /// iteration that applies it.
     pub commands: Latencies,
     pub applies: Latencies,
-    /// Durable writes of the log. Of those that overlap, the first one is timed.
+    /// The latencies of durable log writes. If writes overlap, only the first is timed.
     pub writes: Latencies,
-    /// For how long each of them was held back, if the node paces its writes.
+    /// The times for which log writes were held back before they began. Only recorded if the node paces its writes.
     pub holds: Latencies,
     pub queries: u64,
     pub elections_won: u64,
@@ -118,14 +122,16 @@ impl Counts {
     }
 }
 
-/// Keeps the counts of a shard.
+/// Records the events of a shard in its `Counts`, and tracks the causes of slow writes.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
     stages: StageSampler,
     counts: Counts,
-    /// The time that went into long waits of writes: for the budget, and for the device.
+    /// The total time of long write delays since `take_delays_ns`. The first value was caused by the disk budget (the
+    /// configured limits of IOPS and bandwidth), and the second by the device.
     delays_ns: (u64, u64),
-    /// So much of the last write is explained by the limits: it was large, or beyond the budget.
+    /// The part of the last write's duration that the disk budget explains, because the write was large or exceeded the
+    /// budget.
     expected_ns: u64,
     newest_submitted: Sequence,
     /// The write that is being timed, and when it began.
@@ -182,7 +188,8 @@ impl Meters {
         }
     }
 
-    /// Called in each turn in which a write is under way.
+    /// Called while a log write is in flight, with the newest submitted batch. Starts timing that batch if it is new,
+    /// and no other write is being timed.
     #[inline]
     pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
         if newest > self.newest_submitted {

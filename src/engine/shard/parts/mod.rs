@@ -1,14 +1,20 @@
-//! Links, queues and tables. None of them knows a replica.
+//! The building blocks of a shard: connections, queues and tables, which the layers above use to run replicas.
 //!
-//! | part | what it has |
+//! | module | contents |
 //! | --- | --- |
-//! | `links` | the ways to clients, peers and other shards, and the clock |
-//! | `requests` | who has asked, and who waits for which entry |
-//! | `alarms`, `log_clock`, `timing` | when a group is due, its log time, and the timeouts in force |
-//! | `facts`, `node_states`, `inventory`, `versions` | what is known of this node, other nodes, groups and versions |
-//! | `steps` | messages about changes of members that wait for the end of the turn |
-//! | `write_pacer`, `stage_sampler` | when the log may write, and where the time of a command goes |
-//! | `notice`, `reason`, `meters`, `error` | lines of the log, reasons of `health`, counts, and why a shard ends |
+//! | `links` | the connections to clients, other nodes and other shards of this node; the clock |
+//! | `requests` | the senders of requests, and the requests that wait for an entry |
+//! | `alarms` | the timer wheel that tells which groups are due |
+//! | `log_clock`, `timing` | a leader's clock for the time in its entries; the election timeout |
+//! | `facts`, `node_states` | the identity and settings of this node; the nodes of the cluster |
+//! | `inventory`, `versions` | the groups that exist or were deleted; the versions that groups should have |
+//! | `steps` | the queued messages and polls of membership changes |
+//! | `write_pacer` | the decision when the log may write |
+//! | `meters`, `stage_sampler` | metrics; the time that commands spend in each stage |
+//! | `notice`, `reason` | lines for the node's text log; reasons for `margay health` |
+//! | `error` | the conditions that stop a shard |
+//!
+//! Invariant: each module keeps only its own state. None of them uses `Group` or any other type of the layers above.
 
 pub(crate) mod alarms;
 pub(crate) mod error;

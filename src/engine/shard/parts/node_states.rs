@@ -1,24 +1,28 @@
-//! The nodes of the cluster, as shard 0 tells them to all shards.
+//! Each shard's copy of the cluster's table of nodes, which shard 0 sends to the other shards.
+//!
+//! A row of the table describes one node, and names its data directory by an *incarnation*. A node is *gone* once its
+//! data directory no longer belongs to the cluster. A *move* gives a node a new address.
 
 use margay_types::{Incarnation, NodeId, Revision};
 use margay_wire::admin::{MoveCounts, NodeRow, NodeState};
 
-/// The nodes as every shard knows them.
+/// The nodes of the cluster, as one shard knows them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeStates {
-    /// The revision of the table.
+    /// The revision of the table of nodes.
     pub(crate) revision: Revision,
-    /// The rows that are not gone, by number.
+    /// The rows of the nodes that are not gone, sorted by node number.
     pub(crate) rows: Vec<NodeRow>,
-    /// The rows that a recovery has ended, and whose addresses no member has.
+    /// The rows of gone nodes that might still form a quorum of the cluster as it was before a forced recovery. A row
+    /// is left out if a current member has its address.
     pub(crate) given_up: Vec<NodeRow>,
     pub(crate) moves: MoveCounts,
-    /// The count that this node says in its hellos.
+    /// The number of confirmed moves that this node states when it opens a connection.
     pub(crate) own_moves: u32,
 }
 
 impl NodeStates {
-    /// `None` for a node that is gone, or not known yet.
+    /// Returns the state of a node, or `None` if the node is gone or not known yet.
     pub(crate) fn state_of(&self, node: NodeId) -> Option<NodeState> {
         Some(self.row_numbered(node)?.state)
     }
@@ -28,7 +32,7 @@ impl NodeStates {
         self.rows.get(at.ok()?)
     }
 
-    /// The moves that the data directory of a node has confirmed.
+    /// Returns the number of moves that the data directory of a node is known to have confirmed.
     pub(crate) fn confirmed_moves(&self, node: NodeId) -> u32 {
         self.row_numbered(node)
             .map_or(0, |row| self.moves.of(row.incarnation))
@@ -38,19 +42,19 @@ impl NodeStates {
         u32::try_from(self.revision.history.recoveries().len()).unwrap_or(u32::MAX)
     }
 
-    /// The row of a data directory that a recovery has given up.
+    /// Returns the row in `given_up` that has this data directory.
     pub(crate) fn given_up_row(&self, incarnation: Incarnation) -> Option<&NodeRow> {
         self.given_up
             .iter()
             .find(|row| row.incarnation == incarnation)
     }
 
-    /// The row of a data directory, unless it is gone.
+    /// Returns the row of the node that has this data directory, unless the node is gone.
     pub(crate) fn row_of(&self, incarnation: Incarnation) -> Option<&NodeRow> {
         self.rows.iter().find(|row| row.incarnation == incarnation)
     }
 
-    /// Shall a node lead only what no other can?
+    /// Returns whether a node is draining or leaving, so that it should lead only groups that no other node can lead.
     pub(crate) fn is_shedding(&self, node: NodeId) -> bool {
         matches!(
             self.state_of(node),
@@ -58,12 +62,12 @@ impl NodeStates {
         )
     }
 
-    /// The revision of the table.
     pub(crate) fn revision(&self) -> &Revision {
         &self.revision
     }
 
-    /// No node that is gone is let in, and rows can be found by number.
+    /// Asserts that the rows are sorted by node number, which the binary search needs, and that no gone node has a row,
+    /// which would admit it as a peer.
     pub(crate) fn check_invariants(&self) {
         let rows = &self.rows;
         assert!(

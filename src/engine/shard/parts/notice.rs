@@ -1,5 +1,11 @@
-//! Messages of a shard for operators: a line in the log when something happens to a group, and the same text as a
-//! reason in `health` while it lasts.
+//! The messages that a shard has for operators.
+//!
+//! A notice becomes a line in the node's text log when an event happens. If the event is a lasting problem,
+//! `margay health` shows the same text as a reason. This file has the texts of many notices, and the queue in which
+//! they wait for the text log.
+//!
+//! In the texts, a *machine* is a group's state machine, and *group 0* is the group that stores the cluster's metadata.
+//! *Kept entries* are log entries that a machine keeps as part of its state.
 
 use crate::codes::Code;
 use crate::shard::stored::recovery::DamagedGroup;
@@ -10,24 +16,26 @@ use margay_types::{GroupId, Index, NodeId, OperationId, Stamp};
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;
 
-/// The limit of lines that wait for the log. Further ones are dropped, because there may be no reader.
+/// The maximum number of notices that wait for the text log. Further notices are dropped, because nothing may be
+/// reading the queue.
 const NOTICES_MAX: usize = 1_024;
 
-/// A problem without an end of its own is a reason in `health` for this long, and gets one line in that time.
+/// How long `margay health` shows a transient problem, which is one that has no defined end. At most one line about
+/// transient problems is logged in that time.
 const TRANSIENT_NS: u64 = 10_000_000_000;
 
-/// An event on this shard.
+/// A message for operators about an event on a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// The kind of event, as a stable code.
     pub code: Code,
-    /// The affected group, if it is about one.
+    /// The affected group, if the event concerns a single group.
     pub group: Option<GroupId>,
     /// The details, for operators.
     pub text: String,
 }
 
-/// Names kept entries that are lost, the first few by their indexes.
+/// Returns a text that reports lost kept entries, and lists the indexes of the first few.
 pub(crate) fn describe_lost(lost: &[Index]) -> String {
     const NAMED_MAX: usize = 8;
     let named: Vec<String> = lost.iter().take(NAMED_MAX).map(Index::to_string).collect();
@@ -41,7 +49,7 @@ pub(crate) fn describe_lost(lost: &[Index]) -> String {
 }
 
 impl Notice {
-    /// Is it part of a healthy cluster's life?
+    /// Returns whether the event is a normal part of running a healthy cluster, such as a change of leader.
     pub fn is_routine(&self) -> bool {
         use Code::{
             ClusterFormed, LeaderAgain, LeaderChanged, LinesLeftOut, MembersChanged, NodeChanged,
@@ -52,7 +60,7 @@ impl Notice {
         of_groups.contains(&self.code) || others.contains(&self.code)
     }
 
-    /// A replica has no memory for its state.
+    /// Reports that a replica's state does not fit into memory.
     pub(crate) fn of_state_not_fitting(group: GroupId) -> Self {
         Self {
             code: Code::StateDoesNotFit,
@@ -78,7 +86,7 @@ impl Notice {
         }
     }
 
-    /// A replica has dropped its state to take that of the leader.
+    /// Reports that a replica has dropped its state in order to receive the leader's state.
     pub(crate) fn of_refill(group: GroupId) -> Self {
         Self {
             code: Code::MemberBehind,
@@ -87,7 +95,7 @@ impl Notice {
         }
     }
 
-    /// The machine of a group stopped applying.
+    /// Reports that the machine of a group has stopped applying entries.
     pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
         let code = match stopped.reason {
             StopReason::Panicked
@@ -103,7 +111,7 @@ impl Notice {
         Self { code, group, text }
     }
 
-    /// A machine runs, although entries that it keeps are lost.
+    /// Reports that a machine still runs, although some of its kept entries are lost.
     pub(crate) fn of_lost_entries(group: GroupId, lost: &[Index]) -> Self {
         let text = format!(
             "{}; the machine still has their effect, so do not restart this node before it has released them",
@@ -113,7 +121,7 @@ impl Notice {
         Self { code, group, text }
     }
 
-    /// A machine took long for an entry.
+    /// Reports that a machine took a long time to apply an entry.
     pub(crate) fn of_slow_machine(
         group: GroupId,
         machine: &str,
@@ -130,7 +138,7 @@ impl Notice {
         }
     }
 
-    /// A query panicked, which stops nothing.
+    /// Reports that a query panicked. The machine keeps running.
     pub(crate) fn of_query_panic(machine: &str, query: OperationId, message: &str) -> Self {
         let text = format!("query {query} of machine {machine} panicked: {message}");
         Self {
@@ -140,13 +148,14 @@ impl Notice {
         }
     }
 
-    /// The cluster has another address for this node than the one that it listens on.
+    /// Reports that the node listens on a different address than the cluster has for it.
     pub(crate) fn of_other_address(text: String) -> Self {
         let (code, group) = (Code::OtherAddress, None);
         Self { code, group, text }
     }
 
-    /// A peer has another group by the same number.
+    /// Reports that another node has a different group with the same id. The *stamps* of the two groups distinguish
+    /// them.
     pub(crate) fn of_other_group(
         group: GroupId,
         own: Stamp,
@@ -163,7 +172,8 @@ impl Notice {
         }
     }
 
-    /// Group 0 knows no group with the number and stamp of a replica.
+    /// Reports that a replica is set aside (kept on disk, but inactive), because group 0 knows no group with its id and
+    /// stamp.
     pub(crate) fn of_set_aside(group: GroupId) -> Self {
         Self {
             code: Code::UnknownReplica,
@@ -172,7 +182,8 @@ impl Notice {
         }
     }
 
-    /// Group 0 has another entry than the one that this node carried out.
+    /// Reports that this node once carried out an entry of group 0 that created groups, and that group 0 now has a
+    /// different entry at that index.
     pub(crate) fn of_other_history(text: String) -> Self {
         Self {
             code: Code::OtherHistory,
@@ -181,7 +192,7 @@ impl Notice {
         }
     }
 
-    /// The leader sent the state that this replica lacks, and it cannot be used here.
+    /// Reports that a state which this replica needs, usually one that the leader sent, cannot be used here.
     pub(crate) fn of_unusable_state(group: GroupId, reason: &str) -> Self {
         Self {
             code: Code::MemberBehind,
@@ -190,7 +201,9 @@ impl Notice {
         }
     }
 
-    /// Others do not count on a replica any more. `None` if they do.
+    /// Reports why a replica no longer counts towards quorums. It is either *fenced* (it may have forgotten votes or
+    /// entries) or *split* (its log has diverged from another member's). `by` is the node that revealed the problem.
+    /// Returns `None` if the replica is intact.
     pub(crate) fn of_standing(
         group: GroupId,
         replica: &Replica,
@@ -204,7 +217,8 @@ impl Notice {
         let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
         let last = replica.last_index();
         let evidence = replica.evidence();
-        // Members remember no term of one that has left, only how far they have come without it.
+        // Evidence without a term means that this replica was removed from its group. The members remember no term of a
+        // removed replica, only how far the group has advanced without it.
         let has_left = evidence.is_some_and(|it| it.promises.answered.number() == 0);
         if code == Code::ReplicaForgot && has_left {
             let (code, group) = (Code::ReplicasLeft, Some(group));
@@ -221,7 +235,7 @@ impl Notice {
             Some(Index::ZERO) if code == Code::GroupSplit => {
                 "an operator lets the group continue without this replica".to_owned()
             }
-            // After a restart, it does not know more.
+            // The evidence does not survive a restart, so the exact cause is not known.
             None if code == Code::GroupSplit => format!(
                 "others have other committed entries, or the group continues without this replica; it keeps its log up \
                  to {last}"
@@ -244,7 +258,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         Some(Self { code, group, text })
     }
 
-    /// A machine that had stopped got the state of the others.
+    /// Reports that a machine which had stopped was given the state of the other replicas.
     pub(crate) fn of_replaced_state(group: GroupId, stopped_at: Index) -> Self {
         Self {
             code: Code::StateReplaced,
@@ -256,7 +270,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         }
     }
 
-    /// Entries were deleted that turn out to have been committed, perhaps.
+    /// Reports that the entries from index `from` on were deleted, although they may have been committed.
     pub(crate) fn of_deleted_tail(group: GroupId, from: Index) -> Self {
         Self {
             code: Code::CommandsMayBeLost,
@@ -268,7 +282,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         }
     }
 
-    /// A replica is damaged and takes no part in its group.
+    /// Reports that a replica is damaged, and takes no part in its group.
     pub(crate) fn of_damaged(damaged: &DamagedGroup) -> Self {
         Self {
             code: Code::DamagedReplica,
@@ -277,7 +291,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         }
     }
 
-    /// A member has started without a replica of group 0.
+    /// Reports that a node of the cluster has started without a replica of group 0.
     pub(crate) fn of_lost_system() -> Self {
         Self {
             code: Code::LostReplica,
@@ -287,7 +301,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         }
     }
 
-    /// An operator lets a group continue with the replica of this node.
+    /// Reports a forced recovery, in which an operator lets a group continue with only this node's replica.
     pub(crate) fn of_taking_over(group: GroupId) -> Self {
         Self {
             code: Code::GroupRecovered,
@@ -297,7 +311,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         }
     }
 
-    /// A segment of the log has damaged data.
+    /// Reports that a segment (a file of the shard's log) contains damaged data.
     pub(crate) fn of_damaged_segment(segment: SegmentName) -> Self {
         Self {
             code: Code::DamageFound,
@@ -309,7 +323,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         }
     }
 
-    /// The file of a segment that is in use was deleted.
+    /// Reports that the file of a log segment was deleted while the segment was in use.
     pub(crate) fn of_missing_segment(segment: SegmentName) -> Self {
         Self {
             text: format!(
@@ -320,7 +334,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
         }
     }
 
-    /// A damaged replica was repaired.
+    /// Reports that a damaged replica was repaired.
     pub(crate) fn of_repaired(group: GroupId) -> Self {
         Self {
             code: Code::DamagedReplica,
@@ -330,13 +344,13 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
     }
 }
 
-/// The lines that are not in the log yet.
+/// The queue of notices that have not been written to the node's text log yet.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     lines: Vec<Notice>,
-    /// The codes of lasting problems that were reported.
+    /// The codes of the lasting problems that have been logged and have not ended.
     lasting: BTreeSet<u16>,
-    /// The last problem without an end of its own, and when it was told.
+    /// The last transient problem that was logged, and the time at which it was logged.
     transient: Option<(Notice, u64)>,
 }
 
@@ -345,14 +359,15 @@ impl Notices {
         std::mem::take(&mut self.lines)
     }
 
-    /// Adds an event.
+    /// Queues a notice, or drops it if the queue is full.
     pub(crate) fn push(&mut self, notice: Notice) {
         if self.lines.len() < NOTICES_MAX {
             self.lines.push(notice);
         }
     }
 
-    /// Adds an event that may repeat as often as a client asks.
+    /// Queues a notice about a problem that clients can trigger at any rate. Drops the notice if another such notice
+    /// was queued within `TRANSIENT_NS`.
     pub(crate) fn push_transient(&mut self, notice: Notice, now_ns: u64) {
         if self.transient(now_ns).is_none() {
             self.transient = Some((notice.clone(), now_ns));
@@ -365,7 +380,8 @@ impl Notices {
         (now_ns.saturating_sub(*reported_ns) < TRANSIENT_NS).then(|| notice.clone())
     }
 
-    /// Reports lasting problems that no event announced. Each gets one line when it begins.
+    /// Logs the lasting problems that are found by polling, and have no event of their own. `reasons` are all such
+    /// problems that exist now. A reason is queued only if its code was absent from the previous call.
     pub(crate) fn push_lasting(&mut self, reasons: &[HealthReason]) {
         let codes = reasons.iter().map(|reason| reason.code).collect();
         let known = std::mem::replace(&mut self.lasting, codes);

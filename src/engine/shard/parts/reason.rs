@@ -1,13 +1,14 @@
-//! Helpers for the reasons in `health`. `turn::health` collects them.
+//! Helpers that build the *reasons* of `margay health`, each of which describes one problem. `turn::health` collects
+//! the reasons of a shard.
 
 use crate::codes::Code;
 use margay_types::{GroupId, ShardId};
 use margay_wire::admin::HealthReason;
 
-/// A text names at most this many holders of the oldest segment.
+/// The maximum number of groups that a reason lists as still needing the oldest segment of the log.
 pub(crate) const HOLDERS_NAMED_MAX: usize = 4;
 
-/// The health reason for a problem of a shard.
+/// Returns the health reason for a problem of a shard.
 pub(crate) fn reason(
     shard: ShardId,
     code: Code,
@@ -23,19 +24,20 @@ pub(crate) fn reason(
     }
 }
 
-/// How many seconds `left` takes at the pace at which `done` was done in `took_ns`. `None` if nothing was done.
+/// Estimates how many seconds the remaining work `left` takes, if the work `done` took `took_ns`. Returns `None` if
+/// `done` is zero.
 pub(crate) fn seconds_at_pace(left: u64, done: u64, took_ns: u64) -> Option<u64> {
     let left_ns = (u128::from(left) * u128::from(took_ns)).checked_div(u128::from(done))?;
     u64::try_from(left_ns / 1_000_000_000).ok()
 }
 
-/// `1 entry`, `4 format_entry_count`.
+/// Formats a number of entries, such as `1 entry` or `4 entries`.
 pub(crate) fn format_entry_count(count: u64) -> String {
     let noun = if count == 1 { "entry" } else { "entries" };
     format!("{count} {noun}")
 }
 
-/// A duration in words, in the largest unit of which it has at least two.
+/// Formats a duration in the largest unit that fits into it at least twice, such as `90 minutes` or `2 hours`.
 pub(crate) fn format_duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
     let unit = UNITS.iter().find(|(length, _)| seconds >= 2 * length);

@@ -1,14 +1,19 @@
-//! Follows a sample of the commands of a shard's leaders, to tell where their time goes.
+//! Measures where commands spend their time on the leaders of a shard, to help operators tune a node.
+//!
+//! The stages are: waiting in a batch for the log write to begin, the write itself, waiting for a quorum, and waiting
+//! to be applied. To keep the cost low, only a sample of the entries is followed through them.
 
 use crate::storage::Sequence;
 use margay_types::{GroupId, Index};
 use margay_wire::admin::CommandTimes;
 
-/// One entry in so many is followed. A prime, so that it does not keep step with the batches of clients.
+/// One entry out of this many is sampled. The number is prime, so that the samples do not always fall on the same
+/// position in the batches that clients send.
 const SAMPLED_EVERY: u64 = 127;
-/// While so many are followed, no other is begun.
+/// The maximum number of entries that are followed at the same time.
 const FOLLOWED_MAX: usize = 4;
-/// An entry whose leader has stepped down is never reported as applied.
+/// The age at which a sample is discarded. This is needed because an entry is never reported as applied if its leader
+/// has stepped down.
 const SAMPLE_TIMEOUT_NS: u64 = 2_000_000_000;
 const NOT_YET: u64 = u64::MAX;
 
@@ -56,7 +61,7 @@ impl StageSampler {
         }
     }
 
-    /// The write that begins now was held back for this long.
+    /// Called when a log write begins that the write pacer held back for `held_ns`.
     pub(super) fn on_held(&mut self, held_ns: u64, now_ns: u64) {
         for sample in self
             .followed
@@ -86,7 +91,10 @@ impl StageSampler {
         }
     }
 
-    /// `held_since_ns` is set while the log's next write is held back: followers may commit without it.
+    /// Completes the sample of an applied entry, if there is one, and adds the time of each stage to the totals.
+    ///
+    /// `held_since_ns` is the time since which the write pacer has been holding back the log's next write, if it is.
+    /// The entry may be in that write, because the followers can commit it without the leader's disk.
     #[cold]
     pub(crate) fn on_applied(
         &mut self,

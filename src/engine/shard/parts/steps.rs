@@ -1,15 +1,20 @@
-//! What changes of members leave for the end of the turn, and for the next tick.
+//! Holds the deferred work of membership changes on a shard: messages to send, and groups to poll.
+//!
+//! Messages are sent at the end of the turn (one iteration of the shard's event loop). A group whose members are
+//! changing is *hurried* for a short time: it is polled in every tick, so that the change of a small group takes only a
+//! few round trips.
 
 use margay_types::{GroupId, NodeId};
 use margay_wire::peer::StepWord;
 use std::collections::BTreeMap;
 
-/// What the changes of members on a shard wait for.
+/// The queued messages and the hurried groups of a shard's membership changes.
 #[derive(Debug, Default)]
 pub(crate) struct PendingSteps {
-    /// Words that leave at the end of the turn, with their receivers. `None` is the leader of group 0.
+    /// The messages to send at the end of the turn, each with its destination. `None` stands for the leader of group 0,
+    /// the cluster's metadata group.
     outgoing: Vec<(Option<NodeId>, StepWord)>,
-    /// Groups that are visited in each tick, up to this one.
+    /// The groups to poll in every tick, each with the tick at which the polling ends.
     hurried: BTreeMap<GroupId, u64>,
 }
 
@@ -27,7 +32,8 @@ impl PendingSteps {
         std::mem::take(&mut self.hurried)
     }
 
-    /// Puts back a group that was taken, unless it was hurried anew meanwhile.
+    /// Puts back a group that `take_hurried` returned. If `hurry` was called for it meanwhile, the newer deadline
+    /// stays.
     pub(crate) fn keep_hurrying(&mut self, group: GroupId, until_tick: u64) {
         self.hurried.entry(group).or_insert(until_tick);
     }

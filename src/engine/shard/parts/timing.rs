@@ -1,4 +1,12 @@
-//! The election timeout of a node, the times that follow from it, and whether its leaders use leases.
+//! Holds a node's election timeout, the intervals that are derived from it, and whether leaders serve reads by lease.
+//!
+//! Operators can change the timeout while the cluster runs, but leases depend on it. A follower promises its leader not
+//! to vote or campaign for a certain time (`sticky_ticks_max`), and the leader serves reads without a quorum on the
+//! strength of that promise. So a replica must never promise more than its timeout, nor more than the timeout that it
+//! would have after a restart. That second timeout is stored in the *manifest*, the file with the node's identity.
+//!
+//! A change therefore has a transition period, in which replicas use the longer of the two timeouts and the shorter of
+//! the two heartbeat intervals. Shard 0 directs the change for all shards of the node: see `control::timeouts`.
 
 use crate::limits::TICK_NS;
 use crate::shard::parts::facts::NodeFacts;
@@ -8,18 +16,20 @@ use margay_wire::admin::{ClusterSetting, Leases, NodeTiming};
 use std::sync::Arc;
 
 const TICK_MS: u64 = TICK_NS / 1_000_000;
-/// A heartbeat interval is a fifth of the election timeout, but no more than this: followers learn of commits by it.
+/// The longest heartbeat interval. The interval is a fifth of the election timeout, but is capped because followers
+/// learn of commits from heartbeats.
 const HEARTBEAT_TICKS_MAX: u32 = 50;
-/// A change of the election timeout takes the old timeout, and at least this long, so that all nodes learn of it.
+/// The shortest transition period of a change of the election timeout, so that all nodes have time to learn of the
+/// change. The period lasts as long as the old timeout, if that is longer.
 const TIMEOUT_CHANGE_TICKS_MIN: u64 = 100;
 
-/// What shard 0 decides for all shards.
+/// The timing settings that shard 0 decides for all shards of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimingOrder {
-    /// Counts the changes of `timeout`.
+    /// The number of times that `timeout` has changed.
     pub(crate) change: u64,
     pub(crate) timeout: Ticks,
-    /// The next start of the node has at least this timeout.
+    /// A lower bound for the election timeout that the node would have after a restart.
     pub(crate) durable: Ticks,
     pub(crate) leases: Leases,
 }
@@ -28,11 +38,12 @@ pub(crate) struct TimingOrder {
 #[derive(Debug)]
 pub(crate) struct Timing {
     order: TimingOrder,
-    /// Shared by all replicas.
+    /// The Raft options, which all replicas of the shard share.
     options: Arc<Options>,
-    /// The timeout of a cluster without the setting. The waits in `limits` are made for it.
+    /// The default election timeout, which applies if the cluster sets none. The waiting times in `limits` are chosen
+    /// for this timeout.
     usual: Ticks,
-    /// The tick at which the change under way ends.
+    /// The tick at which the transition period of the current change ends.
     change_end: Option<u64>,
 }
 
@@ -44,14 +55,16 @@ fn with_timeout(options: Options, timeout: Ticks, heartbeat_ticks: Ticks) -> Opt
     Options {
         election_ticks_min: timeout,
         election_ticks_max: Ticks::new(2 * timeout.number()),
-        // A candidate's question should arrive before the next one asks.
+        // The least difference between the timeouts of two voters. One candidate's vote request should arrive before
+        // the next voter campaigns.
         election_slot_ticks: Ticks::new((timeout.number() / 15).max(2)),
         heartbeat_ticks,
         ..options
     }
 }
 
-/// The ticks of an election timeout, rounded up. A time out of range counts as the nearest legal one.
+/// Converts an election timeout from milliseconds to ticks, rounding up. A value outside of the allowed range is
+/// clamped to that range.
 pub fn timeout_ticks(time_ms: u64) -> Ticks {
     let setting = ClusterSetting::ELECTION_TIMEOUT;
     let ticks = time_ms.clamp(setting.least_ms, setting.greatest_ms);
@@ -59,7 +72,8 @@ pub fn timeout_ticks(time_ms: u64) -> Ticks {
 }
 
 impl Timing {
-    /// The timeouts at the start of a process. `kept` is from the manifest, where 0 stands for the usual timeout.
+    /// Returns the timeouts at the start of the process. `kept` is the election timeout from the manifest, where 0
+    /// stands for the default.
     pub(crate) fn new(facts: &NodeFacts, kept: Ticks) -> Self {
         let usual = facts.raft.election_ticks_min;
         let durable = if kept.number() == 0 { usual } else { kept };
@@ -81,17 +95,18 @@ impl Timing {
         }
     }
 
-    /// What shard 0 has decided last.
+    /// Returns the latest settings from shard 0.
     pub(crate) const fn order(&self) -> TimingOrder {
         self.order
     }
 
-    /// The timeout of a cluster without the setting.
+    /// Returns the default election timeout, which applies if the cluster sets none.
     pub(crate) const fn usual(&self) -> Ticks {
         self.usual
     }
 
-    /// Takes a new order. Returns the options of replicas for the time of the change.
+    /// Adopts new settings from shard 0, and starts a transition period if the timeout has changed. Returns the Raft
+    /// options for the transition.
     pub(crate) fn begin_change(&mut self, order: TimingOrder, tick: u64) -> Options {
         if order.change != self.order.change {
             self.change_end = Some(tick + self.election_ticks().max(TIMEOUT_CHANGE_TICKS_MIN));
@@ -106,7 +121,8 @@ impl Timing {
         }
     }
 
-    /// Returns the final options of replicas, once, when the time of the change is over.
+    /// Ends the transition period if its time is over, and then returns the final Raft options. Returns `None` in all
+    /// other calls.
     pub(crate) fn end_change(&mut self, tick: u64) -> Option<Options> {
         self.change_end.take_if(|end| *end <= tick)?;
         let timeout = self.order.timeout;
@@ -117,38 +133,42 @@ impl Timing {
         self.options = Arc::new(options);
     }
 
-    /// The timeouts and windows of replicas.
+    /// Returns the Raft options of the shard's replicas: their timeouts and replication windows.
     pub(crate) fn options(&self) -> &Arc<Options> {
         &self.options
     }
 
-    /// May leaders answer by lease?
+    /// Returns whether leaders may serve reads by lease.
     pub(crate) fn has_leases(&self) -> bool {
         self.order.leases == Leases::On
     }
 
-    /// The shortest election timeout, in ticks.
+    /// Returns the lower bound of the randomised election timeout, in ticks.
     pub(crate) fn election_ticks(&self) -> u64 {
         u64::from(self.options.election_ticks_min.number())
     }
 
-    /// By how many ticks the election timeout is longer than usual. A wait for other nodes is longer by as many.
+    /// Returns by how many ticks the election timeout exceeds the default. Timeouts for responses of other nodes are
+    /// extended by this amount.
     pub(crate) fn extra_ticks(&self) -> u64 {
         let usual = u64::from(self.usual.number());
         self.election_ticks().saturating_sub(usual)
     }
 
-    /// A wait for other nodes that takes `usual_ms` with the usual election timeout.
+    /// Returns a timeout for responses of other nodes, extended by `extra_ticks`. `usual_ms` is its value with the
+    /// default election timeout.
     pub(crate) fn wait_ms(&self, usual_ms: u64) -> u64 {
         usual_ms + self.extra_ticks() * TICK_MS
     }
 
-    /// When a shard was silent for this many ticks, three beats or more, the groups that rely on it wake.
+    /// Returns how long a shard of another node may be silent before the quiescent groups that rely on it wake up.
+    /// Quiescent groups are idle, and rely on heartbeats between shards instead of their own. The time covers at least
+    /// three such heartbeats.
     pub(crate) fn quiescence_timeout_ticks(&self) -> u64 {
         self.election_ticks() * 3 / 5
     }
 
-    /// For an operator.
+    /// Returns the current timing settings, for display to an operator.
     pub(crate) fn report(&self) -> NodeTiming {
         let mut report = NodeTiming::default();
         report.election_timeout_ms = self.election_ticks() * TICK_MS;
@@ -157,7 +177,8 @@ impl Timing {
         report
     }
 
-    /// Leases of other nodes rest on what this node promises. `kept` is the timeout in the manifest, if that is known.
+    /// Asserts that replicas promise no longer a wait than they keep, now or after a restart. The leases of other nodes
+    /// rely on that. `kept` is the election timeout in the manifest, if it is known.
     pub(crate) fn check_invariants(&self, kept: Option<Ticks>) {
         let (sticky, waited) = (
             self.options.sticky_ticks_max,

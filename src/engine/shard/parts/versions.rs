@@ -1,9 +1,15 @@
-//! The versions that groups should have, and the format in which the log may be written.
+//! Tracks the versions that groups should have, and the format that a shard may write to its log.
+//!
+//! During a rolling upgrade, a node must be able to go back to its previous binary. So new behaviour is enabled only
+//! when an operator raises the *rules*, which are the version of the cluster. Each state machine (*machine*) has a
+//! version too. Records in a new format are written only after the *manifest*, the file with the node's identity, has
+//! been raised to that format.
 
 use crate::storage::node_manifest;
 use margay_types::Rules;
 
-/// Ready machines, each with rules and with the newest version that the last release before those rules has.
+/// The versions of built-in machines that earlier releases support. Each row has a machine, a version of the rules, and
+/// the machine's newest version in the last release before those rules.
 const RELEASED: [(&str, Rules, u32); 5] = [
     ("map", Rules::MEMBERS, 3),
     ("kv", Rules::TRUST, 1),
@@ -12,12 +18,11 @@ const RELEASED: [(&str, Rules, u32); 5] = [
     ("lock", Rules::GRACE, 1),
 ];
 
-/// The versions that groups should have.
+/// The rules and the machine versions that the cluster has set, and that all groups should be upgraded to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
-    /// The rules of the cluster.
     rules: Rules,
-    /// Versions of machines, by name. Machines that were not raised since the first rules are absent.
+    /// The version of each machine, by name. A machine is absent if no version was set for it after `Rules::FIRST`.
     machines: Vec<(String, u32)>,
 }
 
@@ -35,19 +40,23 @@ impl Versions {
         Self { rules, machines }
     }
 
-    /// The rules of the cluster.
+    /// Returns the rules of the cluster.
     pub(crate) fn rules(&self) -> Rules {
         self.rules
     }
 
-    /// Were these versions in force before `later`? Versions are only raised.
+    /// Returns whether `later` has higher rules, or a higher version of any machine. Versions are never lowered, so
+    /// these versions then precede `later`.
     pub(crate) fn are_before(&self, later: &Self) -> bool {
         let is_lower = |(name, version): &(String, u32)| self.of(name) < Some(*version);
         self.rules < later.rules || later.machines.iter().any(is_lower)
     }
 
-    /// The newest of a binary's versions that it offers. Nodes can go back until the rules are raised, so the first
-    /// keyspace of a machine must not get one that the previous release lacks. The first rules give it the oldest.
+    /// Returns the newest version of `machine` that this node offers, out of the range that its binary supports.
+    ///
+    /// Nodes can go back to the previous release until the rules are raised. So the first keyspace of a machine must
+    /// not get a version that the previous release lacks, and the offer is capped by `RELEASED`. There is no cap under
+    /// `Rules::FIRST`, where a first keyspace normally gets the oldest version.
     pub(crate) fn offered(&self, machine: &str, (oldest, newest): (u32, u32)) -> u32 {
         let is_first = self.rules > Rules::FIRST && self.of(machine).is_none();
         let bounds = RELEASED
@@ -56,7 +65,7 @@ impl Versions {
         bounds.map(|it| it.2.max(oldest)).fold(newest, u32::min)
     }
 
-    /// The version that groups with this machine should have.
+    /// Returns the version that groups with this machine should have, if one is set.
     pub(crate) fn of(&self, machine: &str) -> Option<u32> {
         let mut machines = self.machines.iter();
         let known = machines.find(|(name, _)| name == machine);
@@ -64,8 +73,10 @@ impl Versions {
     }
 }
 
-/// The format of the manifest. Binaries that do not know it refuse the directory, so it says which records may be
-/// written.
+/// The format version of the node's manifest, and the version that this shard is waiting for.
+///
+/// A binary refuses a data directory whose manifest has a format that it does not know. So the manifest's format
+/// determines which records may be written to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ManifestFormat {
     written: u16,
@@ -82,7 +93,8 @@ impl Default for ManifestFormat {
 }
 
 impl ManifestFormat {
-    /// Whether records of these rules may be written now. If not, they wait, and the format that they need is wanted.
+    /// Returns whether records of these rules may be written now. If not, the caller must wait, and the format that the
+    /// records need is noted for `take_wanted`.
     pub(crate) fn request(&mut self, rules: Rules) -> bool {
         let needed = node_manifest::format_of(rules);
         if self.written < needed {
@@ -91,30 +103,32 @@ impl ManifestFormat {
         self.written >= needed
     }
 
-    /// Were these rules ever in force here? Group 0 says which are, but it may be damaged.
+    /// Returns whether the manifest already has the format of these rules. This serves as evidence that the rules were
+    /// in force on this node. Group 0 stores the current rules, but its replica may be damaged.
     pub(crate) fn knows(self, rules: Rules) -> bool {
         self.written >= node_manifest::format_of(rules)
     }
 
-    /// The format that a record waits for. The shard asks for it once.
+    /// Returns the newer format that a record is waiting for, if any. Clears the request, so that the shard passes it
+    /// on only once.
     pub(crate) fn take_wanted(&mut self) -> Option<u16> {
         let wanted = std::mem::take(&mut self.wanted);
         (wanted > self.written).then_some(wanted)
     }
 
-    /// Another shard waits for this format.
+    /// Records that another shard is waiting for this format.
     pub(crate) fn want(&mut self, format: u16) {
         self.wanted = self.wanted.max(format);
     }
 
-    /// The manifest is durable in this format. Returns whether it is a newer one.
+    /// Records that the manifest is durable in this format. Returns whether the format is newer than before.
     pub(crate) fn on_written(&mut self, format: u16) -> bool {
         let is_raised = format > self.written;
         self.written = format;
         is_raised
     }
 
-    /// The format of the manifest.
+    /// Returns the current format of the manifest.
     pub(crate) fn written(self) -> u16 {
         self.written
     }

@@ -1,12 +1,17 @@
-//! Decides when a log writes, if the node has a budget for its disk or a least time between writes.
+//! Decides when a shard's log starts its next write, if the node has a *disk budget* (limits for IOPS or bandwidth) or
+//! a minimum interval between writes.
+//!
+//! A volume that is asked for more than its limits serves a burst, and then stalls. So the pacer holds a write back
+//! until the budget and the interval allow it. Records that are appended meanwhile join the waiting batch:
 //!
 //! ```text
 //!   appends   a   b c d   e f    g          h
 //!   writes    [a]      [b c d]  [e f]   [g]      [h]       an idle log writes at once, a busy one evenly
 //! ```
 //!
-//! Elections must not notice any of it. So votes and the first entry of a term never wait, and nothing waits for long:
-//! a log that would have to overdraws the budget, and its leaders refuse commands until that is made up for.
+//! Pacing must not disturb elections. So votes and the first entry of a term are never held back, and no batch is held
+//! for longer than `hold_ns_max`. If the budget would require a longer hold, the log writes anyway and *overdraws* the
+//! budget. Its leaders then refuse commands until the budget has caught up.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::{DiskBudget, ReadyBatches, Sequence};
@@ -15,16 +20,16 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteDecision {
     Write,
-    /// It must be asked again after so many nanoseconds.
+    /// The write must wait. The caller must set a timer, and ask again after this many nanoseconds.
     WakeAfter(u64),
-    /// That wake-up is still to come.
+    /// The write must wait, and the timer from an earlier `WakeAfter` is still valid.
     Wait,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Hold {
     since_ns: u64,
-    /// When the budget allows the write.
+    /// The time from which the budget allows the write.
     booked_ns: u64,
     wake_ns: Option<u64>,
 }
@@ -33,13 +38,14 @@ struct Hold {
 pub(crate) struct WritePacer {
     budget: Option<Arc<DiskBudget>>,
     interval_ns: u64,
-    /// The last batch whose write has begun, and when.
+    /// The last batch whose write has begun. `submitted_ns` is the time at which it began.
     submitted: Sequence,
     submitted_ns: u64,
     hold: Option<Hold>,
-    /// Batches up to this one do not wait.
+    /// Batches up to this one are written without a hold.
     urgent: Sequence,
-    /// The last batch that waited at this time. It bounds the wait of those that queue behind full ones.
+    /// The newest batch that was waiting at a certain time, and that time. All batches up to it are due at most
+    /// `hold_ns_max` after that time. This bounds the wait of a batch that is queued behind full batches.
     queued: (Sequence, u64),
     overdrawn_until_ns: u64,
 }
@@ -53,7 +59,7 @@ impl WritePacer {
         }
     }
 
-    /// Is there anything to keep to?
+    /// Returns whether writes are paced at all, by a budget or by a minimum interval.
     pub(crate) fn is_on(&self) -> bool {
         self.budget.is_some() || self.interval_ns > 0
     }
@@ -70,17 +76,21 @@ impl WritePacer {
         now_ns < self.submitted_ns + self.interval_ns
     }
 
-    /// The time that a device with just these limits needs for what it was given.
+    /// Returns how long a device that is exactly as fast as the budget would need to finish the I/O booked so far.
     pub(crate) fn expected_ns(&self, now_ns: u64) -> u64 {
         self.budget.as_ref().map_or(0, |it| it.debt_ns(now_ns))
     }
 
-    /// Is more asked of the disk than it can do in the time for which a batch may wait?
+    /// Returns whether the disk has more work than its budget allows within the longest hold of a batch.
     pub(crate) fn is_overdrawn(&self, now_ns: u64) -> bool {
         now_ns < self.overdrawn_until_ns
     }
 
-    /// A busy log is empty for a moment after each write. A witness would then take the turn of the next batch.
+    /// Returns whether the log has not written for long enough to count as idle.
+    ///
+    /// An idle log writes a *witness*, a record that confirms that earlier batches are durable. A busy log is also
+    /// empty for a moment after each write, but a witness at that moment would use up the budget for the next real
+    /// batch.
     pub(crate) fn is_idle(&self, hold_ns_max: u64, now_ns: u64) -> bool {
         let cost_ns = self
             .budget
@@ -89,6 +99,8 @@ impl WritePacer {
         now_ns - self.submitted_ns >= hold_ns_max.min(4 * cost_ns.max(self.interval_ns))
     }
 
+    /// Decides whether the batches that are ready may be written now. The first call for a write books it in the
+    /// budget.
     pub(crate) fn on_ready(
         &mut self,
         ready: ReadyBatches,
@@ -125,7 +137,8 @@ impl WritePacer {
         }
     }
 
-    /// A write has begun. Returns for how long it was held back, in all and by the budget.
+    /// Called when a write has begun. Returns the total time for which it was held back, and the part of that time that
+    /// the budget caused.
     pub(crate) fn on_submitted(&mut self, newest: Sequence, bytes: u64, now_ns: u64) -> (u64, u64) {
         assert!(
             newest > self.submitted,

@@ -1,12 +1,15 @@
-//! A replica that lacks nothing but entries gets them from any member that has them. No leader is needed, so members
-//! with different damage repair each other.
+//! Repairs a damaged replica that lacks only log entries, by fetching them from any member that has them.
+//!
+//! No leader is needed, and a damaged replica also serves the entries that it can still read. So members with different
+//! damage can repair each other.
 //!
 //! ```text
-//!   damaged here ── what is missing, each second ──> all members
-//!                <── entries ── who has them          written again ──> durable ──> intact: it starts like any other
+//!   damaged replica ── missing range, once a second ──> all connected nodes
+//!                   <── entries ─────────────────────── each node that has them
+//!   the entries are written to the log ──> they are durable ──> the replica is read from disk, and starts
 //! ```
 //!
-//! If nobody has them, the replica must be replaced.
+//! If no member has the entries, the replica must be replaced: see `replacement_requests`.
 
 use crate::limits::MISSING_BYTES_MAX;
 use crate::shard::parts::{Environment, PeerId};
@@ -20,21 +23,22 @@ use margay_types::{GroupId, Index, Stamp};
 use margay_wire::peer::{self, Missing};
 
 impl Repairs {
-    /// The read of a repaired replica has ended. Returns whether the replica is still wanted.
+    /// Called when a repaired replica has been read from disk. Returns whether it is still needed, which it is not if
+    /// it was deleted or replaced meanwhile.
     pub(crate) fn end_reading(&mut self, group: GroupId) -> bool {
         self.pending.on_read(group)
     }
 
-    /// The repaired replica could not be read, so it stays damaged.
+    /// Records that a repaired replica could not be read, and so remains damaged.
     pub(crate) fn on_unreadable(&mut self, group: GroupId, error: &ReplicaError) {
         self.pending.forget(group);
         self.on_still_damaged(group, error.to_string());
     }
 
-    /// Asks all members for the entries that damaged replicas lack.
+    /// Asks all connected nodes for the entries that damaged replicas lack.
     pub(super) fn ask_for_missing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.peers.connected().is_empty() {
-            // With no peer connected, this does not count as an attempt.
+            // Without a connected peer, do not count an attempt.
             return;
         }
         for group in self.pending.take_groups_to_ask() {
@@ -68,7 +72,8 @@ impl Repairs {
         }
     }
 
-    /// A member lacks entries, or sends some that are missing here.
+    /// Handles a peer's message about missing entries. A message without records is a request for entries, and a
+    /// message with records is a response.
     pub(crate) fn on_missing<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -88,7 +93,8 @@ impl Repairs {
         }
     }
 
-    /// Reads entries for a member, if they are here. Otherwise says nothing: the member asks everybody.
+    /// Starts reading the entries that a peer has requested, if this shard has them and not too many such reads are in
+    /// flight. Otherwise it sends no response, because the peer asks all nodes.
     fn load_for_peer<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -129,7 +135,7 @@ impl Repairs {
         }));
     }
 
-    /// Entries for a member were read.
+    /// Sends a peer the entries that were read for it. Sends nothing if the read failed.
     pub(crate) fn on_loaded_for_peer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -145,7 +151,8 @@ impl Repairs {
         }
     }
 
-    /// A member sent missing entries. Those that came already are passed over.
+    /// Writes the missing entries that a peer has sent to the log, skipping those that have already arrived. Then asks
+    /// the same peer for the entries that are still missing.
     fn on_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -201,7 +208,8 @@ impl Repairs {
         }
     }
 
-    /// Takes up the replicas whose missing entries are durable.
+    /// Finishes the repair of each replica whose missing entries are all durable, and starts reading it from disk. A
+    /// replica that turns out to have further damage stays damaged.
     pub(crate) fn start_repaired<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for repair in self.pending.take_intact(context.log.durable()) {
             let found = repair.damage.finish_repair(&mut context.log);

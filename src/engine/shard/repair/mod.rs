@@ -1,12 +1,20 @@
-//! Finds damage, and brings a damaged replica back, from the cheapest means to the last resort.
+//! Finds damage in a shard's log, and repairs damaged replicas. The methods are listed from the cheapest to the last
+//! resort:
 //!
-//! ```text
-//!   scrub                  finds damage while the data is still in memory, and has it written again
-//!   missing_entries        a replica that lacks only entries gets them from any member
-//!   replacement_requests   any other damaged replica is replaced, if the others are a quorum
-//! ```
+//! | module | method |
+//! | --- | --- |
+//! | `scrub` | finds damage while the data is still in memory, so that it can be written again |
+//! | `missing_entries` | a replica that lacks only log entries fetches them from any member |
+//! | `replacement_requests` | any other damaged replica is replaced, if the other members are a quorum |
+//! | `forced_recovery` | an operator lets the group continue with a single replica |
 //!
-//! If no quorum is left, or nobody has entries that a machine keeps, only `forced_recovery` helps.
+//! A forced recovery is needed if no quorum is left, or if no member has log entries that the state machine keeps as
+//! part of its state. `pending` tracks the repairs that are in progress.
+//!
+//! Invariants:
+//!
+//! * A damaged replica takes no part in Raft: it neither votes nor acknowledges entries.
+//! * A replica that has fetched missing entries starts only after they are durable.
 
 pub(crate) mod forced_recovery;
 mod missing_entries;
@@ -22,16 +30,16 @@ use scrub::Scrub;
 
 pub(crate) use replacement_requests::on_replacement_requests;
 
-/// The damaged replicas of a shard, and what is being done about them.
+/// The damaged replicas of a shard, the progress of their repairs, and the scrub that looks for new damage.
 pub(crate) struct Repairs {
-    /// Replicas that must be repaired first. They take part in nothing.
+    /// The replicas that cannot start until they are repaired.
     damaged: Vec<DamagedGroup>,
     pending: PendingRepairs,
     scrub: Scrub,
 }
 
 impl Repairs {
-    /// Begins with the replicas that recovery found damaged.
+    /// Creates the state from the replicas that were found damaged at startup.
     pub(crate) fn new(mut damaged: Vec<DamagedGroup>) -> Self {
         Self {
             pending: PendingRepairs::of(&mut damaged),
@@ -40,12 +48,12 @@ impl Repairs {
         }
     }
 
-    /// All damaged replicas.
+    /// Returns all damaged replicas.
     pub(crate) fn damaged(&self) -> &[DamagedGroup] {
         &self.damaged
     }
 
-    /// The replica of a group, if it is damaged.
+    /// Returns the replica of a group, if it is damaged.
     pub(crate) fn find(&self, group: GroupId) -> Option<&DamagedGroup> {
         self.damaged.iter().find(|damaged| damaged.group == group)
     }
@@ -54,42 +62,46 @@ impl Repairs {
         self.damaged.iter_mut().find(|it| it.group == group)
     }
 
-    /// The replica needs no repair any more: it is intact again, or its group was deleted.
+    /// Forgets a replica that no longer needs a repair, because it is intact again or its group was deleted.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.damaged.retain(|damaged| damaged.group != group);
         self.pending.forget(group);
     }
 
-    /// A member spoke to a later replica than the one here, which an older copy of the disk must have brought back.
+    /// Called when a member addresses a higher replica number than the local replica has. The local replica was
+    /// replaced earlier, and a rollback of the disk must have brought it back. The shard will request another
+    /// replacement.
     pub(crate) fn on_outdated(&mut self, group: GroupId) {
         self.pending.outdated.insert(group);
     }
 
-    /// A new replica takes the place of the one here.
+    /// Forgets the local replica of a group, because a new replica or a tombstone (the record of its removal) replaces
+    /// it.
     pub(crate) fn on_replaced(&mut self, group: GroupId) {
         self.forget(group);
         self.pending.outdated.remove(&group);
     }
 
-    /// Is the checkpoint of a repaired replica being read?
+    /// Returns whether a repaired replica is being read from disk in order to start.
     pub(crate) fn is_reading(&self, group: GroupId) -> bool {
         self.pending.is_reading(group)
     }
 
-    /// What is known of the log of a damaged replica.
+    /// Returns the details of the damage in a replica's log.
     pub(crate) fn damage_of(&self, group: GroupId) -> Option<&LogDamage> {
         let repairing = self.pending.find(group).map(|repair| &*repair.damage);
         self.find(group)?.damage.as_deref().or(repairing)
     }
 
-    /// Gives back what [`Self::take_damage`] took.
+    /// Puts back the details that [`Self::take_damage`] removed.
     pub(crate) fn restore_damage(&mut self, group: GroupId, damage: Box<LogDamage>) {
         if let Some(damaged) = self.find_mut(group) {
             damaged.damage = Some(damage);
         }
     }
 
-    /// Takes what is known of the log of a damaged replica. Other members repair it no more.
+    /// Removes and returns the details of the damage in a replica's log. The replica then stops fetching missing
+    /// entries from other members.
     pub(crate) fn take_damage(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
         let damaged = self.find_mut(group)?;
         damaged
@@ -98,7 +110,7 @@ impl Repairs {
             .or_else(|| self.pending.take_damage(group))
     }
 
-    /// Whether the log has a damaged replica of this group, which takes no part in it.
+    /// Returns whether the group has a damaged replica on this shard.
     pub(crate) fn is_damaged(&self, group: GroupId) -> bool {
         self.find(group).is_some()
     }

@@ -1,4 +1,7 @@
-//! Damaged replicas that other members can repair, and the reads of entries for damaged replicas elsewhere.
+//! Tracks the repairs in which a damaged replica fetches missing log entries from other members.
+//!
+//! A replica first waits for its entries, then for them to become durable, and is finally read from disk in order to
+//! start. This file also limits the reads that this shard does for damaged replicas on other nodes.
 
 use crate::limits::{REPAIR_READS_MAX, REPAIR_TRIES, REPAIRS_MAX};
 use crate::shard::stored::recovery::DamagedGroup;
@@ -7,33 +10,34 @@ use crate::storage::recovery::LogDamage;
 use margay_types::{GroupId, Index, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A replica that lacks entries.
+/// A damaged replica that is waiting for missing entries.
 #[derive(Debug)]
 pub(super) struct PendingRepair {
     pub(super) damage: Box<LogDamage>,
-    /// The entry of group 0 that created the group, and the group's stamp.
+    /// The index of the entry of group 0 (the metadata group) that created the group, and the group's stamp. Together
+    /// they distinguish groups that have the same id.
     pub(super) origin: (Index, Stamp),
-    /// How often the others were asked since the last entry came.
+    /// How often the other members were asked since the last entry arrived.
     attempts: u32,
-    /// The batch with the last missing entry. `None` while some are missing.
+    /// The log batch that contains the last missing entry. `None` while entries are still missing.
     intact_at: Option<Sequence>,
 }
 
-/// All of them.
+/// The repairs in progress on a shard.
 #[derive(Debug, Default)]
 pub(super) struct PendingRepairs {
     waiting: BTreeMap<GroupId, PendingRepair>,
-    /// Groups that are intact again. Their checkpoints are being read.
+    /// The groups whose replicas are repaired, and are being read from disk.
     reading: BTreeSet<GroupId>,
 
-    /// Reads for others.
+    /// The number of reads in flight for damaged replicas on other nodes.
     peer_reads: usize,
-    /// Groups whose members have lately spoken to a later replica than the one here.
+    /// The groups whose members have recently addressed a higher replica number than the local replica has.
     pub(super) outdated: BTreeSet<GroupId>,
 }
 
 impl PendingRepairs {
-    /// Takes over the replicas that lack only entries.
+    /// Starts a repair for each replica in `damaged` that lacks only entries, and moves its `damage` into that repair.
     pub(crate) fn of(damaged: &mut [DamagedGroup]) -> Self {
         let mut pending = Self::default();
         for damaged in damaged {
@@ -45,7 +49,7 @@ impl PendingRepairs {
         pending
     }
 
-    /// This replica waits for entries.
+    /// Adds a replica that waits for missing entries.
     pub(crate) fn wait(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
         let repair = PendingRepair {
             origin,
@@ -64,7 +68,8 @@ impl PendingRepairs {
         self.waiting.get_mut(&group)
     }
 
-    /// The groups for which entries should be asked now. Those that were asked for least come first.
+    /// Returns up to `REPAIRS_MAX` groups whose missing entries should be requested now, and counts an attempt for
+    /// each. Groups with the fewest attempts come first.
     pub(super) fn take_groups_to_ask(&mut self) -> Vec<GroupId> {
         let waiting = self.waiting.iter_mut();
         let mut waiting: Vec<_> = waiting
@@ -79,13 +84,13 @@ impl PendingRepairs {
         chosen.collect()
     }
 
-    /// Can others probably still repair this replica? Otherwise it needs a new one in its place.
+    /// Returns whether the repair of this replica is still likely to succeed. If not, the replica must be replaced.
     pub(super) fn may_be_repaired(&self, group: GroupId) -> bool {
         let waiting = self.waiting.get(&group);
         waiting.is_some_and(|repair| repair.attempts < REPAIR_TRIES) || self.is_reading(group)
     }
 
-    /// Takes the replicas whose missing entries are all durable.
+    /// Removes and returns the replicas whose missing entries are all durable.
     pub(super) fn take_intact(&mut self, durable: Sequence) -> Vec<PendingRepair> {
         let is_intact = |repair: &PendingRepair| {
             repair
@@ -96,7 +101,7 @@ impl PendingRepairs {
         intact.map(|(_, repair)| repair).collect()
     }
 
-    /// The checkpoint of this group is being read.
+    /// Records that the repaired replica of this group is being read from disk.
     pub(super) fn on_reading(&mut self, group: GroupId) {
         self.reading.insert(group);
     }
@@ -105,30 +110,30 @@ impl PendingRepairs {
         self.reading.contains(&group)
     }
 
-    /// The checkpoint was read. Returns whether it still matters.
+    /// Records that the read of a repaired replica has ended. Returns `false` if the replica was forgotten meanwhile.
     pub(super) fn on_read(&mut self, group: GroupId) -> bool {
         self.reading.remove(&group)
     }
 
-    /// Takes what is known of a replica that waits for entries.
+    /// Ends the repair of a replica that waits for entries, and returns the details of its damage.
     pub(super) fn take_damage(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
         self.waiting.remove(&group).map(|repair| repair.damage)
     }
 
-    /// Another replica took the place of this one, it was read, or its group was deleted.
+    /// Forgets the repair of a replica. Called when the replica has been read or replaced, or its group was deleted.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.waiting.remove(&group);
         self.reading.remove(&group);
     }
 
-    /// Takes a place for a read for somebody else. Returns whether there was one.
+    /// Reserves a slot for a read on behalf of another node. Returns `false` if all slots are in use.
     pub(super) fn try_begin_peer_read(&mut self) -> bool {
         let has_slot = self.peer_reads < REPAIR_READS_MAX;
         self.peer_reads += usize::from(has_slot);
         has_slot
     }
 
-    /// A read for somebody else has ended.
+    /// Releases the slot that `try_begin_peer_read` reserved.
     pub(super) fn end_peer_read(&mut self) {
         self.peer_reads -= 1;
     }

@@ -1,15 +1,19 @@
-//! A damaged replica is repaired without an operator. If it lacks only entries, others send them. Otherwise, or if
-//! nobody has them, it is replaced: it takes part in nothing, so its node asks the leader for a new one.
+//! Asks a group's leader to replace a damaged replica, so that no operator is needed.
+//!
+//! A replica that lacks only log entries first tries to fetch them (see `missing_entries`). If it has other damage, or
+//! no member has the entries, it must be replaced. A damaged replica takes no part in Raft, so its shard asks on its
+//! behalf:
 //!
 //! ```text
-//!   damaged here ── request, each second ──> leader: that voter is silent, and the others are enough ──> replacing
+//!   shard with the damaged replica ── request, once a second ──> leader
+//!   the leader starts the replacement if that voter is silent, and the other voters are a quorum
 //! ```
 //!
-//! The new replica has a number of its own, so nothing depends on what the old one promised and forgot. If too few
-//! others are intact, the damaged replica stays as it is: it may have what they lack.
+//! The new replica gets a new replica number, so it does not matter which votes or entries the old one has lost. If too
+//! few other replicas are intact, the damaged replica is left as it is, because it may have entries that they lack.
 //!
-//! An older copy of a disk may bring back a replica that was replaced since. Its successor is lost then, and the node
-//! asks for a new one in the same way.
+//! Restoring an older copy of a disk can bring back a replica that has since been replaced. This *outdated* replica's
+//! successor is then lost, and the shard requests a replacement in the same way.
 
 use crate::limits::REPLACEMENT_REQUESTS_MAX;
 use crate::shard::parts::{Environment, PeerId};
@@ -18,11 +22,12 @@ use crate::shard::replica::{Groups, ShardContext};
 use margay_types::Rules;
 use margay_wire::peer::{Plea, pleas};
 
-/// Ticks between two requests for the same replica.
+/// The interval between two rounds of requests, in ticks of 10 ms.
 const REQUEST_TICKS: u64 = 100;
 
 impl Repairs {
-    /// Asks the leaders for new replicas instead of those here that are of no use.
+    /// Requests replacements for outdated and damaged replicas, and asks for missing entries, once every
+    /// `REQUEST_TICKS`.
     pub(crate) fn request_replacements<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.alarms.tick().is_multiple_of(REQUEST_TICKS) {
             self.request_for_outdated(context);
@@ -30,7 +35,8 @@ impl Repairs {
         }
     }
 
-    /// The members keep speaking, so groups that find no place now have their turn later.
+    /// Requests replacements for outdated replicas. Groups beyond the limit of one round are forgotten, but their
+    /// members keep sending messages, which mark them as outdated again.
     fn request_for_outdated<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let groups = std::mem::take(&mut self.pending.outdated).into_iter();
         let requests = groups.take(REPLACEMENT_REQUESTS_MAX).map(|group| Plea {
@@ -53,7 +59,8 @@ impl Repairs {
         let lost = self.damaged.iter();
         let lost = lost.filter(|damaged| damaged.is_lost && is_unrepairable(damaged.group));
         let lost: Vec<_> = lost.collect();
-        // All have their turn, also if the first ones cannot be replaced.
+        // Start at a different replica in each round, so that all are requested even if the first ones cannot be
+        // replaced.
         let round = context.alarms.tick() / REQUEST_TICKS;
         let first = usize::try_from(round)
             .unwrap_or(0)
@@ -74,12 +81,13 @@ impl Repairs {
                 .peers
                 .request_replacements(&requests, &mut context.outbox);
         }
-        // Last, so that each question has its second.
+        // This counts an attempt, so it comes last. Each request for entries then has a second to be answered before
+        // the replica is considered unrepairable.
         self.ask_for_missing(context);
     }
 }
 
-/// A node asks for new replicas.
+/// Handles a peer's requests to replace its replicas. Only the leader of a group acts on a request.
 pub(crate) fn on_replacement_requests<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

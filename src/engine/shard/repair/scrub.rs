@@ -1,9 +1,14 @@
-//! Reads every segment of the log again within [`SCRUB_PERIOD_NS`]. So damage is found while the replicas still
-//! have the data in memory. A segment whose file was deleted counts as damaged, and is found within seconds.
+//! Scrubs the log: reads every segment (log file) again within [`SCRUB_PERIOD_NS`], to find damage early.
+//!
+//! Without the scrub, damage could stay hidden until a restart. While the node runs, the replicas still have their data
+//! in memory, and can write it again:
 //!
 //! ```text
-//!   segment ──>      read, slowly ──> damaged? ──> its groups take checkpoints ──> unused: it is written anew
+//!   read a segment slowly ──> it is damaged ──> its groups take checkpoints ──> the segment is no longer needed
 //! ```
+//!
+//! A separate, frequent check looks whether the file of each segment still exists. A deleted file counts as damage, and
+//! is found within seconds.
 
 use crate::limits::{SCRUB_PERIOD_NS, SEGMENT_FILES_POLL_NS};
 use crate::shard::parts::{Environment, Notice};
@@ -12,32 +17,32 @@ use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::recovery::is_intact;
 use crate::storage::{Disk, SegmentName};
 
-/// The checks of a log.
+/// The progress of the scrub and of the file checks of one log.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
     pass: ScrubPass,
-    /// When the next one is read. 0 before the first look.
+    /// The time at which the next segment is read. 0 until `scrub_if_due` has set the first time.
     next_ns: u64,
     is_under_way: bool,
-    /// When the files are looked for next. Never, while a look is under way.
+    /// The time of the next check for missing files. `u64::MAX` while such a check is in progress.
     next_file_check_ns: u64,
-    /// Did the last look miss any?
+    /// Whether the last check found any file missing.
     lacks_files: bool,
 }
 
-/// One way through the segments that the log had at its beginning. Later ones wait for the next pass: a busy log would
-/// otherwise keep the scrub at its end for ever.
+/// One pass through the segments that the log had when the pass began. Newer segments wait for the next pass, because
+/// otherwise a pass through a busy log would never end.
 #[derive(Clone, Copy, Debug, Default)]
 struct ScrubPass {
-    /// Sequence of the first batch of the segment that was read last.
+    /// The sequence number of the first batch in the segment that was read last.
     last_sequence: u64,
-    /// The newest batch when the pass began.
+    /// The sequence number of the newest batch when the pass began.
     end_sequence: u64,
 }
 
 impl ScrubPass {
-    /// Goes on to the segment that begins with the batch `found`. If that is not of this pass, the next pass begins
-    /// and this returns `false`.
+    /// Advances to the segment that begins with the batch `found`. If that segment is not part of this pass, returns
+    /// `false` and begins a new pass, which ends at the batch `newest`.
     fn advance_to(&mut self, found: u64, newest: u64) -> bool {
         let is_of_pass = self.last_sequence < found && found <= self.end_sequence;
         *self = match is_of_pass {
@@ -55,7 +60,7 @@ impl ScrubPass {
 }
 
 impl Repairs {
-    /// Checks the next segment if it is time.
+    /// Starts reading the next segment, and starts a check for missing files, each if it is due.
     pub(crate) fn scrub_if_due<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now_ns = context.now_ns;
         if self.scrub.next_ns == 0 {
@@ -72,7 +77,7 @@ impl Repairs {
         self.scrub.next_file_check_ns == u64::MAX
     }
 
-    /// Begins to look whether the file of each segment is there.
+    /// Starts a check that the file of each segment exists, unless one is in progress.
     pub(crate) fn check_files<S: Environment>(&mut self, context: &ShardContext<S>) {
         if !self.is_checking_files() {
             self.scrub.next_file_check_ns = u64::MAX;
@@ -82,13 +87,14 @@ impl Repairs {
         }
     }
 
-    /// The files of the segments were looked for.
+    /// Called with the result of a check for missing files. `segments` are the segments whose files are gone.
     pub(crate) fn on_segments_gone<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         segments: &[SegmentName],
     ) {
-        // The repair may write to another deleted file, so it is over only when a look finds all.
+        // The data may be rewritten into a segment whose file was deleted too. So the repair is over only when a check
+        // finds all files.
         self.scrub.lacks_files = !segments.is_empty();
         self.scrub.next_file_check_ns = context.now_ns
             + if segments.is_empty() {
@@ -103,12 +109,13 @@ impl Repairs {
         }
     }
 
-    /// Would a restart miss something in a damaged or deleted segment?
+    /// Returns whether data from a damaged or deleted segment may still have to be written again, so that a restart
+    /// could find it missing.
     pub(crate) fn is_rewriting<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.scrub.lacks_files || context.log.has_damaged_segments()
     }
 
-    /// Reads the next segment of the log, and has it emptied if it is damaged.
+    /// Starts reading the next segment of the log, unless a read is in progress. The result goes to `on_scrubbed`.
     pub(crate) fn scrub_next<S: Environment>(&mut self, context: &ShardContext<S>) {
         self.scrub.next_ns = context.now_ns + scrub_pause_ns(context);
         if self.scrub.is_under_way {
@@ -133,7 +140,7 @@ impl Repairs {
         }));
     }
 
-    /// A segment was read.
+    /// Called when a segment has been read. If it is damaged, marks it so that its data is written again.
     pub(crate) fn on_scrubbed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -147,7 +154,8 @@ impl Repairs {
     }
 }
 
-/// So long that two passes fit into the period: a new segment may just have missed one.
+/// Returns the pause between two segments. It is chosen so that two passes fit into the period, because a new segment
+/// may just have missed a pass.
 fn scrub_pause_ns<S: Environment>(context: &ShardContext<S>) -> u64 {
     SCRUB_PERIOD_NS / (2 * context.log.used_segments() as u64 + 2)
 }

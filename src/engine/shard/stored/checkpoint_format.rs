@@ -1,4 +1,8 @@
-//! The stream of a checkpoint: the creation of the group, the members in force, and the machine's host part.
+//! The format of a checkpoint (a snapshot of a group), which is stored and sent as a *stream* of chunks.
+//!
+//! A checkpoint replaces all earlier records of its group, so it must repeat everything that a replica needs to start.
+//! The stream begins with a preamble, which has the group's creation record and its Raft configuration. The *host part*
+//! follows. That is the state which `margay_machine::Host` encodes: the state machine with its sessions and timers.
 
 use crate::shard::stored::identity::Description;
 use crate::storage::payload::CreatedRecord;
@@ -7,14 +11,15 @@ use margay_types::{Incarnation, Index, ReplicaNumber, Rules, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// The version of the format of [`DecodedStream`].
+/// The format version of a stream whose group has no stamp. [`DecodedStream`] is the decoded form.
 const FORMAT: u16 = 1;
 
-/// The version in which the stamp of the group follows the [`Preamble`].
+/// The format version in which the group's stamp follows the [`Preamble`]. A stamp distinguishes groups that have the
+/// same id.
 const FORMAT_WITH_STAMP: u16 = 2;
 
-/// The part of the stream before the machine's host part. It repeats the `created` record, because the log may have
-/// released that record by the time the stream is read.
+/// The part of the stream before the host part. It repeats the `created` record, because the log may have freed that
+/// record by the time the stream is read.
 #[derive(Debug, Serialize, Deserialize)]
 struct Preamble {
     format: u16,
@@ -28,8 +33,8 @@ struct Preamble {
 }
 
 impl Preamble {
-    /// Reads the preamble and its stamp, and returns them with the bytes that follow. `Some(None)` if the bytes are
-    /// cut, and `None` if they have another version.
+    /// Reads the preamble and the stamp, and returns them with the remaining bytes. Returns `Some(None)` if more bytes
+    /// are needed, and `None` if the format version is unknown.
     #[expect(clippy::option_option, reason = "to read on is not to give up")]
     fn take(bytes: &[u8]) -> Option<Option<(Self, &[u8])>> {
         let Ok((mut preamble, remaining)) = postcard::take_from_bytes::<Self>(bytes) else {
@@ -48,8 +53,10 @@ impl Preamble {
     }
 }
 
-/// Encodes the part before the machine's host part: the creation of the replica, and the members in force. Since
-/// [`Rules::HEALING`] it names no replica, so that all have the same bytes and a member can go on with another sender.
+/// Encodes the preamble of a checkpoint: the creation record, and the current configuration with its index.
+///
+/// Since the cluster version [`Rules::HEALING`], the preamble does not identify the replica. All replicas then write
+/// the same bytes, so a member that is receiving a checkpoint can continue with another sender.
 pub(crate) fn preamble(
     rules: Rules,
     created: &CreatedRecord,
@@ -85,26 +92,26 @@ pub(crate) fn preamble(
     bytes
 }
 
-/// The decoded beginning of a stream.
+/// The decoded preamble of a stream.
 pub(crate) struct CheckpointHeader {
-    /// The creation of the replica that wrote the stream.
+    /// The creation record from the stream. It may identify the replica that wrote the stream, or no replica.
     pub(crate) created: CreatedRecord,
-    /// The decoded description of the creation.
+    /// The decoded `description` of the creation record.
     pub(crate) description: Description,
-    /// The members in force, and the index of the entry that agreed on them.
+    /// The Raft configuration at the checkpoint, with the index of its entry.
     pub(crate) configuration: (Index, Configuration),
 }
 
 impl CheckpointHeader {
-    /// Reads the beginning of a stream. Returns it with the bytes behind it in the same chunk. `None` if the stream has
-    /// another version or is damaged.
+    /// Reads the preamble from the first chunks of a stream. Returns it with the rest of the last chunk that was read.
+    /// Returns `None` if the stream has an unknown format version or is damaged.
     pub(crate) fn read(chunks: &mut impl Iterator<Item = Vec<u8>>) -> Option<(Self, Vec<u8>)> {
         let mut head = chunks.next()?;
         let (preamble, head_bytes) = loop {
             if let Some((preamble, remaining)) = Preamble::take(&head)? {
                 break (preamble, head.len() - remaining.len());
             }
-            // Long options continue in the next chunk.
+            // The preamble spans more than one chunk, which happens if the machine's options are long.
             head.extend(chunks.next()?);
         };
         head.drain(..head_bytes);
@@ -125,17 +132,16 @@ impl CheckpointHeader {
     }
 }
 
-/// The decoded stream of a checkpoint.
+/// A checkpoint's stream, split into its decoded preamble and its host part.
 pub(crate) struct DecodedStream {
-    /// What comes first.
     pub(crate) header: CheckpointHeader,
-    /// The machine's host part, in pieces.
+    /// The host part, in chunks. It is still encoded.
     pub(crate) host: VecDeque<Vec<u8>>,
 }
 
 impl DecodedStream {
-    /// Decodes a stream. `None` if it has another version or is damaged. The machine's part may be large, and is not
-    /// copied.
+    /// Splits a stream. Returns `None` if it has an unknown format version or is damaged. The host part may be large,
+    /// and is not copied.
     pub(crate) fn decode(chunks: VecDeque<Vec<u8>>) -> Option<Self> {
         let mut chunks = chunks.into_iter();
         let (header, head) = CheckpointHeader::read(&mut chunks)?;

@@ -1,4 +1,12 @@
-//! What a replica is created with: its `created` record, made from the genesis or from a creation in group 0.
+//! Builds and decodes the `created` record, with which a replica begins in a shard's log.
+//!
+//! The record has everything that is needed to start the replica: its group, its keyspace, its state machine
+//! (*machine*), and the group's first members. Group 0, the cluster's metadata group, is created from the *genesis*,
+//! which lists the first nodes of the cluster. The first members of other groups are created by an entry of group 0.
+//! Later members are created by an *invitation* from their group's leader.
+//!
+//! Two more terms are used here. The *rules* are the version of the cluster, and the *first rules* are its oldest
+//! version. A *stamp* distinguishes groups that got the same id, which can happen after a forced recovery of group 0.
 
 use crate::storage::payload::CreatedRecord;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
@@ -10,46 +18,49 @@ use margay_wire::genesis::Genesis;
 use margay_wire::peer::{Invitation, Proof};
 use serde::{Deserialize, Serialize};
 
-/// Version of a [`Description`] without settings.
+/// The format version of a [`Description`] without settings.
 const FORMAT: u16 = 1;
 
-/// Version of a [`Description`] that is followed by settings.
+/// The format version of a [`Description`] that is followed by settings.
 const FORMAT_WITH_SETTINGS: u16 = 2;
 
-/// Version of a [`Description`] that is followed by the stamp of the group, and then by settings.
+/// The format version of a [`Description`] that is followed by the group's stamp, and then by settings.
 const FORMAT_WITH_STAMP: u16 = 3;
 
-/// The number of the replica with which a group starts again empty.
+/// The replica number of the only member of a group that restarts empty, after losing all its replicas.
 const RESTART_NUMBER: u16 = 100;
 
-/// What a tombstone has in the place of a machine's name.
+/// The machine name that marks a record as a tombstone.
 const NO_MACHINE: &str = "(removed)";
 
-/// Does this record only say that the replicas up to its number have left?
+/// Returns whether the record is a *tombstone*. A tombstone creates no replica. It only records that this node's
+/// replicas of the group, up to the record's replica number, have been removed.
 pub(crate) fn is_tombstone(created: &CreatedRecord) -> bool {
     created.machine == NO_MACHINE
 }
 
-/// The part of a `created` record that storage does not read: postcard-encoded into the record's description.
+/// The part of a `created` record that is opaque to the storage layer. It is encoded with postcard into the record's
+/// field `description`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Description {
     format: u16,
-    /// The entry of group 0 that created the group; 0 for group 0.
+    /// The index of the entry of group 0 that created the group. 0 for group 0 itself.
     pub(crate) created: Index,
-    /// The keyspace; empty for group 0.
+    /// The name of the group's keyspace. Empty for group 0.
     pub(crate) keyspace: String,
     /// The version of the machine that the group starts with.
     machine_version: u32,
-    /// The machine's options, under the first rules. Later groups have none here, or their [`Seed`].
+    /// The machine's options, for a group that was created under the first rules, and the genesis for group 0. For
+    /// other groups it is empty, or has the [`Seed`] of a group that is restored from a backup.
     pub(crate) options: Vec<u8>,
-    /// The initial configuration, in the core's encoding.
+    /// The group's initial Raft configuration, encoded by `Configuration::encode`.
     configuration: Vec<u8>,
-    /// The settings in force from the start: see `margay_machine::Settings`. `None` under the first rules. They follow
-    /// the encoded description. A checkpoint has settings of its own.
+    /// The encoded `margay_machine::Settings` with which the group starts. `None` under the first rules. They are
+    /// stored after the postcard encoding. A checkpoint does not repeat them, because it contains its own settings.
     #[serde(skip)]
     pub(crate) settings: Option<Vec<u8>>,
-    /// The stamp of the group. 0 for group 0, and under rules before [`Rules::HEALING`]. It follows the encoded
-    /// description.
+    /// The stamp of the group. 0 for group 0, and under rules before [`Rules::HEALING`]. It is stored after the
+    /// postcard encoding.
     #[serde(skip)]
     pub(crate) stamp: Stamp,
 }
@@ -68,7 +79,7 @@ impl Description {
         }
     }
 
-    /// Decodes a description. `None` if the bytes have another version or are damaged.
+    /// Decodes a description. Returns `None` if the bytes have an unknown format version or are damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut known, remaining) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         match known.format {
@@ -84,14 +95,14 @@ impl Description {
         Some(known)
     }
 
-    /// The host of a new group.
+    /// Creates the `Host` (the machine with its sessions and timers) in the initial state of the group.
     ///
     /// # Errors
-    /// If this binary cannot run the group.
+    /// Fails if this binary cannot run the group's machine with these options or settings.
     pub(crate) fn host(&self, registry: &Registry, machine: &str) -> Result<Host, HostError> {
         match &self.settings {
-            // The first rules did not record a version. Other nodes may still run the binary of that time, which had
-            // only one: the oldest that this binary does.
+            // The first rules recorded no machine version. Other nodes may still run a binary of that time, which had
+            // only one version. That version is the oldest one that this binary supports.
             None => {
                 let (oldest, _) = registry.versions(machine)?;
                 let limits = limits_of_first_rules();
@@ -104,11 +115,11 @@ impl Description {
         }
     }
 
-    /// The host that a replica begins with. A later member may lack what the first entries need: it waits for the
-    /// state.
+    /// Creates the `Host` with which a replica begins. If the replica cannot apply the log from the first entry (see
+    /// `is_enough_for`), the host has no state, and waits for a checkpoint.
     ///
     /// # Errors
-    /// If this binary cannot run the group.
+    /// Fails if this binary cannot run the group's machine with these options or settings.
     pub(crate) fn host_of(
         &self,
         registry: &Registry,
@@ -120,60 +131,63 @@ impl Description {
         }
     }
 
-    /// The rules with which the group began.
+    /// Returns the rules under which the group was created.
     pub(crate) fn rules(&self) -> Rules {
         let settings = self.settings.as_deref().and_then(Settings::decode);
         settings.map_or(Rules::FIRST, |it| it.rules)
     }
 
-    /// Can this replica begin with the first entry?
+    /// Returns whether this description is enough for `replica` to apply the log from the first entry. It is not if the
+    /// group is restored from a backup, or if a later member was given the description without its settings.
     pub(crate) fn is_enough_for(&self, replica: ReplicaNumber) -> bool {
         self.seed().is_none() && (self.is_complete() || self.is_first_member(replica))
     }
 
-    /// What the group began with, if it was restored from a backup.
+    /// Returns the seed, which identifies the initial state of a group that is restored from a backup.
     pub(crate) fn seed(&self) -> Option<Seed> {
         Seed::of_options(&self.options).filter(|_| self.format != FORMAT)
     }
 
-    /// The keyspace; empty for group 0.
+    /// Returns the name of the group's keyspace, which is empty for group 0.
     pub(crate) fn keyspace(&self) -> &str {
         &self.keyspace
     }
 
-    /// The options of the machine. For group 0 they are the genesis.
+    /// Returns the options of the machine. For group 0, they are the genesis.
     pub(crate) fn options(&self) -> &[u8] {
         &self.options
     }
 
-    /// The entry of group 0 that created the group, and the group's stamp.
+    /// Returns the index of the entry of group 0 that created the group, and the group's stamp.
     pub(crate) fn origin(&self) -> (Index, Stamp) {
         (self.created, self.stamp)
     }
 
-    /// Puts back the stamp, which a checkpoint keeps behind the encoded description.
+    /// Sets the stamp of a description that was decoded from a checkpoint, which stores the stamp separately.
     pub(crate) fn restore_stamp(&mut self, stamp: Stamp) {
         self.stamp = stamp;
     }
 
-    /// The initial configuration, the same for all first members.
+    /// Returns the group's initial Raft configuration, which is the same for all first members.
     pub(crate) fn configuration(&self) -> Option<Configuration> {
         Configuration::decode(&self.configuration).ok()
     }
 
-    /// Can a group begin with it? A checkpoint repeats the creation without its settings.
+    /// Returns whether the description has all the settings that its format requires. A description that was taken from
+    /// a checkpoint lacks them.
     fn is_complete(&self) -> bool {
         let settings = self.settings.as_ref();
         self.format == FORMAT || settings.is_some_and(|settings| !settings.is_empty())
     }
 
-    /// Was this replica there from the start? Others are created when the leader of the group asks for them.
+    /// Returns whether the replica is in the group's initial configuration. Other replicas are created by invitation.
     pub(crate) fn is_first_member(&self, replica: ReplicaNumber) -> bool {
         let configuration = self.configuration();
         configuration.is_some_and(|first| first.is_member(replica))
     }
 
-    /// Does group 0 create a replica on this node?
+    /// Returns whether the group's initial configuration has a member on `node`, so that group 0 creates a replica
+    /// there.
     pub(crate) fn has_first_member_at(&self, node: NodeId) -> bool {
         let configuration = self.configuration();
         configuration.is_some_and(|first| first.members().any(|it| it.node == node))
@@ -202,7 +216,8 @@ pub(crate) struct NewReplica {
 }
 
 impl NewReplica {
-    /// This node's replica of group 0, if the genesis names this data directory.
+    /// Returns this node's replica of group 0. Returns `None` if the genesis does not list this data directory
+    /// (`incarnation`), or if its settings cannot be built.
     pub(crate) fn of_genesis(
         genesis: &Genesis,
         incarnation: Incarnation,
@@ -228,7 +243,7 @@ impl NewReplica {
         let mut new_replica = Self::new(GroupId::SYSTEM, number, incarnation, machine, description);
         let rules = genesis.rules();
         if rules > Rules::FIRST {
-            // The version of group 0's machine follows the rules.
+            // The version of group 0's machine equals the number of the rules.
             let wanted = (rules, u32::from(rules.number()));
             let settings = registry.first_settings(machine, &genesis.encode(), wanted);
             new_replica.set_settings(&settings.ok()?);
@@ -236,7 +251,7 @@ impl NewReplica {
         Some(new_replica)
     }
 
-    /// Records the settings that are in force from the group's creation. There are none under the first rules.
+    /// Records the settings with which the group starts. Does nothing for `None`, as under the first rules.
     pub(crate) fn set_settings(&mut self, settings: &Option<Vec<u8>>) {
         if let Some(settings) = settings {
             let format = self.description.format.max(FORMAT_WITH_SETTINGS);
@@ -246,8 +261,8 @@ impl NewReplica {
         }
     }
 
-    /// The replica that the leader of its group asks for. `None` if the invitation cannot be read, or
-    /// asks for a first member: only group 0 creates those.
+    /// Returns the replica that a leader's invitation asks for. Returns `None` if the invitation cannot be decoded, or
+    /// if it asks for a first member, because only group 0 creates those.
     pub(crate) fn of_invitation(
         invitation: &Invitation<'_>,
         incarnation: Incarnation,
@@ -270,7 +285,8 @@ impl NewReplica {
         })
     }
 
-    /// What stays of a replica that has left its group. `None` if the proof names no replica.
+    /// Returns the tombstone for a replica that was removed from its group, given the leader's proof of the removal.
+    /// Returns `None` if the proof has no valid replica number.
     pub(crate) fn tombstone(proof: &Proof, node: NodeId, incarnation: Incarnation) -> Option<Self> {
         let number = proof.greatest;
         let last = Configuration {
@@ -296,7 +312,7 @@ impl NewReplica {
         Some(tombstone)
     }
 
-    /// Records the stamp of the group. Groups that older rules created have none.
+    /// Records the stamp of the group. Does nothing for the stamp 0, which groups from older rules have.
     pub(crate) fn stamp(&mut self, stamp: Stamp) {
         if stamp != Stamp::new(0) {
             self.description.format = FORMAT_WITH_STAMP;
@@ -305,7 +321,7 @@ impl NewReplica {
         }
     }
 
-    /// This node's replica of a created group, if it is a member.
+    /// Returns this node's replica of a group that group 0 has created, or `None` if the node has no member of it.
     pub(crate) fn of_creation(creation: &Creation, node: NodeId) -> Option<Self> {
         let own = creation.members.iter().find(|member| member.node == node)?;
         let members = creation.members.iter();
@@ -321,14 +337,15 @@ impl NewReplica {
         ))
     }
 
-    /// The only replica of a group that starts again empty, in a new history.
+    /// Returns the only replica of a group that restarts empty. `history` is the group's list of forced recoveries,
+    /// including this restart.
     pub(crate) fn of_restart(
         creation: &Creation,
         node: NodeId,
         incarnation: Incarnation,
         history: History,
     ) -> Self {
-        // No first member has this number, so group 0 creates no replica that could be taken for this one.
+        // No first member has this number, so this replica cannot be confused with one that group 0 creates.
         let number = ReplicaNumber::new(RESTART_NUMBER);
         let recovery_number = history.number();
         let configuration = Configuration {
@@ -338,7 +355,7 @@ impl NewReplica {
         };
         let mut description = Description::of_creation(creation, Vec::new());
         configuration.encode(&mut description.configuration);
-        // It waits for no backup.
+        // A group that restarts empty must not wait for the state from a backup.
         if Seed::of_options(&description.options).is_some() {
             description.options.clear();
         }
@@ -369,7 +386,7 @@ impl NewReplica {
         }
     }
 
-    /// The identity that the replica keeps.
+    /// Returns the identity that the running replica keeps.
     pub(crate) fn identity(&self) -> Identity {
         Identity {
             group: self.group,
@@ -387,8 +404,8 @@ impl NewReplica {
     }
 }
 
-/// Limits of groups that were created under the first rules, whatever the defaults are today. Old logs must be replayed
-/// with them.
+/// Returns the limits of groups that were created under the first rules. They are independent of the current defaults,
+/// because old logs must be replayed with the limits that they were written with.
 const fn limits_of_first_rules() -> Limits {
     Limits {
         window: 1_024,
@@ -412,14 +429,13 @@ fn configuration_of(members: impl Iterator<Item = (ReplicaNumber, NodeId)>) -> V
     bytes
 }
 
-/// The facts of a replica's creation. Only a forced recovery changes one: its number.
+/// The facts that a replica was created with. Only the recovery number can change, through a forced recovery.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
-    /// The group that was created.
     group: GroupId,
-    /// The record of its creation.
+    /// The replica's `created` record.
     created: CreatedRecord,
-    /// The decoded description of that record, which only the shard reads.
+    /// The decoded `description` of the `created` record.
     description: Description,
 }
 
@@ -448,7 +464,8 @@ impl Identity {
         &self.description
     }
 
-    /// An operator lets the group continue without its quorum.
+    /// Sets the recovery number after a forced recovery, in which an operator let the group continue without its
+    /// quorum.
     pub(crate) fn on_recovered(&mut self, recovery_number: u32) {
         self.created.recovery_number = recovery_number;
     }

@@ -1,10 +1,17 @@
-//! What the disk says of a replica.
+//! Encodes and interprets the data that a replica has on disk. `storage` keeps these records, but treats their contents
+//! as opaque.
 //!
-//! | file | what it has |
+//! | module | contents |
 //! | --- | --- |
-//! | `identity` | the record of its creation: group, keyspace, machine and first members |
-//! | `checkpoint_format` | the bytes around the state of its machine |
-//! | `recovery` | what a start makes of its records: an intact replica, or a damaged one |
+//! | `identity` | the record that creates a replica: its group, keyspace, state machine and first members |
+//! | `checkpoint_format` | the part of a checkpoint that precedes the state of the state machine |
+//! | `recovery` | reads the records at startup, and finds each replica intact or damaged |
+//!
+//! Invariants:
+//!
+//! * This is the lowest layer of a shard, and uses none of the others.
+//! * Creation records and checkpoints have a format version. Data with an unknown version is reported as unreadable,
+//!   and is not interpreted.
 
 pub(crate) mod checkpoint_format;
 pub(crate) mod identity;

@@ -1,5 +1,11 @@
-//! Turns what storage recovered into what a shard starts with: reads the checkpoint and the last log time of every
-//! group.
+//! Reads the replicas of a shard from its log at startup.
+//!
+//! `storage::recovery` has checked the log, and has found the records of each group. This module decodes them into the
+//! state that a replica starts with: its Raft state, its newest checkpoint, and its last *log time* (the replicated
+//! clock in its entries). A replica that cannot start is reported as damaged, so that the other replicas can still run.
+//!
+//! The *host part* of a checkpoint is the encoded state machine with its sessions and timers. It can be large, so it is
+//! not always read here. *Group 0* is the group that stores the cluster's metadata.
 
 use crate::limits::DEFERRED_BUILD_SHARE;
 use crate::shard::stored::checkpoint_format::DecodedStream;
@@ -13,16 +19,18 @@ use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Stamp};
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The creation, the members and the log time of a group are within the first chunks of its checkpoint.
+/// The number of chunks at the start of a checkpoint that contain its creation record, its configuration and its log
+/// time.
 const HEADER_CHUNKS: usize = 2;
 
-/// Why a replica cannot start although storage found it intact.
+/// The reason why a replica cannot start, although the recovery of the log found it intact.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReplicaError {
-    /// Its records cannot be read back.
+    /// The replica's records cannot be read from the disk.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// This version cannot decode its birth, its checkpoint or a change of its members. Run the version that wrote it.
+    /// This version of Margay cannot decode the replica's creation record, its checkpoint or a membership change. Run
+    /// the version that wrote the data.
     #[error("this version cannot read {what} of group {group}")]
     Unreadable {
         /// The affected group.
@@ -30,8 +38,8 @@ pub enum ReplicaError {
         /// The part that cannot be read.
         what: &'static str,
     },
-    /// Each chunk of its checkpoint is intact, but together they are not the checkpoint that the pointer names. Treat
-    /// it as damage.
+    /// Each chunk of the replica's checkpoint is intact, but the hash of all chunks differs from the hash that the log
+    /// has recorded. This counts as damage.
     #[error("the checkpoint of group {group} differs from what was written")]
     OtherCheckpoint {
         /// The affected group.
@@ -39,19 +47,21 @@ pub enum ReplicaError {
     },
 }
 
-/// How much stops when a replica cannot start.
+/// How much is stopped by a replica that cannot start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FailureScope {
-    /// Only the replica. The other replicas on this node do not depend on it.
+    /// Only this replica is stopped. The other replicas on the node do not depend on it.
     Replica,
-    /// The start of the whole node.
+    /// The whole node fails to start.
     Start,
 }
 
 impl ReplicaError {
-    /// A group that this binary cannot read stops alone, and so does a group with damaged records. There are two
-    /// exceptions: a cluster of one node has no other copy of damaged data, and a disk that does not answer says
-    /// nothing about a replica. Both need a decision of the operator.
+    /// Returns whether this error stops only the replica, or the start of the node.
+    ///
+    /// A replica that this binary cannot decode stops alone, and so does a replica with damaged records. There are two
+    /// exceptions, which both need a decision by the operator. A cluster of one node has no other copy of damaged data.
+    /// And a failed disk operation does not show that the replica is damaged.
     fn scope(&self, peers: Peers) -> FailureScope {
         match (self, peers) {
             (Self::Unreadable { .. }, Peers::Some | Peers::None)
@@ -78,39 +88,42 @@ pub struct RecoveredReplica {
     pub(crate) created: CreatedRecord,
     pub(crate) description: Description,
     pub(crate) raft: margay_raft::RecoveredState,
-    /// The machine's host part of the checkpoint. `None` if the group has only its birth.
+    /// The host part of the checkpoint, in chunks. `None` if the replica has no checkpoint, only its creation record.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
-    /// `host` has only the beginning of the checkpoint: there was no memory for the rest, or that is read later.
+    /// Whether `host` has only the first chunks, because there was no memory for the rest, or because the rest is read
+    /// later.
     pub(crate) is_truncated: bool,
     pub(crate) is_built_later: bool,
     pub(crate) checkpoint_bytes: u64,
     pub(crate) log_time_max: LogTime,
 }
 
-/// A replica that takes no part in its group until its damage is repaired or another binary runs.
+/// A replica that takes no part in its group until its damage is repaired, or until a binary runs that can read it.
 #[derive(Clone, Debug)]
 pub struct DamagedGroup {
     /// The affected group.
     pub group: GroupId,
-    /// What it lost, for operators.
+    /// A description of the problem, for operators.
     pub reason: String,
-    /// Is something lost? Otherwise another version can read it.
+    /// Whether data is lost. If not, another version of Margay can read the replica.
     pub is_lost: bool,
-    /// Its number in the group, if it is known.
+    /// The replica's number in its group, if it is known.
     pub replica: Option<ReplicaNumber>,
-    /// For group 0: the genesis, if it can still be read.
+    /// The encoded genesis, which lists the first nodes of the cluster. It is set only for group 0 (the cluster's
+    /// metadata group), and only if it can still be read.
     pub genesis: Option<Vec<u8>>,
-    /// The entry of group 0 that created the group, and the group's stamp, if they can still be read.
+    /// The index of the entry of group 0 that created the group, and the stamp that distinguishes the group from others
+    /// with the same id. `None` if they cannot be read.
     pub origin: Option<(Index, Stamp)>,
-    /// Its group's members as it knew them last.
+    /// The last Raft configuration that the replica knew, if it can be read.
     pub(crate) members: Option<Configuration>,
-    /// What its log says of it, whatever can be read of its state.
+    /// The facts that the log has about the replica, even if its state cannot be read.
     pub(crate) logged: LoggedReplica,
-    /// What a repair needs.
+    /// The details of the damage, which a repair needs.
     pub(crate) damage: Option<Box<LogDamage>>,
 }
 
-/// What decides whether a damaged replica may be erased.
+/// The facts from the log that decide whether a damaged replica may be erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LoggedReplica {
     pub(crate) last: Position,
@@ -118,29 +131,33 @@ pub(crate) struct LoggedReplica {
     pub(crate) standing: Standing,
 }
 
-/// All replicas of a log, sorted by whether they can start.
+/// All replicas of a shard's log, divided into those that can start and those that cannot.
 #[derive(Default)]
 pub struct RecoveredReplicas {
-    /// Replicas that start.
+    /// The replicas that can start.
     pub intact: Vec<RecoveredReplica>,
-    /// Replicas that are only reported.
+    /// The replicas that cannot start.
     pub damaged: Vec<DamagedGroup>,
 }
 
 impl RecoveredReplicas {
-    /// Reads the replicas that storage recovered. The log's restart batch is already durable, and nothing was promised
-    /// yet. A replica that cannot start is reported, and the others start.
+    /// Reads the replicas in `groups`, which the recovery of `log` has found. A replica that cannot start is listed as
+    /// damaged, and does not prevent the others from starting.
+    ///
+    /// When this is called, the batch that records the restart of the log is already durable, and no replica has voted
+    /// or acknowledged an entry since the restart.
     ///
     /// # Errors
-    /// If the disk fails to return data that recovery found intact; or if data is damaged and there are no `peers` to
-    /// repair it from.
+    /// Fails if the disk does not return data that the recovery of the log found intact. Also fails if data turns out
+    /// to be damaged, and `peers` says that no other node has a copy.
     pub async fn read<D: Disk>(
         log: &Log<D>,
         mut groups: Vec<RecoveredGroup>,
         peers: Peers,
     ) -> Result<Self, ReplicaError> {
         let mut found = Self::default();
-        // If not all states fit, a large one must not keep out many small ones.
+        // Read small checkpoints first. If not all states fit into memory, one large state must not crowd out many
+        // small ones.
         groups.sort_by_key(|it| it.checkpoint.as_ref().map(|it| it.pointer.stream_bytes));
         for mut group in groups {
             let mut is_lost = true;
@@ -175,7 +192,7 @@ impl RecoveredReplicas {
                 is_lost,
                 replica: group.identity.map(|identity| identity.replica),
                 origin: description.as_ref().map(Description::origin),
-                // It names the nodes; without it the other groups here could not find their members.
+                // The genesis lists the nodes. Without it, the other groups on this node could not find their members.
                 genesis: description
                     .filter(|_| group.group == GroupId::SYSTEM)
                     .map(|description| description.options().to_vec()),
@@ -194,12 +211,12 @@ impl RecoveredReplicas {
     }
 }
 
-/// The state below all entries of a group that the log still has: its newest checkpoint, or its birth.
+/// The state to which a replica applies the entries of its log: its newest checkpoint, or else its creation record.
 pub(crate) struct BaseState {
     pub(crate) created: CreatedRecord,
     pub(crate) description: Description,
     pub(crate) configuration: (Index, Configuration),
-    /// The machine's host part. `None` for a birth.
+    /// The host part of the checkpoint. `None` if the base is the creation record.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
     is_truncated: bool,
     checkpoint_bytes: u64,
@@ -213,7 +230,11 @@ enum ReadExtent {
 }
 
 impl ReadExtent {
-    /// Without group 0 a node can do nothing. A state that cannot fit has its own way to get a machine.
+    /// Returns `Header` for a large checkpoint, whose state is then built after the start.
+    ///
+    /// There are two exceptions. Group 0 is read in full, because the node can do nothing without it. A state that
+    /// cannot fit into memory is not scheduled for such a build, because it is loaded separately once there is memory
+    /// for it.
     fn of<D: Disk>(log: &Log<D>, found: &RecoveredGroup) -> Self {
         let bytes = found
             .checkpoint
@@ -228,7 +249,7 @@ impl ReadExtent {
     }
 }
 
-/// Reads a replica that storage found whole. The log is needed only to make the future.
+/// Reads a replica that the recovery of the log found intact. The returned future does not borrow `log`.
 pub(crate) fn read_group<D: Disk>(
     log: &Log<D>,
     found: &RecoveredGroup,
@@ -294,7 +315,7 @@ fn read_base<D: Disk>(
         let mut base = BaseState::of_checkpoint(group, stream.await?)?;
         base.is_truncated =
             std::mem::replace(&mut base.checkpoint_bytes, stream_bytes) < stream_bytes;
-        // Another replica may have written the stream.
+        // The checkpoint may have been received from another replica, so take this replica's identity from the log.
         if let Some(own) = own {
             base.created.incarnation = own.incarnation;
             base.created.replica = own.replica;
@@ -305,7 +326,7 @@ fn read_base<D: Disk>(
 }
 
 impl BaseState {
-    /// Decodes the stream of a checkpoint.
+    /// Decodes the base state from the chunks of a checkpoint.
     pub(crate) fn of_checkpoint(
         group: GroupId,
         chunks: VecDeque<Vec<u8>>,
@@ -325,8 +346,8 @@ impl BaseState {
         })
     }
 
-    /// Adds the settings of the birth, which a checkpoint leaves out, if the log still has the birth. A new replica
-    /// that is filled from the first entry begins with them.
+    /// Adds the group's initial settings, which a checkpoint leaves out, if the log still has the creation record. A
+    /// new member needs them if it is to apply the log from the first entry.
     fn completed(self, created: Option<&CreatedRecord>) -> Self {
         let description = created.and_then(|created| Description::decode(&created.description));
         match (created, description) {
@@ -339,7 +360,7 @@ impl BaseState {
         }
     }
 
-    /// Decodes a birth. Fails if there is none.
+    /// Decodes the base state from a creation record. Fails if there is no record, or if it cannot be decoded.
     pub(crate) fn of_creation(
         group: GroupId,
         created: Option<CreatedRecord>,
@@ -364,7 +385,7 @@ impl BaseState {
     }
 }
 
-/// The configuration in force at the base, and the later changes, oldest first.
+/// Returns the configuration of the base state, followed by the later configurations, oldest first.
 fn configurations_from(
     group: GroupId,
     base: (Index, Configuration),
@@ -384,7 +405,8 @@ fn configurations_from(
     Ok(configurations)
 }
 
-/// Reads a checkpoint. Of one that does not fit into the memory, only the opening is returned.
+/// Reads the chunks of a checkpoint, and verifies their hash. Returns only the first `HEADER_CHUNKS`, without checking
+/// the hash, if only the header is wanted or the checkpoint does not fit into memory.
 fn read_stream<D: Disk>(
     log: &Log<D>,
     group: GroupId,
@@ -418,7 +440,8 @@ fn read_stream<D: Disk>(
     }
 }
 
-/// The log time of the last entry above the checkpoint, where a leader continues. Zero if there is none.
+/// Returns the log time of the last entry after the checkpoint, from which a leader continues. Returns zero if there is
+/// no such entry.
 fn last_log_time<D: Disk>(
     log: &Log<D>,
     group: GroupId,
@@ -438,8 +461,8 @@ fn last_log_time<D: Disk>(
     }
 }
 
-/// The log time of a checkpoint. A replica may lead although it cannot make a machine of that state, and its first
-/// entry must not go back in time.
+/// Returns the log time of a checkpoint, from its first chunks. A replica may become leader even if it cannot build its
+/// state machine, and the log time of its first entry must not go backwards.
 fn base_log_time(host: Option<&VecDeque<Vec<u8>>>) -> LogTime {
     let header: Vec<Vec<u8>> = host
         .into_iter()

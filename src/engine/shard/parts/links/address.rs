@@ -1,14 +1,17 @@
-//! Identifiers of connections and peers.
+//! Identifiers and addresses of the connections of a shard.
+//!
+//! A *peer* is a shard of another node. The *driver* is the code that runs a shard and owns its sockets. An
+//! *incarnation* identifies a node's data directory.
 
 use margay_types::{Incarnation, NodeId, ShardId};
 use margay_wire::hello::Counts;
 
-/// The connection of a client or an operator. Never reused within a life of the process.
+/// Identifies the connection of a client or an operator. An id is never reused while the process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId {
-    /// The shard whose driver owns the socket.
+    /// The shard that has the connection's socket.
     pub shard: ShardId,
-    /// Unique on that shard.
+    /// A number that is unique on that shard.
     pub number: u64,
 }
 
@@ -21,33 +24,42 @@ pub struct PeerId {
     pub shard: ShardId,
 }
 
-/// A peer to which the driver keeps a connection. Of two nodes, the one with the smaller id dials.
+/// A shard of another node to which a connection is kept, with its address. Of two nodes, the one with the smaller id
+/// opens the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
     /// The shard at the other end.
     pub peer: PeerId,
-    /// The data directory that must answer there.
+    /// The identity of the data directory that the node at this address must have.
     pub incarnation: Incarnation,
     /// The `host:port` that the cluster has for the node.
     pub address: String,
 }
 
-/// What a driver must know to keep two processes of one node apart.
+/// The information that a shard's network driver needs to detect two processes that claim to be the same node.
+///
+/// That happens when a data directory is copied, or moved to another host. The cluster's table of nodes decides: the
+/// process that answers at the address in the table is the real node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeLocations {
-    /// The address of this node in the table. If another process of this node answers there, this one must end.
+    /// The address of this node in the table of nodes. If another process answers there as this node, this process must
+    /// end.
     pub own: Option<PeerAddress>,
-    /// For the hellos of this node.
+    /// The numbers of moves and forced recoveries that this node states when it opens a connection.
     pub counts: Counts,
-    /// Was this node ever moved?
+    /// Whether this node was ever moved to another address.
     pub is_moved: bool,
-    /// Was any node ever moved? Then only a given-up node that can recognise a recovered copy gets the table.
+    /// Whether any node was ever moved. If so, a node in `given_up` is sent the table of nodes only if its binary can
+    /// recognise a table that comes from a recovered copy of a node.
     pub has_moves: bool,
-    /// The addresses of nodes that a recovery gave up. One that runs again ends when it gets the table.
+    /// The addresses of the nodes that a forced recovery excluded from the cluster. If such a node runs again, it ends
+    /// when it receives the table of nodes.
     pub given_up: Vec<PeerAddress>,
-    /// The addresses of nodes in whose name two processes dial. The one that answers there is the node.
+    /// The addresses of the nodes for which two processes appear to be connecting. The process that answers at the
+    /// address is the real node.
     pub contested: Vec<PeerAddress>,
-    /// The peers whose connections must end: they lack a confirmed move, or another process answers at their address.
+    /// The peers whose connections must be closed. Either the peer's data directory lacks a move that its node has
+    /// confirmed, or another process answers at the node's address.
     pub moved_away: Vec<PeerId>,
 }

@@ -1,22 +1,25 @@
-//! The interface to the clock: the only time that a shard sees.
+//! The clock interface. A shard reads the time only through it, so that the simulator can supply virtual time.
 
-/// Time as a shard sees it.
+/// The source of time for a shard.
 pub trait Clock {
-    /// Nanoseconds since an arbitrary start. Never goes back, and continues while the process is stopped or the machine
-    /// sleeps (CLOCK_BOOTTIME).
+    /// Returns the nanoseconds since an arbitrary start. The value never decreases, and keeps growing while the process
+    /// is stopped or the host is suspended (`CLOCK_BOOTTIME`).
     fn now_ns(&self) -> u64;
 
-    /// How long this thread has waited for a processor that others used, in nanoseconds. Always 0 with a test clock.
+    /// Returns the total time in nanoseconds that this thread has waited for a processor which other threads were
+    /// using. A test clock always returns 0.
     fn waited_ns(&self) -> u64 {
         0
     }
 
-    /// How this thread has spent its time so far. Cheap enough for every turn. `None` with a test clock.
+    /// Returns how this thread has spent its time so far. The call is cheap enough for every iteration of the event
+    /// loop. A test clock returns `None`.
     fn thread_time(&self) -> Option<ThreadTime> {
         None
     }
 
-    /// The date, in milliseconds since 1970. It decides nothing. Without one, commands are not audited.
+    /// Returns the wall-clock time in milliseconds since 1970. It is only used to date audit records and backups. If it
+    /// is `None`, the commands of operators get no audit records.
     fn date_ms(&self) -> Option<u64> {
         None
     }
@@ -40,7 +43,7 @@ impl Clock for Box<dyn Clock> {
     }
 }
 
-/// How a thread has spent its time.
+/// The processor time that a thread has used so far, and the number of times that it has slept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThreadTime {
     ran_ns: u64,
@@ -48,7 +51,8 @@ pub struct ThreadTime {
 }
 
 impl ThreadTime {
-    /// It has been on a processor for `ran_ns`, and has given that up `sleep_count` times to wait for something.
+    /// Describes a thread that has run on a processor for `ran_ns`, and has given up the processor `sleep_count` times
+    /// to wait for something.
     #[must_use]
     pub const fn new(ran_ns: u64, sleep_count: u64) -> Self {
         Self {
@@ -57,8 +61,9 @@ impl ThreadTime {
         }
     }
 
-    /// How much of the time that has passed since `before` the thread was kept from running, by other threads or by a
-    /// hypervisor. `None` if it has slept, because nothing says for how long.
+    /// Returns for how long other threads or a hypervisor kept this thread from running, out of the `passed_ns` since
+    /// the sample `before`. Returns `None` if the thread has slept meanwhile, because the length of a sleep is not
+    /// known.
     pub fn lost_ns(self, before: Self, passed_ns: u64) -> Option<u64> {
         let ran_ns = self.ran_ns.saturating_sub(before.ran_ns);
         (self.sleep_count == before.sleep_count).then(|| passed_ns.saturating_sub(ran_ns))

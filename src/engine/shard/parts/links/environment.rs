@@ -1,4 +1,4 @@
-//! The three interfaces between a shard and the outside.
+//! The interface between a shard and the outside world, which lets the same code run in a server and in the simulator.
 
 use crate::codes::Code;
 use crate::shard::parts::links::clock::Clock;
@@ -7,32 +7,34 @@ use crate::storage::Disk;
 use margay_types::ClusterId;
 use margay_wire::admin::ServiceState;
 
-/// The three interfaces between a shard and the outside, as one type parameter. Production has one set, the simulator
-/// another.
+/// Bundles a shard's disk, network output and clock into one type parameter. The server has one implementation, and the
+/// simulator another.
 pub trait Environment: 'static {
-    /// Stores the log.
+    /// The disk that stores the shard's log.
     type Disk: Disk;
-    /// Sends frames to clients, peers and other shards.
+    /// The interface that sends frames to clients and other nodes, and messages to the other shards of this node.
     type Outbox: Outbox;
-    /// Tells the time.
+    /// The shard's source of time.
     type Clock: Clock;
 
-    /// What the process knows of itself and its host, as the names and the texts of files.
+    /// Returns diagnostic information about the process and its host, as pairs of a file name and the file's text.
     #[must_use]
     fn diagnosis() -> Vec<(String, String)> {
         Vec::new()
     }
 
-    /// Returns what the threads outside of the shards know about the node's founding and its child processes.
+    /// Returns the progress of the node in founding a cluster, and the state of its child processes. Threads outside of
+    /// the shards track both.
     #[must_use]
     fn service_state() -> ServiceState {
         ServiceState::default()
     }
 
-    /// Records that a member of `cluster` has announced itself to this blank node.
+    /// Records that a member of `cluster` has contacted this node, which belongs to no cluster yet.
     fn note_member_contact(_cluster: ClusterId) {}
 
-    /// Returns the problems of the node's door and gateway, as reasons for `health`.
+    /// Returns the problems of the node's child processes, as reasons for `margay health`. The child processes are the
+    /// door (the etcd proxy) and the gateway (the JSON proxy).
     #[must_use]
     fn child_problems() -> Vec<(Code, String)> {
         Vec::new()

@@ -1,4 +1,7 @@
-//! Questions of shard 0 to the other shards of its node, and their answers.
+//! The queries that shard 0 sends to the other shards of its node, and their responses.
+//!
+//! Each shard knows only its own replicas. To answer a request about the whole node, shard 0 queries all shards and
+//! merges their responses. `turn::health::scatter_gather` does that.
 
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::{
@@ -6,56 +9,59 @@ use margay_wire::admin::{
     StatusRequest, UsageReport,
 };
 
-/// A question to every shard.
+/// A query that shard 0 sends to every shard of the node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum GatherQuery {
-    /// The state of the node.
+    /// Asks for the status of the shard and its replicas.
     Status(StatusRequest),
-    /// The leader of each group.
+    /// Asks for the leader of each group.
     Leaders,
-    /// The number of replicas whose versions are behind the versions that they should have.
+    /// Asks how many replicas have not yet been upgraded to the versions that the cluster has set.
     Behind,
-    /// The state of the log.
+    /// Asks for the state of the shard's log.
     Logs,
-    /// The links, and the joint configurations.
+    /// Asks for the state of the connections to other nodes, and for the groups that are in joint consensus.
     Quorums,
-    /// What is in use. The answer of the disk comes with it.
+    /// Asks for the shard's resource usage. Carries the free bytes of the disk, if known, which shard 0 adds to the
+    /// merged response.
     Usage(Option<u64>),
-    /// Where the time of commands goes.
+    /// Asks for the time that commands spend in each stage.
     Times,
 }
 
-/// The answer of one shard.
+/// One shard's response to the `GatherQuery` of the same name.
 #[derive(Debug)]
 pub(crate) enum GatherPart {
-    /// The state of the shard.
+    /// The status of the shard and its replicas.
     Status(StatusPart),
-    /// The leaders that it knows.
+    /// The groups whose leader the shard knows, each with that leader.
     Leaders(Vec<(GroupId, LeaderHint)>),
-    /// The number of its replicas that are behind.
+    /// The number of the shard's replicas that have not been upgraded yet.
     Behind(u32),
-    /// The state of its log.
+    /// The state of the shard's log.
     Logs(Box<LogsReport>),
-    /// Its links and joint configurations.
+    /// The state of the shard's connections to other nodes, and its groups that are in joint consensus.
     Quorums(QuorumsReport),
-    /// What it uses.
+    /// The shard's resource usage.
     Usage(Box<UsageReport>),
-    /// The times of its commands.
+    /// The time that the shard's commands spent in each stage.
     Times(CommandTimes),
 }
 
-/// The state of one shard.
+/// One shard's part of the status of a node.
 #[derive(Debug)]
 pub(crate) struct StatusPart {
-    /// The counters and marks of the shard.
+    /// The counters of the shard, and how full it is.
     pub(crate) shard: ShardStatus,
-    /// One page of its replicas, by group: from the requested group on, and at most the requested number.
+    /// One page of the shard's replicas, in the order of their groups. The request gives the first group and the page
+    /// size.
     pub(crate) groups: Vec<GroupStatus>,
     /// The first group after this page, if there is one.
     pub(crate) more_from: Option<GroupId>,
     /// The problems of the shard.
     pub(crate) health: Vec<HealthReason>,
-    /// Every group that has a replica here: intact, damaged or being born. Or a tombstone with this number.
+    /// Every group that has a replica on this shard, whether intact or damaged, with `None`. A group that has a
+    /// tombstone here (the record of a removed replica) is listed with the removed replica's number.
     pub(crate) known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 

@@ -1,4 +1,8 @@
-//! Messages between the shards of one node.
+//! The messages between the shards of one node, which are called *siblings*.
+//!
+//! Each shard runs on its own core, and has its own connections, replicas and log. Siblings forward client requests to
+//! the shard that has the requested group. Shard 0 also distributes cluster-wide information, because it has the
+//! replica of group 0 (the cluster's metadata group) and writes the *manifest* (the file with the node's identity).
 
 use crate::limits::FORWARDED_ANSWER_ACK_BYTES;
 use crate::shard::capacity::dropping::LargestStates;
@@ -18,7 +22,7 @@ use margay_wire::admin::{Census, ClusterMap};
 use margay_wire::peer::StepWord;
 use std::sync::Arc;
 
-/// A message from one shard of a node to another. Drivers carry it without looking inside.
+/// A message from one shard of a node to another. The code that transports it treats it as opaque.
 #[derive(Debug)]
 pub struct SiblingMessage(pub(crate) SiblingPayload);
 
@@ -31,29 +35,29 @@ impl SiblingMessage {
 /// The content of a [`SiblingMessage`].
 #[derive(Debug)]
 pub(crate) enum SiblingPayload {
-    /// The sender serves: frames may hop to it.
+    /// The sender has started, so client frames may be forwarded to it.
     Ready,
-    /// A frame of a client that is connected to the sender.
+    /// A frame that the sender forwards from one of its client connections.
     Frame {
-        /// The connection that it came from.
+        /// The connection on which the frame arrived.
         connection: ConnectionId,
         /// The frame, header included.
         bytes: Vec<u8>,
     },
-    /// The sender took these bytes, so more may cross.
+    /// The sender has processed this many bytes from the receiver, so the receiver may send more.
     Consumed(ConsumedBytes),
-    /// The origin of a client of the sender, before its first frame.
+    /// The address and identity of a client of the sender. It precedes the first frame forwarded for that connection.
     Origin(ConnectionId, Box<Origin>),
-    /// The connection of a client of the sender is gone.
+    /// A client connection of the sender was closed.
     Disconnected(ConnectionId),
     /// Frames for a client that is connected to the receiver.
     Answer {
         /// The connection to send them on.
         connection: ConnectionId,
-        /// One or more whole frames.
+        /// One or more complete frames.
         bytes: Vec<u8>,
     },
-    /// Close the connection of a client after everything before this message has left.
+    /// Asks the receiver to close a client connection, after sending the answers that precede this message.
     Close(ConnectionId),
     /// From shard 0: the identity of this node, and the other nodes of the cluster.
     Membership {
@@ -62,72 +66,77 @@ pub(crate) enum SiblingPayload {
         /// All nodes of the cluster.
         nodes: NodeStates,
     },
-    /// To shard 0: the sender knows that the node is leaving.
+    /// To shard 0: the sender knows that the node is leaving the cluster, and reports its remaining replicas.
     ReplicasHeld {
-        /// The table that says so.
+        /// The revision of the table of nodes that shows the node as leaving.
         revision: Revision,
-        /// How many replicas it still holds.
+        /// The number of replicas that the sender still has, not counting group 0.
         count: u32,
     },
-    /// Memory is exhausted, and these are the states of the sender.
+    /// The sizes of the sender's largest states. While memory is exhausted, the shards use them to choose a state to
+    /// drop.
     LargestStates(LargestStates),
-    /// A replica of the sender has forgotten its promises.
+    /// A replica of the sender has lost votes or entries that it had acknowledged, so the node's disk was rolled back.
     DiskRollback,
-    /// From shard 0: the node may have carried out the creations up to here before, and forgotten them.
+    /// From shard 0: the node may already have created the replicas that group 0 ordered up to this index, and lost
+    /// them in a disk rollback.
     CreationsDoubted(Index),
     /// From shard 0: the versions that groups should have.
     Versions(Versions),
     /// From shard 0: the placement policies of all groups.
     Policies(Arc<Policies>),
-    /// From shard 0: the grants of the cluster.
+    /// From shard 0: the roles that the cluster has granted to clients and operators.
     Access(Arc<AccessTable>),
-    /// To shard 0: a command of an operator.
+    /// To shard 0: the audit record of an operator's command.
     Audit(Box<AuditRecord>),
-    /// From shard 0: the timeouts of the node.
+    /// From shard 0: the node's election timeout, and whether its leaders use leases.
     Timing(TimingOrder),
-    /// To shard 0: the change of the election timeout with this number has ended here.
+    /// To shard 0: the sender has completed the change of the election timeout that has this number.
     TimingChanged(u64),
-    /// To shard 0: a record waits until the manifest is in this format.
+    /// To shard 0: the sender cannot write a log record until the manifest has this format version.
     RaiseFormat(u16),
-    /// From shard 0: the manifest is in this format.
+    /// From shard 0: the manifest now has this format version.
     FormatRaised(u16),
-    /// From shard 0: the groups that exist, and those that were deleted, and the last group that the census knows.
+    /// From shard 0: the groups that exist and the groups that were deleted. After a forced recovery of group 0, the
+    /// list counts as complete up to the given group id.
     Census(Arc<Census>, GroupId),
     /// From shard 0: replicas that the receiver must create.
     Create(Vec<NewReplica>),
-    /// From shard 0: the replica with which a lost group starts again.
+    /// From shard 0: an empty replica to create, which restarts a group that has lost all its replicas.
     CreateEmpty(Box<NewReplica>),
-    /// To shard 0: the records of these births are durable.
+    /// To shard 0: the creation records of the sender's replicas of these groups are durable.
     CreationsLogged(Vec<GroupId>),
-    /// From shard 0: the manifest covers these births.
+    /// From shard 0: the manifest records that the replicas of these groups were created, so they may start.
     CreationsRecorded(Vec<GroupId>),
-    /// To shard 0: a word for this node, or for the leader of group 0. From shard 0: a word of this node.
+    /// A message about a membership change. To shard 0: send it to the given node, or to the leader of group 0 if the
+    /// node is `None`. From shard 0: it arrived from the given node.
     Step(Option<NodeId>, Box<StepWord>),
-    /// From shard 0: the map to tell while it does not answer.
+    /// From shard 0: a copy of the cluster map, which the receiver gives to clients while shard 0 does not respond.
     MapCopy(Arc<ClusterMap>),
-    /// To shard 0: the sender has the copy of this version.
+    /// To shard 0: the sender has received the copy of the cluster map with this version.
     MapCopied(Index),
-    /// To shard 0: would it take a request now?
+    /// To shard 0: checks that shard 0 is responsive, before a request for the cluster map or for information about the
+    /// node is forwarded to it.
     Ping,
-    /// From shard 0: it would.
+    /// From shard 0: the response to `Ping`.
     Pong,
-    /// From shard 0: a question, whose answer shard 0 needs for an operator or a client.
+    /// From shard 0: a query to all shards, whose responses shard 0 merges for an operator or a client.
     GatherRequest {
-        /// The number of the survey.
+        /// The id that shard 0 gave to this round of queries.
         gather_id: u64,
-        /// The question to answer.
+        /// The query to respond to.
         query: GatherQuery,
     },
-    /// To shard 0: the answer to a question.
+    /// To shard 0: the response to a `GatherRequest`.
     GatherResponse {
-        /// The number of the survey.
+        /// The id from the request.
         gather_id: u64,
-        /// The answer of the sender.
+        /// The sender's part of the result.
         part: Box<GatherPart>,
     },
 }
 
-/// Bytes that a shard took from another shard and has not reported yet.
+/// The bytes of forwarded requests and answers that a shard has processed from one sibling, and not yet acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ConsumedBytes {
     pub(crate) requests: usize,
@@ -135,8 +144,9 @@ pub(crate) struct ConsumedBytes {
 }
 
 impl ConsumedBytes {
-    /// Whether to report now. Requests are reported at once, because the sender refuses further ones while it has no
-    /// room. Answers are many, and are reported in larger amounts.
+    /// Returns whether to acknowledge the bytes now. Requests are acknowledged without delay, because the forwarding
+    /// shard refuses further requests while its window is full. Answers are numerous, and are acknowledged in larger
+    /// amounts.
     pub(crate) const fn is_report_due(&self) -> bool {
         self.requests > 0 || self.answers >= FORWARDED_ANSWER_ACK_BYTES
     }

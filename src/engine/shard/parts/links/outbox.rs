@@ -1,41 +1,47 @@
-//! The interface to the network: a shard hands over the frames to send, and the peers that it wants to be connected to.
+//! The interface through which a shard sends to the network. The server implements it with sockets, and the simulator
+//! with a virtual network.
 //!
-//! `runtime` implements it with sockets, the simulator with a virtual network. A shard appends frames. Everything that
-//! one turn appends for a connection leaves in one send at the end of the turn. No call blocks, and none reports
-//! whether bytes arrived: frames for a connection that is gone are dropped.
+//! A shard appends frames to its connections, and names the *peers* (shards of other nodes) that it wants to be
+//! connected to. All frames that are appended for a connection in one turn (one iteration of the shard's event loop)
+//! are sent together at the end of that turn. No call blocks, and no call reports whether the bytes arrived. Frames for
+//! a closed connection are dropped.
 
 use crate::shard::parts::links::address::{ConnectionId, PeerAddress, PeerId};
 use crate::shard::parts::links::message::SiblingMessage;
 use crate::storage::Slice;
 use margay_types::ShardId;
 
-/// Sends the frames of a shard.
+/// Sends a shard's frames to clients and to peers (shards of other nodes), and its messages to the other shards of its
+/// node. No method blocks.
 pub trait Outbox {
-    /// Appends one frame for a client or an operator.
+    /// Queues one frame for a client or an operator.
     fn send_client(&mut self, connection: ConnectionId, frame: &[u8]);
 
-    /// Whether a frame of this size fits in addition to the frames that wait for this client already. If not, the
-    /// client should ask for a large answer again later; `send_client` accepts the frame nevertheless.
+    /// Returns whether a frame of this size fits into the connection's send queue. If not, the caller should replace a
+    /// large answer with a refusal that makes the client retry later. `send_client` accepts the frame either way.
     fn has_capacity(&self, _connection: ConnectionId, _frame_bytes: usize) -> bool {
         true
     }
 
-    /// Appends bytes for a peer: whole frames, or the head of a frame whose records follow by `send_peer_records`.
+    /// Queues bytes for a peer. They are either complete frames, or the head of a frame whose log records follow
+    /// through `send_peer_records`.
     fn send_peer(&mut self, peer: PeerId, bytes: &[u8]);
 
-    /// Appends records directly after the previous bytes. They are lent from a batch that the slice keeps alive.
+    /// Queues log records for a peer, directly after the previous bytes. `records` points into the buffer of a log
+    /// batch, and keeps that buffer alive.
     fn send_peer_records(&mut self, peer: PeerId, records: Slice);
 
-    /// Bytes that were appended for a peer and have not left yet. Callers use it to limit what waits for a slow peer.
+    /// Returns the number of bytes that are queued for a peer and not sent yet. Callers use it to bound the queue of a
+    /// slow peer.
     fn peer_backlog_bytes(&self, peer: PeerId) -> u64;
 
-    /// Closes the connection of a client after all appended frames have left.
+    /// Closes the connection of a client after all queued frames have been sent.
     fn close(&mut self, connection: ConnectionId);
 
     /// Sets the complete list of peers to keep connections to. Replaces the previous list.
     fn set_peers(&mut self, peers: &[PeerAddress]);
 
-    /// Sends a message to another shard of this node. No message is lost while the process lives, and messages between
+    /// Sends a message to another shard of this node. No message is lost while the process runs, and messages between
     /// two shards arrive in order.
     fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage);
 }

@@ -1,9 +1,12 @@
-//! The other nodes as this shard sees them: the location of replicas, the open connections, and the messages that wait
-//! to leave.
+//! Tracks a shard's connections to its *peers* (the shards of other nodes), and sends messages to them.
 //!
-//! Small messages of all groups for one peer are collected during a turn and leave in one frame at its end. Appends are
-//! frames of their own, and their records are sent directly from the batch. Messages for a peer that is not connected
-//! are dropped: the cores repeat everything that matters.
+//! Many groups share each connection. To avoid a frame for each small Raft message, the messages of all groups for one
+//! peer are collected during a turn (one iteration of the shard's event loop), and sent in one frame at its end. Each
+//! append is a frame of its own, and its records are sent directly from the log's batch buffers. Messages for a peer
+//! that is not connected are dropped, because Raft repeats every message that matters.
+//!
+//! Idle groups become *quiescent*, and send no Raft heartbeats. They rely on the *shard heartbeat* instead, which a
+//! shard sends to each peer for all groups together.
 
 use crate::limits::{FOLLOWER_WINDOW_BYTES, PEER_BACKLOG_BYTES_MAX};
 use crate::shard::parts::links::address::{PeerAddress, PeerId};
@@ -24,22 +27,23 @@ use std::collections::BTreeMap;
 struct Link {
     gathered: Vec<u8>,
     messages: MessagesWriter,
-    /// Whether its log accepts commands, according to its last report. `None` before the first.
+    /// Whether the peer has the disk space and memory to accept commands, according to its last report. `None` before
+    /// the first report.
     has_space: Option<bool>,
-    /// The tick in which it was opened.
+    /// The tick in which the connection was opened.
     up_tick: u64,
-    /// The tick in which its last beat arrived.
+    /// The tick in which the peer's last shard heartbeat arrived.
     heartbeat_tick: Option<u64>,
-    /// Whether resting groups rely on its beats.
+    /// Whether quiescent groups rely on the peer's shard heartbeats.
     is_relied_on: bool,
 }
 
-/// The path of records from one replica to another.
+/// The destination of an append: the peer, and the replica there.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
     /// The shard that has the receiving replica.
     peer: PeerId,
-    /// Group, sender and receiver.
+    /// The group, the sending replica and the receiving replica.
     envelope: Envelope,
 }
 
@@ -49,22 +53,22 @@ pub(crate) struct Peers {
     addresses: Vec<PeerAddress>,
     /// The number of shards of each node. There are few nodes, so a linear search is enough.
     shards: Vec<(NodeId, u16)>,
-    /// The newest rules that each node knows, according to its last offer.
+    /// The newest rules (cluster version) that each node supports, as it last reported.
     offers: Vec<(NodeId, Rules)>,
-    /// Sorted by peer.
+    /// The open connections, sorted by peer.
     links: Vec<(PeerId, Link)>,
-    /// The number of peers whose log accepts no commands, according to their last report.
+    /// The number of connected peers that accept no commands, according to their last report.
     full_count: usize,
     /// The tick at which a connection to each node was last lost.
     lost_ticks: BTreeMap<NodeId, u64>,
-    /// An append had a damaged record, and the driver has not asked yet.
+    /// Whether an append with a damaged record has arrived since the last call of `take_damaged_append`.
     has_damaged_append: bool,
     scratch: Vec<u8>,
 }
 
 impl Peers {
-    /// Sets the other nodes of the cluster. Connections are kept only to those shards that can share groups with shard
-    /// `own` of the `own_count` shards here.
+    /// Sets the other nodes of the cluster. This shard has the number `own`, of `own_count` shards on its node. It
+    /// keeps connections only to those shards that can have groups in common with it.
     pub(crate) fn set_nodes(
         &mut self,
         nodes: &[MapNode],
@@ -90,7 +94,7 @@ impl Peers {
         }
     }
 
-    /// The shard that has a group on a node.
+    /// Returns the shard of `node` to which `group` belongs.
     pub(crate) fn peer_of(&self, node: NodeId, group: GroupId) -> PeerId {
         PeerId {
             node,
@@ -103,21 +107,22 @@ impl Peers {
         known.map_or(1, |(_, count)| *count)
     }
 
-    /// A node reported the newest rules that it knows.
+    /// Records the newest rules (cluster version) that a node supports.
     pub(crate) fn on_offer(&mut self, node: NodeId, newest: Rules) {
         self.offers.retain(|(known, _)| *known != node);
         self.offers.push((node, newest));
     }
 
-    /// The newest rules that a node knows. `None` if the node is not connected.
+    /// Returns the newest rules (cluster version) that a node supports, or `None` if the node is not connected.
     pub(crate) fn offer_of(&self, node: NodeId) -> Option<Rules> {
         let is_up = self.links.iter().any(|(peer, _)| peer.node == node);
         let found = self.offers.iter().find(|(known, _)| *known == node);
-        // A node that made no offer runs this same binary.
+        // A node that has reported no version runs the same binary as this node.
         is_up.then(|| found.map_or(Rules::NEWEST, |(_, newest)| *newest))
     }
 
-    /// A connection is open. The messages that follow belong to this life of the peer.
+    /// Called when a connection to the peer has opened. Discards the state of any earlier connection, because the peer
+    /// may have restarted.
     pub(crate) fn on_up(&mut self, peer: PeerId, tick: u64) {
         let link = Link {
             gathered: Vec::new(),
@@ -132,44 +137,44 @@ impl Peers {
         self.links.insert(at, (peer, link));
     }
 
-    /// The connection is gone, and the messages that waited for it are dropped.
+    /// Called when the connection to the peer has closed. Drops the messages that were collected for it.
     pub(crate) fn on_down(&mut self, peer: PeerId) {
         self.links.retain(|(known, _)| *known != peer);
         self.count_full();
     }
 
-    /// A connection to a node was lost at this tick.
+    /// Records that a connection to the node was lost at `tick`.
     pub(crate) fn note_lost(&mut self, node: NodeId, tick: u64) {
         self.lost_ticks.insert(node, tick);
     }
 
-    /// Is the node connected, or was it at or after this tick?
+    /// Returns whether the node is connected now, or lost a connection at or after `tick`.
     pub(crate) fn was_connected_since(&self, node: NodeId, tick: u64) -> bool {
         self.node_heard_tick(node).is_some()
             || self.lost_ticks.get(&node).is_some_and(|it| *it >= tick)
     }
 
-    /// An append had a damaged record.
+    /// Records that a received append contained a damaged record.
     pub(crate) fn on_damaged_append(&mut self) {
         self.has_damaged_append = true;
     }
 
-    /// Had one since the last call?
+    /// Returns whether an append with a damaged record has arrived since the last call.
     pub(crate) fn take_damaged_append(&mut self) -> bool {
         std::mem::take(&mut self.has_damaged_append)
     }
 
-    /// The peers that should be connected.
+    /// Returns the peers that should be connected.
     pub(crate) fn addresses(&self) -> &[PeerAddress] {
         &self.addresses
     }
 
-    /// The peers that are connected.
+    /// Returns the peers that are connected.
     pub(crate) fn connected(&self) -> Vec<PeerId> {
         self.links.iter().map(|(peer, _)| *peer).collect()
     }
 
-    /// A peer reported whether its log accepts commands.
+    /// Records a peer's report of whether it has the disk space and memory to accept commands.
     pub(crate) fn on_space_report(&mut self, peer: PeerId, has_space: bool) {
         if let Some(link) = self.link_mut(peer) {
             link.has_space = Some(has_space);
@@ -184,24 +189,24 @@ impl Peers {
             .count();
     }
 
-    /// Whether any peer reported that its log accepts commands.
+    /// Returns whether any connected peer has reported that it accepts commands.
     pub(crate) fn is_any_free(&self) -> bool {
         let mut links = self.links.iter();
         links.any(|(_, link)| link.has_space == Some(true))
     }
 
-    /// Whether any peer reported that its log accepts no commands.
+    /// Returns whether any connected peer has reported that it is too full to accept commands.
     pub(crate) fn is_any_full(&self) -> bool {
         self.full_count > 0
     }
 
-    /// Whether the log that has this group on a node accepts commands. `None` if the node is not connected or has not
-    /// reported it.
+    /// Returns whether the shard of `node` to which `group` belongs has the space to accept commands. Returns `None` if
+    /// that shard is not connected, or has not reported yet.
     pub(crate) fn has_space(&self, node: NodeId, group: GroupId) -> Option<bool> {
         self.link(self.peer_of(node, group))?.has_space
     }
 
-    /// Whether there is a connection to the shard that has this group on a node.
+    /// Returns whether there is a connection to the shard of `node` to which `group` belongs.
     pub(crate) fn is_up(&self, node: NodeId, group: GroupId) -> bool {
         self.link(self.peer_of(node, group)).is_some()
     }
@@ -220,7 +225,8 @@ impl Peers {
             .map(|(_, link)| link)
     }
 
-    /// Sends a beat to every peer. Repeats whether the log here accepts commands, because the first report may be lost.
+    /// Sends a shard heartbeat to every connected peer. Also repeats the report of whether this shard accepts commands,
+    /// because the first report may have been lost.
     pub(crate) fn send_shard_heartbeats(&mut self, has_space: bool, outbox: &mut impl Outbox) {
         self.scratch.clear();
         write_room(&mut self.scratch, has_space);
@@ -230,33 +236,35 @@ impl Peers {
         }
     }
 
-    /// A beat of a peer arrived.
+    /// Records that a shard heartbeat arrived from the peer.
     pub(crate) fn on_shard_heartbeat(&mut self, peer: PeerId, tick: u64) {
         if let Some(link) = self.link_mut(peer) {
             link.heartbeat_tick = Some(tick);
         }
     }
 
-    /// The tick of the last beat from the shard that has this group on a node.
+    /// Returns the tick of the last shard heartbeat from the shard of `node` to which `group` belongs.
     pub(crate) fn last_shard_heartbeat(&self, node: NodeId, group: GroupId) -> Option<u64> {
         self.link(self.peer_of(node, group))?.heartbeat_tick
     }
 
-    /// The tick of the last sign of life on the link to a peer. `None` if there is no link.
+    /// Returns the tick of the peer's last shard heartbeat, or else the tick in which its connection opened. Returns
+    /// `None` if the peer is not connected.
     pub(crate) fn link_heard_tick(&self, peer: PeerId) -> Option<u64> {
         self.link(peer)
             .map(|link| link.heartbeat_tick.unwrap_or(link.up_tick))
     }
 
-    /// The tick of the last sign of life from any shard of a node. `None` if the node is not connected.
+    /// Returns the latest `link_heard_tick` of all shards of a node, or `None` if the node is not connected.
     pub(crate) fn node_heard_tick(&self, node: NodeId) -> Option<u64> {
         let links = self.links.iter().filter(|(peer, _)| peer.node == node);
         let ticks = links.map(|(_, link)| link.heartbeat_tick.unwrap_or(link.up_tick));
         ticks.max()
     }
 
-    /// A group wants to rest and to rely on the beats of these nodes. Returns whether all of them were heard since
-    /// `tick`; only then are they relied on.
+    /// Called when `group` is about to become quiescent. Returns whether each of `nodes` has sent a shard heartbeat at
+    /// or after `tick`. Only in that case are their connections marked as relied on, so that `take_silent` watches
+    /// them.
     pub(crate) fn rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
         let is_heard = |node: &NodeId| {
             let heartbeat = self.last_shard_heartbeat(*node, group);
@@ -271,7 +279,8 @@ impl Peers {
         are_heard
     }
 
-    /// The peers that groups rely on and that have sent no beat since `tick`. Each is returned once.
+    /// Returns the peers that quiescent groups rely on, but that have sent no shard heartbeat at or after `tick`. They
+    /// are no longer marked as relied on, so each is returned only once.
     pub(crate) fn take_silent(&mut self, tick: u64) -> Vec<PeerId> {
         let silent = self.links.iter_mut().filter_map(|(peer, link)| {
             let is_silent =
@@ -282,7 +291,7 @@ impl Peers {
         silent.collect()
     }
 
-    /// Sends a member a word about rest.
+    /// Sends a message about the quiescence of a group to a member on `node`.
     pub(crate) fn send_quiescence(
         &mut self,
         node: NodeId,
@@ -297,7 +306,8 @@ impl Peers {
         }
     }
 
-    /// Tells one peer, or all, whether the log here accepts commands.
+    /// Reports whether this shard has the space to accept commands. The report goes to the peer `to`, or to all
+    /// connected peers if `to` is `None`.
     pub(crate) fn send_space_report(
         &mut self,
         to: Option<PeerId>,
@@ -312,7 +322,7 @@ impl Peers {
         }
     }
 
-    /// Queues a message. It leaves at the end of the turn.
+    /// Queues a Raft message, which `flush` sends at the end of the turn.
     pub(crate) fn send(&mut self, node: NodeId, envelope: Envelope, message: &Message) {
         let peer = self.peer_of(node, envelope.group);
         if let Some(link) = self.link_mut(peer) {
@@ -320,7 +330,8 @@ impl Peers {
         }
     }
 
-    /// Sends a member a word about an effect chain. Returns whether the member is connected.
+    /// Sends a member a message about an effect chain, the hash by which replicas compare the results of applying
+    /// entries. Returns whether the member is connected.
     pub(crate) fn send_chain(
         &mut self,
         node: NodeId,
@@ -337,7 +348,7 @@ impl Peers {
         is_there
     }
 
-    /// Asks a node to give birth to a replica. If the node is not connected, the leader asks again later.
+    /// Asks a node to create a replica. Does nothing if the node is not connected; the leader asks again later.
     pub(crate) fn invite(
         &mut self,
         node: NodeId,
@@ -352,14 +363,16 @@ impl Peers {
         }
     }
 
-    /// Sends a frame that is repeated if it is lost. It is dropped if the peer is away or has a full backlog.
+    /// Sends a frame whose loss the caller tolerates by repeating it. The frame is dropped if the peer is not
+    /// connected, or if its send queue is full.
     pub(crate) fn send_frame(&self, peer: PeerId, frame: &[u8], outbox: &mut impl Outbox) {
         if self.link(peer).is_some() && outbox.peer_backlog_bytes(peer) < PEER_BACKLOG_BYTES_MAX {
             outbox.send_peer(peer, frame);
         }
     }
 
-    /// Asks every peer for new replicas. Only leaders act on it.
+    /// Asks every connected peer to replace the given damaged replicas of this shard. Only the leaders of their groups
+    /// act on the request.
     pub(crate) fn request_replacements(&mut self, requests: &[Plea], outbox: &mut impl Outbox) {
         self.scratch.clear();
         write_pleas(&mut self.scratch, requests);
@@ -368,7 +381,7 @@ impl Peers {
         }
     }
 
-    /// Asks a peer for missing entries, or sends it some.
+    /// Asks a peer for log entries that a damaged replica lacks, or answers such a request.
     pub(crate) fn send_missing(
         &mut self,
         peer: PeerId,
@@ -383,7 +396,8 @@ impl Peers {
         }
     }
 
-    /// Asks a member for kept entries, or sends it some.
+    /// Sends a member a message about kept entries (log entries that a state machine keeps as part of its state), such
+    /// as a request for some, or the entries themselves.
     pub(crate) fn send_kept(
         &mut self,
         (peer, envelope): (PeerId, Envelope),
@@ -397,7 +411,7 @@ impl Peers {
         }
     }
 
-    /// Sends a member a word about a stream.
+    /// Sends a member a message about the transfer of a checkpoint (Raft's InstallSnapshot).
     pub(crate) fn send_stream(
         &mut self,
         node: NodeId,
@@ -412,7 +426,8 @@ impl Peers {
         }
     }
 
-    /// The path for records, if they may leave now. Records beyond the window wait for acknowledgements instead.
+    /// Returns the route for an append to `node`. Returns `None` if the peer is not connected, or if its send queue has
+    /// reached `FOLLOWER_WINDOW_BYTES`. The entries must then wait.
     pub(crate) fn route(
         &self,
         node: NodeId,
@@ -425,7 +440,7 @@ impl Peers {
         is_open.then_some(Route { peer, envelope })
     }
 
-    /// Sends an append with all the records that were lent from batches.
+    /// Sends an append with entries that are cached in memory. Their records are passed on by reference.
     pub(crate) fn append(
         &mut self,
         route: Route,
@@ -445,7 +460,7 @@ impl Peers {
         }
     }
 
-    /// Sends an append with records that were read from disk.
+    /// Sends an append with entries that were read from disk.
     pub(crate) fn append_loaded(
         &mut self,
         route: Route,
@@ -463,7 +478,7 @@ impl Peers {
         outbox.send_peer(route.peer, &loaded.bytes);
     }
 
-    /// Sends the head of an append. `records_bytes` of records must follow.
+    /// Sends the head of an append. The caller must send `records_bytes` bytes of records next.
     pub(crate) fn append_head(
         &mut self,
         route: Route,
@@ -476,8 +491,8 @@ impl Peers {
         outbox.send_peer(route.peer, &self.scratch);
     }
 
-    /// Hands all collected messages to the outbox at the end of a turn. Messages for a peer with a full backlog are
-    /// dropped.
+    /// Passes the collected messages to the outbox. Called at the end of a turn. Drops the messages for a peer whose
+    /// send queue is full.
     pub(crate) fn flush(&mut self, outbox: &mut impl Outbox) {
         for (peer, link) in &mut self.links {
             if link.messages.is_open() {
@@ -492,9 +507,11 @@ impl Peers {
     }
 }
 
-/// The shards of another node that can share a group with shard `own`. On either node, a group lives on the shard whose
-/// number is the group's id modulo the number of shards. So the two shard numbers are equal modulo the greatest common
-/// divisor of the two counts.
+/// Returns the shards of another node, which has `count` shards, that can have a group in common with shard `own` of
+/// this node's `own_count` shards.
+///
+/// On each node, a group belongs to the shard whose number is the group's id modulo the number of shards. So two shards
+/// can have a group in common if their numbers are equal modulo the greatest common divisor of the two counts.
 fn sharing_shards(own: ShardId, own_count: u16, count: u16) -> impl Iterator<Item = ShardId> {
     let (mut divisor, mut remainder) = (own_count.max(1), count.max(1));
     while remainder > 0 {

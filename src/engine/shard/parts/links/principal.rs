@@ -1,21 +1,22 @@
-//! Who is at the other end of a connection.
+//! The address and the authenticated identity of the client or operator at the other end of a connection.
 
 use margay_types::PrincipalId;
 
-/// One that has proved its name with a certificate.
+/// The identity of a client or operator that has authenticated with a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Principal {
-    /// The name in its certificate.
+    /// The name in the certificate.
     pub name: String,
-    /// The number for that name.
+    /// The numeric id that stands for `name`.
     pub id: PrincipalId,
-    /// Whether it needs no roles: it is a node of this cluster, or the settings name it as an administrator.
+    /// Whether the principal is exempt from role checks, because it is a node of this cluster, or because the settings
+    /// name it as an administrator.
     pub is_unlimited: bool,
 }
 
 impl Principal {
-    /// A principal that may do what its roles allow.
+    /// Creates a principal that may do only what its roles allow.
     #[must_use]
     pub const fn new(name: String, id: PrincipalId) -> Self {
         Self {
@@ -26,17 +27,17 @@ impl Principal {
     }
 }
 
-/// Where a connection comes from.
+/// The remote end of a connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origin {
-    /// `host:port`.
+    /// The remote `host:port`.
     pub(crate) address: String,
-    /// `None` without TLS.
+    /// The authenticated identity, or `None` without TLS.
     pub(crate) principal: Option<Principal>,
 }
 
 impl Origin {
-    /// The principal, if its roles must be checked.
+    /// Returns the principal if its roles must be checked.
     pub(crate) fn limited(&self) -> Option<&Principal> {
         self.principal.as_ref().filter(|it| !it.is_unlimited)
     }

@@ -1,16 +1,20 @@
-//! The outgoing connections of a shard. An answer for a client of another shard leaves through that shard.
+//! Wraps a shard's outbox, to route answers to the shard that has the client's socket, and to apply backpressure.
+//!
+//! A client can request more data at once than its connection can queue. A large answer that does not fit is therefore
+//! replaced with a short refusal:
 //!
 //! ```text
-//!   answer ─┬─ small, or there is room ──────────> the client
-//!           └─ large, and much is waiting ───────> NotReady: the client asks again a little later
+//!   answer ─┬─ it is small, or fits into the queue ──> sent to the client
+//!           └─ it is large, and does not fit ────────> NotReady: the client retries a little later
 //! ```
 //!
-//! A client that reads its answers therefore receives all of them, however much it asks for at once, and the bytes that
-//! wait stay bounded. Asking again is safe: a query changes nothing, and the output of a command stays in the table of
-//! its session until the client has it. Every client does ask again.
+//! So the queued bytes stay bounded, and a client that keeps reading still gets all its answers, because every client
+//! retries after `NotReady`. Retrying is safe: a query changes nothing, and the output of a command stays in its
+//! session until the client has received it.
 //!
-//! Another shard may hang. Answers wait for it up to a limit. At the limit the connection of the client is closed,
-//! because a refusal can neither be postponed nor dropped.
+//! An answer for a client that is connected to another shard of the node is sent through that shard, which may hang.
+//! Answers are queued for it up to a limit. At the limit, the client's connection is closed, because even a refusal no
+//! longer fits, and it must not be dropped silently.
 
 use crate::limits::{
     ANSWER_AT_ONCE_BYTES_MAX, FORWARDED_ANSWER_BYTES_MAX, FORWARDED_ANSWER_BYTES_RESERVED,
@@ -28,18 +32,18 @@ use margay_wire::frame::FrameKind;
 use margay_wire::refusal::Refusal;
 use margay_wire::splitter::Splitter;
 
-/// The outbox of the driver, with the shard that it belongs to.
+/// The outbox of one shard. It forwards frames for connections that belong to other shards of the node.
 #[derive(Debug)]
 pub(crate) struct ShardOutbox<O> {
     outbox: O,
     own: ShardId,
-    /// Bytes of answers that siblings have not taken yet.
+    /// The bytes of answers that were forwarded to each other shard, and that it has not acknowledged yet.
     answers: SiblingWindow,
     pub(crate) taps: ResponseTaps,
 }
 
 impl<O> ShardOutbox<O> {
-    /// The outbox of shard `own`.
+    /// Wraps the outbox of the shard `own`.
     pub(crate) fn new(outbox: O, own: ShardId) -> Self {
         Self {
             outbox,
@@ -49,14 +53,15 @@ impl<O> ShardOutbox<O> {
         }
     }
 
-    /// A sibling took this many bytes of answers.
+    /// Called when the shard `by` acknowledges that it has processed this many bytes of answers.
     pub(crate) fn on_answers_consumed(&mut self, by: ShardId, bytes: usize) {
         self.answers.release(by, bytes);
     }
 }
 
 impl<O: Outbox> ShardOutbox<O> {
-    /// Sends a frame without postponing it. Closes the connection if another shard has no room for it.
+    /// Sends a frame as it is. If the connection belongs to another shard, and the limit of forwarded answers does not
+    /// allow the frame, closes the connection instead.
     fn send_now(&mut self, connection: ConnectionId, frame: &[u8]) {
         if connection.shard == self.own {
             self.outbox.send_client(connection, frame);
@@ -73,8 +78,8 @@ impl<O: Outbox> ShardOutbox<O> {
     }
 }
 
-/// The refusal that replaces an output for which there is no room. It tells the client to ask again. `None` if the
-/// frame is not an output.
+/// Returns the `NotReady` refusal that replaces a successful response which does not fit. Returns `None` if `frame` is
+/// not a successful response.
 fn retry_refusal(frame: &[u8]) -> Option<Vec<u8>> {
     let mut splitter = Splitter::default();
     let answer = splitter.split(frame).next()?.ok()?;

@@ -1,22 +1,23 @@
-//! Limits what is sent to other shards of the node and not taken there.
+//! Flow control for the messages between the shards of a node.
 //!
-//! A shard that hangs or still recovers takes nothing out of its mailbox, so messages for it pile up. Each kind of
-//! message that clients or operators can cause is therefore counted, in bytes or in messages, until the other shard
-//! reports that it took it.
+//! A shard that hangs, or is still recovering its log, does not empty its mailbox, so messages for it would pile up
+//! without bound. The sender therefore counts the following kinds of messages, which clients and operators cause, until
+//! the receiver acknowledges them.
 //!
-//! | what | limit | at the limit |
+//! | messages | limit | at the limit |
 //! | --- | --- | --- |
-//! | requests of clients that are connected here | `FORWARDED_BYTES_MAX` | the client receives Overloaded |
-//! | answers for clients connected there | `FORWARDED_ANSWER_BYTES_MAX` | large ones wait, then connections close |
-//! | questions of operators | `SURVEYS_MAX` | the shard is not asked, and reported as silent |
+//! | forwarded client requests | `FORWARDED_BYTES_MAX` | the client receives `Overloaded` |
+//! | forwarded answers | `FORWARDED_ANSWER_BYTES_MAX` | large ones must be retried; then connections close |
+//! | queries to all shards | `SCATTER_GATHERS_MAX` | the shard is not asked, and is reported as silent |
 //!
-//! All other messages between shards are caused by the shards alone, and are few: each birth once, and the ends of
-//! connections.
+//! Messages about membership changes count as forwarded requests, and are dropped at the limit. The other messages
+//! between shards are not counted, because there are few: for example, one for each creation of a replica, and one when
+//! a connection closes.
 
 use margay_types::ShardId;
 use std::collections::BTreeMap;
 
-/// The amount of one kind that is under way to each shard.
+/// The unacknowledged amount of one kind of message for each other shard, in bytes or in messages.
 #[derive(Debug)]
 pub(crate) struct SiblingWindow {
     max: usize,
@@ -24,7 +25,7 @@ pub(crate) struct SiblingWindow {
 }
 
 impl SiblingWindow {
-    /// Nothing is under way yet. The limit `max` applies to each shard separately.
+    /// Creates an empty window. The limit `max` applies to each shard separately.
     pub(crate) const fn new(max: usize) -> Self {
         Self {
             max,
@@ -32,13 +33,13 @@ impl SiblingWindow {
         }
     }
 
-    /// Whether `amount` more may cross to this shard.
+    /// Returns whether `amount` more may be sent to the shard `to`.
     pub(crate) fn has_capacity(&self, to: ShardId, amount: usize) -> bool {
         let in_flight = self.in_flight.get(&to).copied();
         in_flight.unwrap_or_default() + amount <= self.max
     }
 
-    /// Counts `amount` as under way if there is room for it. Returns whether there was.
+    /// Counts `amount` as in flight to the shard `to`, if that stays within the limit. Returns whether it was counted.
     #[must_use]
     pub(crate) fn try_reserve(&mut self, to: ShardId, amount: usize) -> bool {
         let in_flight = self.in_flight.entry(to).or_default();
@@ -49,10 +50,10 @@ impl SiblingWindow {
         has_capacity
     }
 
-    /// The shard took `amount`.
+    /// Records that the shard `by` has acknowledged `amount`.
     ///
     /// # Panics
-    /// If less than that was under way.
+    /// Panics if less than `amount` was in flight.
     pub(crate) fn release(&mut self, by: ShardId, amount: usize) {
         let in_flight = self.in_flight.entry(by).or_default();
         *in_flight = in_flight

@@ -1,4 +1,7 @@
-//! Copies the answers to chosen requests as they leave, whichever part of the shard gives them, and however late.
+//! Captures the responses to selected requests, so that the outcome of an operator's command can be logged.
+//!
+//! Many parts of a shard send responses, sometimes long after the request. So the responses are copied where they all
+//! pass: in the shard's outbox.
 
 use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::client::{Answer, response};
@@ -7,10 +10,11 @@ use margay_wire::refusal::Refusal;
 use margay_wire::splitter::Splitter;
 use std::collections::BTreeMap;
 
-/// A request: its connection, and the number in its frame.
+/// Identifies a request by its connection, and by the request number in its frame header.
 pub(crate) type TappedRequest = (ConnectionId, u64);
 
-/// The chosen requests, each with its output or refusal once that has left. Whoever adds one removes it.
+/// The selected requests, each with its output or refusal once that has been sent. A request stays until the caller
+/// that added it removes it.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseTaps(BTreeMap<TappedRequest, Option<Result<Vec<u8>, Refusal>>>);
 
@@ -23,12 +27,12 @@ impl ResponseTaps {
         self.0.get(&request).is_some_and(Option::is_some)
     }
 
-    /// Returns the answer, if there was one.
+    /// Stops watching a request. Returns its output or refusal, if one was sent.
     pub(crate) fn remove(&mut self, request: TappedRequest) -> Option<Result<Vec<u8>, Refusal>> {
         self.0.remove(&request).flatten()
     }
 
-    /// A frame leaves.
+    /// Called for each frame that is sent to a client. Copies the responses to selected requests.
     #[inline]
     pub(super) fn observe(&mut self, connection: ConnectionId, frame: &[u8]) {
         if !self.0.is_empty() {

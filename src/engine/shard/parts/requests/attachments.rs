@@ -1,10 +1,12 @@
-//! Which sessions are attached to which connections.
+//! Tracks which client sessions are attached to which connections.
 //!
-//! A session is checked once, when it is attached. Every later frame carries only the number of the attachment, which
-//! is valid on that connection. When a connection closes, its attachments end and the sessions live on. When a session
-//! ends, it is removed from all connections that it is attached to, wherever its client is by then. Otherwise a
-//! connection that outlives many sessions would run out of places. A client that uses the session afterwards must
-//! attach it again, and learns how it ended.
+//! A session outlives its connections. An *attachment* binds it to one connection, so that the session is checked only
+//! once, when it is attached. Later frames carry only the number of the attachment, which is valid on that connection.
+//!
+//! When a connection closes, its attachments end, but the sessions stay open. When a session ends, it is removed from
+//! all connections that it is attached to, even if its client has moved to another connection. Otherwise a connection
+//! that outlives many sessions would reach its limit of attachments. A client that uses an ended session must attach it
+//! again, and then learns how it ended.
 
 use crate::limits::{ATTACHMENTS_MAX, SESSIONS_PER_CONNECTION_MAX};
 use crate::shard::parts::links::address::ConnectionId;
@@ -12,7 +14,7 @@ use margay_types::{ClientId, GroupId, SessionId, ShardId};
 use margay_wire::client::Attachment as AttachmentNumber;
 use std::collections::BTreeMap;
 
-/// A session on a connection.
+/// A session that is attached to a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Attachment {
     /// The session's group.
@@ -26,24 +28,25 @@ pub(crate) struct Attachment {
 /// Why a session could not be attached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AttachError {
-    /// The connection's table is full.
+    /// The connection or the shard has reached its limit of attachments, or the connection has used up its numbers.
     TooMany,
     /// The connection was closed in the meantime.
     Gone,
 }
 
-/// The sessions of one connection, by number. Numbers are never reused: a frame that was sent before its session ended
-/// must not reach another session.
+/// The attachments of one connection, by number. Numbers are never reused, because a frame that was sent before its
+/// session ended must not reach another session.
 #[derive(Debug, Default)]
 struct Table {
     attachments: BTreeMap<u32, Attachment>,
     next: u32,
 }
 
-/// The attachments of all client connections of a shard.
+/// The attachments of all client connections that a shard serves.
 ///
-/// Each shard starts with its own number and counts in steps of the number of shards. So the number of an attachment
-/// identifies the shard that assigned it, whichever shard the connection is at.
+/// On each connection, a shard assigns numbers that start at its own shard number, and grow in steps of the node's
+/// number of shards. So the number of an attachment identifies the shard that assigned it, even if another shard has
+/// the connection's socket and must forward the frames.
 #[derive(Debug)]
 pub(crate) struct Attachments {
     connections: BTreeMap<ConnectionId, Table>,
@@ -54,7 +57,7 @@ pub(crate) struct Attachments {
 }
 
 impl Attachments {
-    /// No attachments, for `shard` of a node with `shard_count` shards.
+    /// Creates an empty table for `shard`, on a node with `shard_count` shards.
     pub(crate) const fn new(shard: ShardId, shard_count: u16) -> Self {
         Self {
             connections: BTreeMap::new(),
@@ -64,7 +67,7 @@ impl Attachments {
         }
     }
 
-    /// A connection was opened.
+    /// Registers a new connection.
     pub(crate) fn on_open(&mut self, connection: ConnectionId) {
         let table = Table {
             next: u32::from(self.shard.number()),
@@ -73,13 +76,13 @@ impl Attachments {
         self.connections.insert(connection, table);
     }
 
-    /// Whether this connection is known and still open.
+    /// Returns whether the connection is registered and still open.
     pub(crate) fn is_open(&self, connection: ConnectionId) -> bool {
         self.connections.contains_key(&connection)
     }
 
-    /// Attaches a session and returns its number on this connection. A session that is attached there already keeps its
-    /// number.
+    /// Attaches a session to a connection, and returns the number of the attachment. A session that is already attached
+    /// to this connection keeps its number.
     pub(crate) fn attach(
         &mut self,
         connection: ConnectionId,
@@ -106,7 +109,7 @@ impl Attachments {
         Ok(number)
     }
 
-    /// Removes a session that lives on from one connection.
+    /// Detaches a session that stays open from one connection.
     pub(crate) fn detach(&mut self, connection: ConnectionId, attachment: &Attachment) {
         let key = (attachment.group, attachment.session, connection);
         if let Some(number) = self.numbers.remove(&key)
@@ -116,7 +119,7 @@ impl Attachments {
         }
     }
 
-    /// The session ended: removes it from all connections.
+    /// Removes a session that has ended from all connections.
     pub(crate) fn on_ended(&mut self, group: GroupId, session: SessionId) {
         let connection = |shard, number| ConnectionId { shard, number };
         let first = (group, session, connection(ShardId::FIRST, 0));
@@ -128,12 +131,14 @@ impl Attachments {
         }
     }
 
-    /// The replica of this group ended: its clients must attach their sessions again.
+    /// Removes all attachments of a group whose replica on this shard has ended. Its clients must attach their sessions
+    /// again.
     pub(crate) fn on_replica_ended(&mut self, group: GroupId) {
         self.keep_open(group, |_| false);
     }
 
-    /// The replica of this group got another state. Only these sessions are open in it.
+    /// Removes the attachments of the group's sessions for which `is_open` returns false. Called when the state of the
+    /// group's replica is replaced.
     pub(crate) fn keep_open(&mut self, group: GroupId, is_open: impl Fn(SessionId) -> bool) {
         let connection = |shard, number| ConnectionId { shard, number };
         let first = (group, SessionId::new(0), connection(ShardId::FIRST, 0));
@@ -150,13 +155,13 @@ impl Attachments {
         }
     }
 
-    /// The session with this number on the connection.
+    /// Returns the attachment that has this number on the connection.
     pub(crate) fn find(&self, connection: ConnectionId, number: u32) -> Option<Attachment> {
         let table = self.connections.get(&connection)?;
         table.attachments.get(&number).copied()
     }
 
-    /// The connection is gone.
+    /// Removes a closed connection and its attachments.
     pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
         let table = self.connections.remove(&connection).unwrap_or_default();
         for attachment in table.attachments.into_values() {
@@ -165,7 +170,7 @@ impl Attachments {
         }
     }
 
-    /// The connections to which a session is attached.
+    /// Returns the connections to which a session is attached.
     pub(crate) fn connections_of(
         &self,
         group: GroupId,
@@ -178,14 +183,14 @@ impl Attachments {
         all.rev().map(|((.., connection), _)| *connection)
     }
 
-    /// Every attached session, with its group.
+    /// Returns the group and the session of every attachment.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (GroupId, SessionId)> {
         self.numbers
             .keys()
             .map(|(group, session, _)| (*group, *session))
     }
 
-    /// The number of connections of clients and operators whose sockets are at this shard.
+    /// Returns the number of connections of clients and operators whose sockets belong to this shard.
     pub(crate) fn connection_count(&self) -> usize {
         let own = self.shard;
         let here = self.connections.keys();

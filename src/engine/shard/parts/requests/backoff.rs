@@ -1,13 +1,17 @@
-//! How long clients should wait before they retry at a leader that refused them.
+//! Calculates how long clients should wait before they retry a command that an overloaded leader refused.
+//!
+//! With a fixed delay, the retries of many clients would add to the overload. So the delay adapts to the fraction of
+//! commands that are refused.
 
 use crate::limits::{
     ACCEPTED_PER_REFUSAL, OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX, REFUSAL_WINDOW_NS,
 };
 
-/// Counts the commands that a leader accepted and refused recently, and derives the retry delay from them.
+/// Counts the commands that a leader accepted and refused recently, and derives the retry delay from the counts.
 ///
-/// The delay doubles while too large a share of the commands is refused, and halves when the share is smaller. It
-/// changes at most once per delay, because clients that received the current delay cannot have returned earlier.
+/// The delay doubles while too many of the commands are refused, and halves otherwise. It returns to its minimum after
+/// a quiet time. At least the current delay passes between two changes, because the clients that were given this delay
+/// cannot have retried earlier.
 #[derive(Debug)]
 pub(crate) struct RetryBackoff {
     since_ns: u64,
@@ -28,12 +32,12 @@ impl Default for RetryBackoff {
 }
 
 impl RetryBackoff {
-    /// A command was accepted.
+    /// Counts an accepted command.
     pub(crate) fn on_accepted(&mut self) {
         self.accepted += 1;
     }
 
-    /// A command is refused. Returns the retry delay in milliseconds.
+    /// Counts a refused command. Returns the retry delay in milliseconds.
     pub(crate) fn on_refused(&mut self, now_ns: u64) -> u32 {
         let pause_ns = u64::from(self.pause_ms) * 1_000_000;
         let period_ns = pause_ns.max(REFUSAL_WINDOW_NS);

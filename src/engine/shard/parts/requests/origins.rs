@@ -1,14 +1,15 @@
-//! Where the connections of clients and operators come from, and whose they are.
+//! Remembers the *origin* of each connection of a client or an operator: its remote address, and its *principal* (the
+//! identity in its certificate). They are needed to check roles, and to log the commands of operators.
 
 use crate::shard::parts::links::address::ConnectionId;
 use crate::shard::parts::links::principal::{Origin, Principal};
 use std::collections::BTreeMap;
 
-/// The origins of the open connections that this shard serves, as far as the driver has told them.
+/// The origins of the open connections that this shard serves. A connection whose origin was not reported is absent.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     all: BTreeMap<ConnectionId, Origin>,
-    /// How many of them have a principal whose roles must be checked.
+    /// The number of connections whose principal is *limited*, which means that its roles must be checked.
     limited_count: usize,
 }
 
@@ -28,7 +29,7 @@ impl Origins {
         self.all.get(&connection)
     }
 
-    /// The `host:port` at the other end.
+    /// Returns the remote `host:port` of the connection.
     pub(crate) fn of(&self, connection: ConnectionId) -> Option<&str> {
         self.get(connection).map(|it| it.address.as_str())
     }
@@ -37,7 +38,7 @@ impl Origins {
         self.get(connection)?.principal.as_ref()
     }
 
-    /// Whether any connection has roles to check.
+    /// Returns whether any connection has a principal whose roles must be checked.
     #[inline]
     pub(crate) fn has_limited(&self) -> bool {
         self.limited_count > 0

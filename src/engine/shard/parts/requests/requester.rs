@@ -1,26 +1,27 @@
-//! The origin of a request, to which its answer goes.
+//! The information that a shard keeps about a request in order to answer it later.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::admin::MapFields;
 use margay_wire::refusal::Refusal;
 
-/// The purpose of a request, as far as it affects the answer.
+/// The kind of a request, as far as it determines the form of the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A command, a query, or a question of an operator.
+    /// A command, a query, or a request of an operator.
     Output,
-    /// To open a session.
+    /// A request to open a session.
     Open,
-    /// To close a session.
+    /// A request to close a session.
     Close,
-    /// To learn to which history a replica belongs.
+    /// A request for the history of a replica, which lists the forced recoveries of its group.
     Identity,
-    /// To get the map of the cluster with these fields.
+    /// A request for these fields of the cluster map.
     Map(MapFields, Freshness),
 }
 
-/// Whether a quorum of group 0 has confirmed that the replica here had everything when the map was asked for.
+/// Whether a quorum of group 0 (the cluster's metadata group) has confirmed that the local replica was up to date when
+/// the cluster map was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Freshness {
     Unconfirmed,
@@ -28,7 +29,7 @@ pub(crate) enum Freshness {
 }
 
 impl Purpose {
-    /// Whether the answer is a map.
+    /// Returns whether the request asks for the cluster map.
     pub(crate) fn is_map(self) -> bool {
         matches!(self, Self::Map(..))
     }
@@ -37,11 +38,11 @@ impl Purpose {
 /// A request that expects an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Requester {
-    /// The connection that it came from.
+    /// The connection on which the request arrived.
     pub(crate) connection: ConnectionId,
-    /// The request number in the header of its frame. The answer repeats it.
+    /// The request number from the frame header, which the answer repeats.
     pub(crate) request: u64,
-    /// What it asked for.
+    /// The kind of the request.
     pub(crate) purpose: Purpose,
 }
 

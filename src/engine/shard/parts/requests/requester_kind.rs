@@ -1,13 +1,14 @@
-//! Which frames a client or an operator may send. This is decided for each frame before its body is read.
+//! Decides which kinds of frames a client or an operator may send, and decodes them. The kind of each frame is checked
+//! before its body is read.
 //!
 //! | frames | client | operator |
 //! | --- | --- | --- |
-//! | sessions and queries | yes, except for group 0 | |
-//! | the map, and facts about the node | yes | yes |
-//! | forming, changing and inspecting the cluster | | yes |
+//! | sessions and queries | yes, except for group 0 (the cluster's metadata group) | no |
+//! | the cluster map, and information about the node | yes | yes |
+//! | forming, changing and inspecting the cluster | no | yes |
 //!
-//! `peers` describes the frames that only peers send. Limits on the number of requests are enforced where the waiting
-//! requests are known: see `admission` and `queries`.
+//! `turn::input::peers` handles the frames that only other nodes send. The number of waiting requests is limited where
+//! those requests are kept: see `admission` and `reads` in `replica::group`.
 
 use crate::shard::parts::links::address::ConnectionId;
 use margay_wire::admin::OperatorRequest;
@@ -15,17 +16,17 @@ use margay_wire::client::ClientRequest;
 use margay_wire::frame::{AnyFrame, AnyKind, Sender};
 use std::collections::BTreeSet;
 
-/// The kind of program at the other end of a connection, according to its hello.
+/// The kind of program at the other end of a connection, as stated in its first frame (the hello).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequesterKind {
-    /// An application that uses the machines.
+    /// An application that uses the state machines.
     Client,
     /// A tool that administers the cluster.
     Operator,
 }
 
 impl RequesterKind {
-    /// Whether it may send frames of this kind.
+    /// Returns whether this kind of program may send frames of the given kind.
     pub(crate) fn may_send(self, kind: AnyKind) -> bool {
         let own = match self {
             Self::Client => Sender::Client,
@@ -37,16 +38,16 @@ impl RequesterKind {
 
 /// The decoded frame of a client or an operator.
 pub(crate) enum DecodedRequest<'a> {
-    /// About sessions and groups.
+    /// A request about sessions and groups.
     Client(ClientRequest<'a>),
-    /// About the cluster. It is boxed so that a command does not pay for its size.
+    /// A request about the cluster. It is boxed so that its size does not slow down the handling of client commands.
     Operator(Box<OperatorRequest>),
-    /// The body does not decode.
+    /// A frame whose body cannot be decoded.
     Malformed,
 }
 
 impl<'a> DecodedRequest<'a> {
-    /// Decodes a frame that its sender may send.
+    /// Decodes a frame. The caller has checked that the sender may send this kind of frame.
     #[inline(always)]
     pub(crate) fn decode(frame: &AnyFrame<'a>) -> Self {
         if frame.kind.sender() == Sender::Client {
@@ -65,17 +66,17 @@ pub(crate) struct OperatorConnections {
 }
 
 impl OperatorConnections {
-    /// An operator connected.
+    /// Registers the connection of an operator.
     pub(crate) fn on_open(&mut self, connection: ConnectionId) {
         self.connections.insert(connection);
     }
 
-    /// The connection is gone.
+    /// Forgets a closed connection.
     pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
         self.connections.remove(&connection);
     }
 
-    /// The kind of program at the other end.
+    /// Returns the kind of program at the other end of the connection.
     pub(crate) fn kind_of(&self, connection: ConnectionId) -> RequesterKind {
         if self.connections.contains(&connection) {
             RequesterKind::Operator

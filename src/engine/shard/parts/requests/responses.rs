@@ -1,4 +1,4 @@
-//! Answers to clients. Each is encoded once, into the frame that is sent.
+//! Encodes the answers to clients. Each answer is encoded once, directly into a frame, in a buffer that is reused.
 
 use crate::shard::parts::links::address::ConnectionId;
 use crate::shard::parts::links::outbox::Outbox;
@@ -12,7 +12,8 @@ use margay_wire::refusal::Refusal;
 #[derive(Debug, Default)]
 pub(crate) struct Responses {
     frame: Vec<u8>,
-    /// The memory of the last output of a query. A new one would be copied each time that it grows.
+    /// A buffer that is reused for the outputs of queries. A new buffer would be reallocated and copied repeatedly as
+    /// the output grows.
     output: Vec<u8>,
 }
 
@@ -22,7 +23,7 @@ impl Responses {
         std::mem::take(&mut self.output)
     }
 
-    /// Takes that buffer back, unless an output that is too large has blown it up.
+    /// Takes back the buffer from `take_output` for reuse, unless an oversized output has enlarged it.
     pub(crate) fn keep_output(&mut self, mut output: Vec<u8>) {
         if output.len() <= OUTPUT_BYTES_MAX {
             output.clear();
@@ -30,7 +31,7 @@ impl Responses {
         }
     }
 
-    /// The request succeeded, with this output.
+    /// Answers a request with success and its output.
     pub(crate) fn done(
         &mut self,
         to: Requester,
@@ -43,7 +44,7 @@ impl Responses {
         outbox.send_client(to.connection, &self.frame);
     }
 
-    /// Sends the frame that `write` appends.
+    /// Sends the frame that `write` appends to an empty buffer.
     pub(crate) fn send(
         &mut self,
         connection: ConnectionId,
@@ -55,7 +56,7 @@ impl Responses {
         outbox.send_client(connection, &self.frame);
     }
 
-    /// The request was refused.
+    /// Answers a request with a refusal.
     pub(crate) fn refused(
         &mut self,
         to: Requester,
@@ -68,7 +69,7 @@ impl Responses {
         outbox.send_client(to.connection, &self.frame);
     }
 
-    /// The session is attached to the connection.
+    /// Answers a request with the confirmation that its session is attached to the connection.
     pub(crate) fn attached(
         &mut self,
         to: Requester,

@@ -1,17 +1,21 @@
-//! The sequence number that the next command of a session must have, as the leader counts it.
+//! Tracks on the leader which sequence number the next command of each client session must have.
 //!
-//! A sequence number belongs to one command for ever. So the next number of a session is one more than the greatest
-//! number in its applied record *and* in the unapplied part of the leader's own log. Counting from the applied record
-//! alone would assign a number twice: a command that the old leader appended, and that is not applied here yet, would
-//! share its number with a new command, and a retry of it would be executed a second time.
+//! Clients number the commands of a session, so that each command is applied once and in order. The state machine
+//! stores the last applied number of each session, but that is not enough for a new leader. The old leader may have
+//! appended commands that are not applied here yet. If the new leader ignored them, a new command could get the same
+//! number as one of them, and a retry could be executed a second time. So the next number is one more than the greatest
+//! number in the applied state *and* in the unapplied tail of the log:
 //!
 //! ```text
-//!   applied ............. | unapplied part of the log when this replica became leader | own entries
-//!   record says 5         | holds 6, 7                                               | next is 8
+//!   applied entries     | unapplied tail when this replica became leader | entries of this leader
+//!   last number is 5    | has the numbers 6 and 7                        | next number is 8
 //! ```
 //!
-//! Only a leader counts, from the moment it becomes leader. If the unapplied part is no longer in memory, the leader
-//! first applies all of it and answers `not ready` meanwhile.
+//! Only a leader tracks the numbers, starting when it is elected. If the unapplied tail is no longer in memory then,
+//! the leader first applies all of it, and answers `NotReady` meanwhile.
+//!
+//! The leader also tracks a bound on the size of the outputs of unapplied commands. Sessions cache their outputs for
+//! retries, so the leader reserves space in those caches before it appends a command.
 
 use margay_types::{Index, SequenceNumber, SessionId};
 use std::cmp::Ordering;
@@ -20,27 +24,28 @@ use std::collections::BTreeMap;
 /// How a command relates to the earlier commands of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SequencePosition {
-    /// It is the next one: append it.
+    /// The command has the expected number, and can be appended.
     Next,
-    /// A command with its number was appended before, usually itself: answer it, or attach to the one under way.
+    /// A command with this number was already appended, so this is usually a retry. It is answered from the earlier
+    /// command, or waits for that command if it is still in flight.
     Earlier,
-    /// Earlier commands are missing. The client sends all commands again in order, starting with `next`.
+    /// Earlier commands are missing. The client must resend its commands in order, starting with `next`.
     Gap {
         /// The number that must come next.
         next: SequenceNumber,
     },
 }
 
-/// An upper bound for the output size of each command under way, without a list of the commands.
+/// An upper bound for the output size of any command in flight, kept without a list of the commands.
 ///
-/// The commands are counted in two generations. When all commands of the older generation are applied, the newer one
-/// replaces it, and another one begins. So a large output stops counting soon after its command is applied, and no
-/// output under way is ever underestimated.
+/// The commands are grouped into two generations, and only the maximum of each is stored. When all commands of the
+/// older generation are applied, the newer generation becomes the older one, and an empty one begins. So a large output
+/// stops counting soon after its command is applied, and the bound is never too low.
 #[derive(Clone, Copy, Debug, Default)]
 struct OutputBound {
     older_bytes: u64,
     newer_bytes: u64,
-    /// The first number of the newer generation.
+    /// The number of the first command of the newer generation.
     newer_from: u64,
 }
 
@@ -49,8 +54,8 @@ impl OutputBound {
         self.newer_bytes = self.newer_bytes.max(output_bytes_max);
     }
 
-    /// The largest output of a command under way, in bytes. `applied` is the last number that is applied, `next` the
-    /// next one to be counted.
+    /// Returns the bound in bytes. `applied` is the number of the last applied command, and `next` is the number of the
+    /// next command to be counted.
     fn bytes(&mut self, applied: u64, next: u64) -> u64 {
         if self.newer_from <= applied + 1 {
             *self = Self {
@@ -63,7 +68,7 @@ impl OutputBound {
     }
 }
 
-/// What the leader knows about the commands of a session.
+/// The next sequence number of a session, and the bound on the outputs of its commands in flight.
 #[derive(Clone, Copy, Debug)]
 struct SessionCounter {
     next: SequenceNumber,
@@ -79,23 +84,24 @@ impl SessionCounter {
     }
 }
 
-/// The next numbers of all sessions that sent commands since this replica became leader, or that have commands in its
-/// unapplied tail.
+/// The next sequence numbers of the sessions that have sent commands since this replica became leader, or that had
+/// commands in its unapplied tail.
 #[derive(Debug)]
 pub(crate) struct Sequencing {
-    /// The session with the latest command. Each command causes several lookups, and with few sessions this saves the
-    /// search.
+    /// The most recently used session. Each command causes several lookups, and with few sessions this cache saves the
+    /// search in `sessions`.
     cached: Option<(SessionId, SessionCounter)>,
-    /// All other sessions, and perhaps an outdated copy of the one at hand.
+    /// All other sessions. The map may also have an outdated copy of the session in `cached`.
     sessions: BTreeMap<SessionId, SessionCounter>,
-    /// The largest output over all sessions, counted by index.
+    /// The bound on the outputs of all sessions together. It numbers commands by their log index.
     largest: OutputBound,
-    /// Numbers are known when everything up to this index is applied.
+    /// The index that must be applied before the sequence numbers are known.
     ready_at: Index,
 }
 
 impl Sequencing {
-    /// For a leader that could not read its unapplied tail. It must first apply everything up to `tail_last`.
+    /// Creates the state for a leader that could not read its unapplied tail. The sequence numbers are unknown until
+    /// the leader has applied all entries up to `tail_last`.
     pub(crate) fn waiting(tail_last: Index) -> Self {
         Self {
             cached: None,
@@ -105,7 +111,7 @@ impl Sequencing {
         }
     }
 
-    /// For a leader that has read its whole unapplied tail.
+    /// Creates the state for a leader from all commands in its unapplied tail.
     pub(crate) fn from_tail(commands: impl Iterator<Item = (SessionId, SequenceNumber)>) -> Self {
         let mut sequencing = Self::waiting(Index::ZERO);
         for (session, sequence) in commands {
@@ -114,15 +120,17 @@ impl Sequencing {
         sequencing
     }
 
-    /// Whether numbers are known when everything up to `applied` is applied.
+    /// Returns whether the sequence numbers are known, given the index of the last applied entry.
     pub(crate) fn is_ready(&self, applied: Index) -> bool {
         applied >= self.ready_at
     }
 
-    /// Compares a command with the session's next number. `applied_last` returns the greatest number in the session's
-    /// applied record, or `None` if there is no such session. It is called for the first command of a session, and for
-    /// a command that comes too early: if a session was forgotten, commands of it may have been under way that nobody
-    /// counts, and that are applied by now.
+    /// Compares the number of a command with the next number of its session.
+    ///
+    /// `applied_last` returns the session's last applied number, or `None` if the session does not exist, in which case
+    /// this function returns `None` too. It is called only if the session is not tracked yet, or if `sequence` is
+    /// higher than expected. In the second case the counter may be too low: after `forget`, commands may have been in
+    /// flight that were not counted, and that have been applied since.
     pub(crate) fn position(
         &mut self,
         session: SessionId,
@@ -142,7 +150,7 @@ impl Sequencing {
         })
     }
 
-    /// The number that the session's next command must have. `applied` is the greatest number in its applied record.
+    /// Returns the number that the session's next command must have. `applied` is the session's last applied number.
     pub(crate) fn next(&self, session: SessionId, applied: SequenceNumber) -> SequenceNumber {
         let cached = self.cached.as_ref().filter(|(known, _)| *known == session);
         let counter = cached.map(|(_, counter)| counter);
@@ -150,9 +158,11 @@ impl Sequencing {
         counter.map_or(applied.next(), |counter| counter.next.max(applied.next()))
     }
 
-    /// Counts a command that was appended or is in the unapplied tail. Its output takes at most `output_bytes_max` of
-    /// the caches. For commands of earlier leaders this size is unknown and counted as 0; the session table then
-    /// enforces its limits when they are applied.
+    /// Counts a command that was just appended, or is in the unapplied tail.
+    ///
+    /// `output_bytes_max` is the most space that the command's output can take in the session's cache. For commands of
+    /// earlier leaders this size is unknown, and 0 is passed. The table of sessions then enforces its limits when it
+    /// applies them.
     pub(crate) fn count(
         &mut self,
         session: SessionId,
@@ -167,7 +177,7 @@ impl Sequencing {
         self.largest.count(output_bytes_max);
     }
 
-    /// The most bytes that the outputs of a session's unapplied commands can take.
+    /// Returns an upper bound for the total size of the outputs of a session's unapplied commands.
     #[inline(always)]
     pub(crate) fn reserved_bytes(&mut self, session: SessionId, applied: SequenceNumber) -> u64 {
         let Some(counter) = self.counter(session, || None) else {
@@ -178,21 +188,25 @@ impl Sequencing {
         under_way.saturating_mul(counter.largest.bytes(applied, next))
     }
 
-    /// The same for all sessions. `applied` is the last applied entry, `last` the last appended one.
+    /// Returns an upper bound for the total size of the outputs of all unapplied commands. `applied` is the index of
+    /// the last applied entry, and `last` the index of the last appended entry.
     pub(crate) fn reserved_bytes_of_all(&mut self, applied: Index, last: Index) -> u64 {
         let largest_bytes = self.largest.bytes(applied.number(), last.next().number());
         last.since(applied).saturating_mul(largest_bytes)
     }
 
-    /// Forgets what was counted for a session, so that only its applied record counts. Needed when the session ended
-    /// and its record is gone, and when a command was refused on being applied, so that the record is behind the count.
-    /// A command may be appended twice as a result, but is applied once, because it has the same number both times.
+    /// Discards the counter of a session, so that its next number is taken from the applied state again.
+    ///
+    /// This is needed when the session has ended. It is also needed when a command was refused while it was applied,
+    /// because the applied number then stays behind the counter. As a result, a command may be appended twice. It is
+    /// still applied only once, because both entries have the same sequence number.
     pub(crate) fn forget(&mut self, session: SessionId) {
         self.cached.take_if(|(known, _)| *known == session);
         self.sessions.remove(&session);
     }
 
-    /// Brings a session to hand. `unknown` provides the start value for a session that is not counted yet.
+    /// Moves the counter of a session into `cached`, and returns it. `unknown` supplies the initial counter for a
+    /// session that is not tracked yet.
     fn counter(
         &mut self,
         session: SessionId,

@@ -1,12 +1,15 @@
-//! The requests that wait for the output of an entry.
+//! Keeps the requests that wait on a leader until their log entries are applied.
 //!
-//! A request that was appended here waits in index order, because entries are applied in that order. A duplicate of a
-//! command under way *attaches*: it waits under the command's name and gets the same output. When this replica stops
-//! leading, all requests that still wait are informed, so none waits for ever.
+//! A request whose entry this leader appended waits in a queue in index order, because entries are applied in that
+//! order. A retry of a command that is still in flight gets no entry of its own. It is *attached* to the command by
+//! session and sequence number, and gets the same output. When the replica stops leading, all waiting requests are
+//! taken out and answered, so that none waits forever.
+//!
+//! In this example, `a#7` is the command with sequence number 7 of session `a`:
 //!
 //! ```text
-//!   appended   [ 41: a#7 ] [ 42: b#3 ] [ 44: a#8 ]      the front is answered when its index is applied
-//!   attached   { a#8: another connection }              answered together with a#8
+//!   appended   [ 41: a#7 ] [ 42: b#3 ] [ 44: a#8 ]      the first is answered when index 41 is applied
+//!   attached   { a#8: retry on another connection }     answered together with a#8
 //! ```
 
 use crate::shard::parts::requests::requester::Requester;
@@ -14,7 +17,7 @@ use margay_machine::CommandDigest;
 use margay_types::{Index, SequenceNumber, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The name of a command: its session and its sequence number.
+/// Identifies a command by its session and its sequence number.
 pub(crate) type CommandId = (SessionId, SequenceNumber);
 
 /// A request whose entry was appended.
@@ -36,32 +39,32 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    /// The number of waiting requests, attached ones included.
+    /// Returns the number of waiting requests, including attached retries.
     pub(crate) fn count(&self) -> usize {
         self.appended.len() + self.attached_count
     }
 
-    /// The sessions whose commands were repeated while they were under way.
+    /// Returns the session of each command that has attached retries.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = SessionId> {
         self.attached.keys().map(|(session, _)| *session)
     }
 
-    /// The size of the entries that requests wait for.
+    /// Returns the total payload size of the appended entries that requests wait for.
     pub(crate) const fn bytes(&self) -> usize {
         self.appended_bytes
     }
 
-    /// The first entry that a request waits for.
+    /// Returns the index of the first entry that a request waits for.
     pub(crate) fn first(&self) -> Option<Index> {
         self.appended.front().map(|first| first.index)
     }
 
-    /// The last entry that a request waits for.
+    /// Returns the index of the last entry that a request waits for.
     pub(crate) fn last(&self) -> Option<Index> {
         self.appended.back().map(|last| last.index)
     }
 
-    /// When the oldest of these entries was appended.
+    /// Returns the time at which the first entry that a request waits for was appended.
     pub(crate) fn oldest_ns(&self) -> Option<u64> {
         self.appended.front().map(|oldest| oldest.at_ns)
     }
@@ -88,7 +91,7 @@ impl Waiters {
         });
     }
 
-    /// Adds a duplicate of a command under way.
+    /// Attaches a retry to a command that is in flight.
     pub(crate) fn attach(&mut self, id: CommandId, requester: Requester, digest: CommandDigest) {
         self.attached
             .entry(id)
@@ -97,8 +100,8 @@ impl Waiters {
         self.attached_count += 1;
     }
 
-    /// Takes the request that waits for the entry at `index`. Requests for earlier entries got no output of their own
-    /// and are passed to `passed`.
+    /// Removes and returns the request that waits for the entry at `index`. Requests for earlier entries, which
+    /// produced no output for them, are removed too, and are given to `passed`.
     pub(crate) fn take_appended(
         &mut self,
         index: Index,
@@ -107,7 +110,8 @@ impl Waiters {
         while let Some(first) = self.appended.pop_front_if(|first| first.index <= index) {
             self.appended_bytes -= first.payload_bytes;
             if self.appended.is_empty() {
-                // The next request reuses the first place, whose memory is still in the processor's caches.
+                // `clear` moves the start of the ring buffer back to its first slot. The next request then reuses
+                // memory that is still in the processor's caches.
                 self.appended.clear();
             }
             if first.index == index {
@@ -118,7 +122,7 @@ impl Waiters {
         None
     }
 
-    /// Takes the duplicates that wait for this command.
+    /// Removes and returns the retries that are attached to this command.
     pub(crate) fn take_attached(&mut self, id: CommandId) -> Vec<(Requester, CommandDigest)> {
         if self.attached.is_empty() {
             return Vec::new();
@@ -128,7 +132,7 @@ impl Waiters {
         taken
     }
 
-    /// Takes the duplicates that wait for any command of a session.
+    /// Removes and returns the retries that are attached to any command of a session.
     pub(crate) fn take_attached_of(&mut self, session: SessionId) -> Vec<Requester> {
         let (first, last) = (SequenceNumber::new(0), SequenceNumber::new(u64::MAX));
         let of_session = (session, first)..=(session, last);
@@ -141,7 +145,7 @@ impl Waiters {
         taken
     }
 
-    /// Takes all requests, because this replica no longer leads.
+    /// Removes and returns all requests. Called when this replica stops leading.
     pub(crate) fn take_all(&mut self) -> Vec<Requester> {
         let mut all: Vec<Requester> = self
             .appended

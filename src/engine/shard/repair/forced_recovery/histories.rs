@@ -1,15 +1,24 @@
-//! What a replica does when it meets another history of its group.
+//! Decides what a replica does when another replica of its group has a different *history*.
+//!
+//! In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries. A
+//! group's history is the list of its forced recoveries. Replicas with different histories may have conflicting logs,
+//! so they must not exchange Raft messages. A history wins over its prefixes:
 //!
 //! ```text
-//!   the peer's history is   the same       messages pass
-//!                           a prefix       nothing passes; the peer learns of this one
-//!                           a descendant   the replica stands aside. A new one takes its place, unless it has entries
-//!                                          that the descendant lacks: then it stays until an operator drops it
-//!                           a fork         nothing passes, and `health` names both
+//!   the peer's history is   consequence
+//!   the same                Raft messages are exchanged
+//!   a prefix                no messages; the peer learns of the newer history
+//!   a descendant            this replica stands aside (stops voting), and a new replica replaces it. If it has
+//!                           entries that the descendant lacks, it stays until an operator drops it
+//!   a fork                  no messages; `margay health` names both histories
 //! ```
 //!
-//! A replica has the number of its history from its creation or its own take-over on, and the list of recoveries in
-//! its configuration. So a new replica, whose log is still short, can be told apart before it knows the list.
+//! Each history has a number. A replica knows that number from its creation, or from the recovery in which it took over
+//! the group. The list of recoveries is part of the Raft configuration, so it arrives only with the log. The number
+//! identifies the history of a new replica until then.
+//!
+//! Clusters with older rules (cluster versions) record only how many recoveries a group has had. A node that was
+//! recovered independently of the local replica is then called a *rival*.
 
 use super::survivors::survivor_of_damaged;
 use super::take_over::stand_aside;
@@ -25,53 +34,57 @@ use margay_wire::admin::LogEnd;
 use margay_wire::peer::HistoryWord;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the replicas of a shard have learned about other histories of their groups.
+/// The conflicts between the replicas of a shard and other histories of their groups.
 #[derive(Debug, Default)]
 pub(crate) struct OtherHistories {
     conflicts: BTreeMap<GroupId, HistoryConflict>,
-    /// Under older rules: the node that was recovered beside the replica here, and until when that is believed.
+    /// For each group with a rival: the rival node, and the time at which this record expires.
     rivals: BTreeMap<GroupId, (NodeId, u64)>,
-    /// Groups that have removed a replica here which contradicts them.
+    /// The groups that have removed the local replica, although its log contradicts theirs. The replica is kept.
     removed: BTreeSet<GroupId>,
 }
 
-/// How long after its last invitation a rival is named. It repeats them several times a second.
+/// How long a rival is remembered after its last invitation (a request to create a replica here). A rival repeats its
+/// invitations several times a second.
 const RIVAL_NS: u64 = 5_000_000_000;
 
-/// A replica has met a history that is no prefix of its own.
+/// A history of another replica that is not a prefix of the local history.
 #[derive(Debug)]
 struct HistoryConflict {
-    /// The node that has it.
+    /// The node that reported the history.
     node: NodeId,
     history: History,
-    /// The number of the own history then. The meeting is void when that changes.
+    /// The number of the local history when the conflict was found. The conflict no longer applies once that number
+    /// changes.
     own_number: u32,
     outcome: ConflictOutcome,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ConflictOutcome {
-    /// The other one is a descendant, and has all that matters of this replica.
+    /// The other history is a descendant, and has kept all entries of the local replica. The replica may be replaced.
     Replaceable,
-    /// The other one is a descendant that kept the log only up to this entry, or lacks one before it.
+    /// The other history is a descendant that lacks entries of the local replica. It kept the log up to this index, and
+    /// either the local log goes further, or the logs differ before that index.
     SetAside(Index),
     Fork,
 }
 
 impl OtherHistories {
-    /// The group has removed the replica here, which contradicts it.
+    /// Records that the group has removed the local replica, whose log contradicts the group's.
     pub(crate) fn on_removed(&mut self, group: GroupId) {
         self.removed.insert(group);
     }
 
-    /// The replica has ended.
+    /// Forgets the conflicts of a replica that no longer exists.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.conflicts.remove(&group);
         self.rivals.remove(&group);
         self.removed.remove(&group);
     }
 
-    /// A peer has the same group as this shard, and says to which history its replica belongs.
+    /// Compares the history that `node` reports for a group with that of the local replica, and records a conflict. If
+    /// the reported history is a descendant, the local replica stands aside.
     pub(crate) fn compare<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
@@ -84,7 +97,7 @@ impl OtherHistories {
             return;
         };
         if own.number == remote.number {
-            // An operator has dropped the fork there.
+            // The histories are equal. If that node had a fork before, an operator has dropped it.
             let conflicts = &mut self.conflicts;
             conflicts.retain(|group, it| {
                 (*group, it.node, it.outcome) != (id, node, ConflictOutcome::Fork)
@@ -97,11 +110,13 @@ impl OtherHistories {
         if outcome != ConflictOutcome::Fork {
             stand_aside(replicas, id, ReplicaNumber::default());
         } else if let Some(group) = replicas.groups.get_mut(&id) {
-            // Its leader reports from now on, in case that an operator keeps this fork.
+            // Make the leader report its members to group 0 from here on, in case an operator keeps this side of the
+            // fork.
             group.on_members_changed(replicas.context);
         }
         let known = self.conflict_of(replicas.groups, id);
-        // A descendant may replace the replica, whatever forks there are.
+        // A fork does not overwrite a known conflict, because a descendant may replace the replica regardless of any
+        // forks. A descendant does not overwrite a known history that is at least as new.
         if known.is_some_and(|known| {
             outcome == ConflictOutcome::Fork || known.history >= remote.history
         }) {
@@ -126,7 +141,8 @@ impl OtherHistories {
             .then_some(conflict)
     }
 
-    /// Does the replica here only keep entries that another history lacks?
+    /// Returns whether the local replica is retained because it may have entries that another history of its group
+    /// lacks.
     pub(crate) fn is_kept_for_its_entries<S: Environment>(
         &self,
         groups: &Groups,
@@ -144,14 +160,16 @@ impl OtherHistories {
         (context.now_ns < *until_ns).then_some(*node)
     }
 
-    /// Is this history a descendant that has all that matters of the replica here?
+    /// Returns whether `history` is a known descendant that has kept all entries of the local replica.
     pub(crate) fn is_covered_by(&self, groups: &Groups, id: GroupId, history: &History) -> bool {
         let conflict = self.conflict_of(groups, id);
         conflict
             .is_some_and(|it| it.outcome == ConflictOutcome::Replaceable && it.history == *history)
     }
 
-    /// How the history of an invited replica stands to that of the replica here.
+    /// Returns whether the replica `invited`, which the leader on `inviter` asks this node to create, may replace the
+    /// local replica, as far as their histories decide it. Also records a rival, or the removal of a diverged replica,
+    /// if the invitation reveals one.
     pub(crate) fn succession_of<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -187,8 +205,12 @@ impl OtherHistories {
         }
     }
 
-    /// Under older rules there are only counts. Returns whether a node with this count was recovered beside the replica
-    /// here. Then neither may end the other.
+    /// Checks an invitation under older rules, where only the number of recoveries is known. `count` is that number on
+    /// the inviting `node`.
+    ///
+    /// Returns whether the invitation must be refused. That is the case if the node is a rival, because neither side
+    /// may then delete the other's replica. It is also the case if the node has had fewer recoveries than the local
+    /// replica.
     fn note_rival<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -220,7 +242,7 @@ impl OtherHistories {
         own > count
     }
 
-    /// The replicas that are kept beside another history, for `health`.
+    /// Returns a notice for `margay health` for each replica that is retained despite a conflict.
     pub(crate) fn problems<S: Environment>(
         &self,
         groups: &Groups,
@@ -242,7 +264,8 @@ impl OtherHistories {
         conflicting.chain(rivals).chain(removed)
     }
 
-    /// What is known of other histories is about replicas that are here.
+    /// Asserts that each conflict concerns a replica that exists here or is invited, and that forks and descendants are
+    /// classified correctly.
     pub(crate) fn check_invariants(
         &self,
         groups: &Groups,
@@ -263,7 +286,8 @@ impl OtherHistories {
     }
 }
 
-/// What is compared of a replica, whether it is intact or damaged.
+/// The facts about the local replica, intact or damaged, that are compared with another history. `lineage` has the
+/// terms of its log.
 struct LocalHistory {
     number: u32,
     history: History,
@@ -272,7 +296,8 @@ struct LocalHistory {
 }
 
 impl LocalHistory {
-    /// What follows from the word of a peer with another history. `None` if that is a prefix, or not known yet.
+    /// Classifies a peer's history, whose number differs from the local one. Returns `None` if it is a prefix of the
+    /// local history, or if one side does not have its full list of recoveries yet.
     fn classify(&self, remote: &HistoryWord) -> Option<ConflictOutcome> {
         let Some(since) = remote.history.recoveries_since(self.number) else {
             let is_prefix = self.history.recoveries_since(remote.number).is_some();
@@ -285,7 +310,8 @@ impl LocalHistory {
             index: it.kept,
         };
         let kept = since.iter().map(end_of).min_by_key(|it| it.index)?;
-        // An entry that is not known to be committed may have been, with the nodes that are lost.
+        // Uncommitted entries count too. The nodes that were lost may have committed them without this replica learning
+        // of it.
         let winner = Lineage::decode(&remote.lineage).unwrap_or_default();
         let is_lacking = self.last.index > kept.index
             || self.last.term > kept.term
@@ -312,7 +338,8 @@ fn local_history<S: Environment>(
         });
     }
     let damaged = survivor_of_damaged(context, repairs, id)?;
-    // Entries behind a gap can still be read, and so can those of a replica that lacks its state.
+    // Use the last entry in the log, even if it follows a gap or the replica lacks its state, because such entries can
+    // still be read.
     let Position { term, index } = repairs.find(id)?.logged.last;
     Some(LocalHistory {
         number: damaged.history.number(),
@@ -322,8 +349,11 @@ fn local_history<S: Environment>(
     })
 }
 
-/// Does the replica here contradict its group, which goes on without it? Nobody has asked to give up its entries
-/// then. One that an operator has replaced still hears its leader.
+/// Returns whether the local replica is split (its log contradicts the group's), and the group has continued without
+/// it.
+///
+/// In that case no operator has agreed to give up the replica's entries. A split replica that an operator is replacing
+/// is different: it still has a leader.
 fn is_split_and_abandoned<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -338,19 +368,22 @@ fn is_split_and_abandoned<S: Environment>(
     is_abandoned && context.format.knows(Rules::MEMBERS)
 }
 
-/// Whether an invited replica may end the one that a node has, as far as their histories say.
+/// Whether a new replica that a leader asks for may replace the node's existing replica, as far as their histories
+/// decide it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Succession {
-    /// Both belong to one history, so their numbers decide.
+    /// Both replicas belong to the same history, so their replica numbers decide.
     Same,
-    /// It may. The numbers of two histories say nothing.
+    /// The new replica belongs to a descendant, and may replace the existing one. Replica numbers of different
+    /// histories are not comparable.
     Descendant,
-    /// It may, but it has the same number. Results of cold work find their replica by its number, so the one here must
-    /// end first. The leader invites again.
+    /// The new replica may replace the existing one, but both have the same replica number. Results of background I/O
+    /// are delivered by that number, so the existing replica must be deleted first. The leader then repeats its
+    /// invitation.
     SameReplicaNumber,
-    /// The inviter must be asked for its history, and invites again.
+    /// The inviting node must first be asked for its history. It then repeats its invitation.
     Unknown,
-    /// It may not.
+    /// The new replica must not replace the existing one.
     Barred,
 }
 

@@ -1,13 +1,22 @@
-//! A group has lost its quorum, and an operator lets it go on with one replica. That begins a new history of the group.
+//! Forced recovery: an operator lets a group that has lost its quorum continue with a single replica.
 //!
-//! ```text
-//!   the operator's run   survivors ──> take_over ──> the group has a new history
-//!   afterwards           histories: a replica meets another history, and ends or is set aside
-//! ```
+//! This breaks Raft's rule that a quorum decides, and can lose committed entries. So each recovery is added to the
+//! group's *history*, by which the replicas that were left behind recognise that they are outdated.
 //!
-//! The state is in [`TakeOvers`] and [`OtherHistories`]. Only the shard creates and deletes replicas, so
-//! code that needs either returns a value: [`StepOutcome`], [`Succession`].
-//! `control::recovery` has the part of the node.
+//! | module | job |
+//! | --- | --- |
+//! | `survivors` | reports the remains of a replica, so that the operator can choose the one to keep |
+//! | `take_over` | makes the other replicas stop voting, and the chosen replica the only voter |
+//! | `histories` | afterwards, decides whether a replica of another history is replaced or retained |
+//!
+//! The state is in [`TakeOvers`] and [`OtherHistories`]. `control::recovery` has the parts that concern the whole node.
+//!
+//! Invariants:
+//!
+//! * Replicas exchange Raft messages only within one history.
+//! * A replica with entries that the new history lacks is retained until an operator drops it.
+//! * The code here creates and deletes no replicas. It returns a value that tells the shard to do so: [`StepOutcome`]
+//!   or [`Succession`].
 
 pub(crate) mod histories;
 pub(crate) mod survivors;

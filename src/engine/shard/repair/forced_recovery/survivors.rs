@@ -1,4 +1,8 @@
-//! What a node has of a group, for an operator who must choose the log with which it continues.
+//! Describes this node's replica of a group for a forced recovery.
+//!
+//! When a group has lost its quorum, an operator lets it continue with the log of one replica. To choose that replica,
+//! the operator's command collects a `Survivor` from each reachable node. A survivor with `is_aside` only retains its
+//! data, and the operator may drop it.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
@@ -9,7 +13,7 @@ use margay_raft::{Configuration, Member, Standing};
 use margay_types::{GroupId, History, NodeId, ReplicaNumber};
 use margay_wire::admin::{LogEnd, Remains, RemainsState, Survivor};
 
-/// What this node has of a group. `None` if it has no replica.
+/// Describes this node's replica of a group, whether running or damaged. Returns `None` if there is no replica.
 pub(super) fn survivor_of<S: Environment>(
     replicas: &mut Replicas<'_, S>,
     take_overs: &TakeOvers,
@@ -28,7 +32,7 @@ pub(super) fn survivor_of<S: Environment>(
     Some(survivor)
 }
 
-/// What is left of a damaged replica.
+/// Describes the remains of a damaged replica. Returns `None` if the group has no damaged replica here.
 pub(crate) fn survivor_of_damaged<S: Environment>(
     context: &ShardContext<S>,
     repairs: &Repairs,
@@ -57,7 +61,7 @@ pub(crate) fn survivor_of_damaged<S: Environment>(
     survivor.stamp = damaged.origin.map(|(_, stamp)| stamp);
     let number = History::number_of(damaged.logged.recovery_number);
     survivor.history = full_history(&members.history, number, survivor.remains.last);
-    // It could not be kept, and nobody can repair it.
+    // Such a replica can neither continue the group nor be repaired by other members.
     survivor.is_aside = damaged.is_lost && damage.is_none() && !repairs.is_reading(group);
     Some(survivor)
 }
@@ -66,7 +70,8 @@ fn member_nodes(members: &[Member]) -> Vec<(ReplicaNumber, NodeId)> {
     members.iter().map(|it| (it.number, it.node)).collect()
 }
 
-/// A new replica may lack the entry that names it.
+/// Returns the greatest replica number that this replica knows. `own` is included because a new replica may not have
+/// received the configuration that names it.
 fn greatest_number(configuration: &Configuration, own: ReplicaNumber) -> ReplicaNumber {
     configuration.greatest_number().max(own)
 }
@@ -106,7 +111,9 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
     survivor.is_filled = configuration.is_member(replica.number());
     survivor.is_taking_over = replica.is_taking_over();
     survivor.is_unknown = group.is_set_aside();
-    // Nobody fills it, and it cannot be kept. It may keep an earlier history, or an empty start, from this node.
+    // A new replica without a leader will not receive the rest of the log, and cannot continue the group. The operator
+    // must be able to drop it. Otherwise it could keep this node from getting a replica of an earlier history, or of a
+    // group that restarts empty.
     let is_new = !group.belongs_to(group.history()) || !survivor.is_filled;
     let is_orphan = is_new && replica.leader().is_none();
     survivor.is_aside = group.is_set_aside() || is_orphan;

@@ -1,9 +1,16 @@
-//! An operator lets a group continue with the replica of this node, or without it, because its quorum is lost.
+//! Carries out the steps of a forced recovery, in which an operator lets a group continue without its quorum.
 //!
-//! A damaged replica can be kept, too. Its log then ends before the first gap.
+//! The operator's command chooses one replica to keep. It first tells the other replicas to *stand aside*, which means
+//! that they never vote again. It then tells the kept replica to *take over*: that replica becomes the only voter, and
+//! adds new replicas on the other nodes. The command repeats each request as long as the answer is `NotReady`. A
+//! damaged replica can be kept too, and its log then ends before the first gap.
 //!
-//! A command line of an older version names no ballot. The replica then draws one, so two such runs at once make a
-//! fork, in which neither side is erased.
+//! Each run of the command has a unique number, its *ballot*, which is added to the group's *history* (the list of its
+//! recoveries). An older command line sends no ballot, so the replica draws a random one. Two such runs at the same
+//! time therefore fork the history, and neither side of the fork is erased.
+//!
+//! A recovery can also give up *kept entries* that no member has any more. Those are log entries that the state machine
+//! keeps as part of its state.
 
 use super::survivors::survivor_of;
 use crate::limits::NOT_READY_RETRY_MS;
@@ -27,52 +34,54 @@ const NOT_READY: Refusal = Refusal::NotReady {
 };
 const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
 
-/// What operators have told the replicas of a shard. They repeat each request until it is done.
+/// The progress of the recovery requests that operators have sent to the replicas of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct TakeOvers {
-    /// Damaged replicas that are being read, and take over as soon as they start.
+    /// The damaged replicas that are being read from disk, and that take over as soon as they start.
     taking_over: BTreeMap<GroupId, TakeOver>,
     /// The last take-over that each replica has accepted, so that a repeated request is recognised.
     accepted: BTreeMap<GroupId, TakeOver>,
-    /// Replicas that an operator has deleted, and has not been told so yet.
+    /// The groups whose replicas were deleted at an operator's request, until the operator has been answered.
     dropped: BTreeSet<GroupId>,
-    /// Replicas that an operator has told to stand aside, with the batch that says so.
+    /// The replicas that were told to stand aside, each with the log batch that must be durable before the answer.
     standing_aside: BTreeMap<GroupId, Sequence>,
 }
 
-/// What comes of a step of a run.
+/// The result of one step of a recovery.
 pub(crate) enum StepOutcome {
     Answer(RecoveryAnswer),
-    /// The shard must delete the replica. The request is repeated until that is durable.
+    /// The shard must delete the replica. The operator repeats the request until the deletion is durable.
     Discard,
 }
 
-/// An operator's word that a group continues with the replica of this node.
+/// An operator's request that a group continue with the replica of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TakeOver {
-    /// `None` if an older command line asks.
+    /// The ballot of the run, or `None` if the request comes from an older command line.
     ballot: Option<Ballot>,
-    /// The last entry of the replica, as the operator has seen it.
+    /// The last entry of the replica, as it was reported to the operator.
     last: LogEnd,
-    /// New replicas get numbers above this one.
+    /// New replicas get numbers greater than this one.
     greatest: ReplicaNumber,
-    /// The first of the kept entries that are given up.
+    /// The first of the lost kept entries, if the recovery gives such entries up.
     lost: Option<Index>,
 }
 
 impl TakeOvers {
-    /// The replica has ended, or is repaired.
+    /// Forgets the take-over of a replica. Called when the replica is deleted or replaced, and when the read of a
+    /// repaired replica ends.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.taking_over.remove(&group);
         self.accepted.remove(&group);
     }
 
-    /// The shard has deleted the replica, as [`StepOutcome::Discard`] asked.
+    /// Called when the shard has deleted the replica, as [`StepOutcome::Discard`] requested.
     pub(crate) fn on_discarded(&mut self, group: GroupId) {
         self.dropped.insert(group);
     }
 
-    /// A replica stands aside by this batch, unless an earlier one says so. Returns whether that is durable.
+    /// Records that a replica has stood aside as of `batch`, unless an earlier batch is recorded already. Returns
+    /// whether the recorded batch is durable.
     fn on_standing_aside(&mut self, group: GroupId, batch: Sequence, durable: Sequence) -> bool {
         let is_durable = *self.standing_aside.entry(group).or_insert(batch) <= durable;
         if is_durable {
@@ -81,16 +90,18 @@ impl TakeOvers {
         is_durable
     }
 
-    /// What an operator has asked of this replica, if it is still being read.
+    /// Returns the take-over that a damaged replica will carry out once it has been read from disk.
     pub(crate) fn pending_take_over(&self, group: GroupId) -> Option<TakeOver> {
         self.taking_over.get(&group).copied()
     }
 
-    /// What the node has of a group, or does about it, for a run with a ballot. `greater` is the ballot that outvotes
-    /// the run, if there is one.
+    /// Handles one step of a recovery that has a ballot: describes the replica, makes it stand aside or take over, or
+    /// has it dropped. `greater` is a greater ballot that this node has promised to another run, if there is one. The
+    /// replica then neither stands aside nor takes over.
     ///
     /// # Errors
-    /// If the replica is being read, or what it did is not durable yet. Ask again.
+    /// Returns `NotReady` if the step has not finished, for example because the replica is being read or its change is
+    /// not durable yet. The operator must then repeat the request. Returns `BadRequest` for an unknown action.
     pub(crate) fn on_step<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
@@ -100,7 +111,8 @@ impl TakeOvers {
     ) -> Result<StepOutcome, Refusal> {
         use StepOutcome::Answer;
         let id = request.group;
-        // A new replica may be here already.
+        // Answer a repeated `Drop` before looking at the replica, because a new replica may have replaced the deleted
+        // one.
         if self.dropped.remove(&id) && request.action == RecoveryAction::Drop {
             return Ok(Answer(DONE));
         }
@@ -132,10 +144,10 @@ impl TakeOvers {
         Ok(Answer(answer))
     }
 
-    /// The same for a command line without ballots.
+    /// Handles one step of a recovery from an older command line, which sends no ballot.
     ///
     /// # Errors
-    /// As for [`Self::on_step`].
+    /// Returns `NotReady` in the same cases as [`Self::on_step`], and `NotFormed` if the node belongs to no cluster.
     pub(crate) fn on_step_without_ballot<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
@@ -156,14 +168,16 @@ impl TakeOvers {
         let answer = repeated
             .unwrap_or_else(|| self.take_recover_step(replicas, id, &survivor, step, None, None))?;
         let RecoveryAnswer::Step(answer) = answer else {
-            // Its history is full. No older answer comes nearer.
+            // The group's history cannot hold another recovery. `TooDamaged` is the closest answer that the older
+            // protocol has.
             return Ok(ReplicaRecovered::TooDamaged);
         };
         Ok(answer)
     }
 
-    /// The answer to a take-over that was accepted already. It is done when the new configuration is committed. Only
-    /// then are lost entries given up.
+    /// Returns the answer to a take-over request that was already accepted, or `None` for any other request.
+    ///
+    /// The take-over is done when the new configuration is committed. Lost kept entries are given up only after that.
     fn answer_repeated<S: Environment>(
         &self,
         replicas: &mut Replicas<'_, S>,
@@ -182,7 +196,7 @@ impl TakeOvers {
             .lost;
         let group = replicas.groups.get_mut(&id)?;
         let replica = &group.replica;
-        // The first entry of its term comes before the configuration.
+        // The new leader appends the first entry of its term, and then the configuration.
         let configuration = last.index.next().next();
         let is_led = replica.leader().is_some() && !replica.is_leader();
         Some(if replica.is_taking_over() {
@@ -211,7 +225,8 @@ impl TakeOvers {
         let is_alone = remains.voters == [(remains.replica.unwrap_or_default(), remains.node)]
             && remains.outgoing.is_empty();
         let to_give_up = lost.zip(replicas.groups.get(&id));
-        // The one that is kept waits until no other replica leads it.
+        // A recovery that gives up kept entries may proceed although the group has a leader. But the replica that takes
+        // over must not be following another leader.
         let may_ignore_leader = to_give_up.is_some_and(|(_, group)| {
             group.replica.is_leader() || matches!(step, RecoverStep::StandAside { .. })
         });
@@ -222,7 +237,7 @@ impl TakeOvers {
             }
             _ if survivor.is_unknown => ReplicaRecovered::NoReplica,
             _ if survivor.is_taking_over => return Err(NOT_READY),
-            // It took over in an earlier life of the process.
+            // The replica is already the only voter, so it took over before the process restarted.
             RecoverStep::TakeOver { .. }
                 if is_alone && remains.state == RemainsState::Whole && ballot.is_none() =>
             {
@@ -262,7 +277,8 @@ impl TakeOvers {
         Ok(RecoveryAnswer::Step(answer))
     }
 
-    /// The kept replica takes over after this answer. No crash may bring the vote back then.
+    /// Makes the replica stand aside, and answers `DONE` only once that is durable. The kept replica takes over after
+    /// this answer, so a crash must not give this replica its vote back.
     fn stand_aside_durably<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
@@ -280,8 +296,11 @@ impl TakeOvers {
         is_durable.then_some(DONE).ok_or(NOT_READY)
     }
 
-    /// Continues the group alone, with new replicas in the places of all others. Its sessions end: others may have had
-    /// commands of theirs that were answered.
+    /// Makes the replica the only voter of its group, with a new learner on each other node that had a member.
+    ///
+    /// The group's sessions end, because the lost replicas may have had commands of those sessions that were already
+    /// answered. Returns `NotReady` when the take-over has begun, so that the operator repeats the request until it is
+    /// done.
     pub(crate) fn take_over<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -290,11 +309,12 @@ impl TakeOvers {
         request: TakeOver,
     ) -> Result<RecoveryAnswer, Refusal> {
         let group = groups.get_mut(&id).ok_or(NOT_READY)?;
-        // A new replica may lack anything until it has the entry that names it.
+        // A new replica may lack any part of the log until it has the configuration that names it.
         let (configuration, own) = (group.replica.configuration(), group.replica.number());
         let is_named =
             configuration.is_voter(own) || request.ballot.is_some() && configuration.is_member(own);
-        // A restored one may not campaign without its state, so its take-over would never end.
+        // A replica of a group that is being restored from a backup cannot campaign before it has its state, so its
+        // take-over would never finish.
         if !is_named || group.replica.lacks_first_state() {
             return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
         }
@@ -358,7 +378,7 @@ impl TakeOvers {
         }
     }
 
-    /// No order of an operator outlasts the replica that it was given to.
+    /// Asserts that each recorded take-over belongs to a replica that still exists or is being read.
     pub(crate) fn check_invariants(&self, groups: &Groups, repairs: &Repairs) {
         for id in self.taking_over.keys() {
             assert!(
@@ -375,18 +395,19 @@ impl TakeOvers {
     }
 }
 
-/// May a leader that the operator takes for lost still have a lease that rests on the replica here?
+/// Returns whether a leader that the operator believes lost could still hold a read lease that relies on the local
+/// replica.
 fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id: GroupId) -> bool {
     match groups.get(&id).filter(|group| !group.is_set_aside()) {
-        // Ticks that it has not counted yet only make the wait longer.
+        // The replica may not have counted the latest ticks yet. That only lengthens the wait.
         Some(group) => group.replica.may_back_lease(),
-        // A damaged replica may have been whole before the start.
+        // A damaged replica may have been intact before this process started, so wait one election timeout.
         None => context.alarms.tick() < context.timing.election_ticks(),
     }
 }
 
-/// Makes sure that a replica does not vote again, even if it is damaged and others repair it. Returns whether that
-/// could be written now.
+/// Ensures that a replica never votes again, even if it is damaged and other members repair it later. Returns `false`
+/// if that cannot be written to the log now.
 pub(crate) fn stand_aside<S: Environment>(
     replicas: &mut Replicas<'_, S>,
     id: GroupId,
@@ -410,7 +431,7 @@ pub(crate) fn stand_aside<S: Environment>(
     true
 }
 
-/// A new replica for each other node that has one.
+/// Returns a new member, with an unused replica number, for each other node that has a member of the group.
 fn successors(group: &Group, own: NodeId, greatest: ReplicaNumber) -> Vec<Member> {
     let members: Vec<Member> = group.replica.configuration().members().collect();
     let mut nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();

@@ -1,4 +1,9 @@
-//! Sends entries to one follower that is far behind, in small pieces and in order.
+//! Tracks the catch-up of one follower: which entries the leader has sent to it, and which come next.
+//!
+//! The Raft core may request many entries at once, but a follower that is far behind gets them in small *pieces*, so
+//! that the transfer does not delay other work. The core knows nothing of pieces, and keeps making requests as
+//! acknowledgements arrive. `CatchUp` merges these requests into one range, so that entries leave in order, and are
+//! sent again only if they seem to be lost.
 
 use crate::limits::CATCH_UP_PIECES_MAX;
 use crate::shard::replica::catch_up::pacer::{LogGrowth, SendPermit};
@@ -6,22 +11,23 @@ use margay_raft::{AppendEntries, Position};
 use margay_types::{Index, ReplicaNumber};
 use std::collections::VecDeque;
 
-/// The entries for one follower that is far behind.
+/// The state of the catch-up of one follower that is far behind.
 #[derive(Debug)]
 pub(super) struct CatchUp {
     pub(super) to: ReplicaNumber,
-    /// The entries still to be sent: those after `previous`, up to `last`.
+    /// The entries that are still to be sent: those after `remaining.previous`, up to `remaining.last`.
     pub(super) remaining: AppendEntries,
-    /// The index after which the newest request begins.
+    /// The index after which the newest request of the Raft core begins.
     requested: Index,
-    /// The core knows the sizes of the entries that it requested up to here, and counts them as in flight. It requests
-    /// no more until all of them are acknowledged.
+    /// The last entry that the Raft core counts as in flight, which it does for requested entries whose sizes it knows.
+    /// The core requests no more until all of these entries are acknowledged.
     in_flight_last: Index,
-    /// The last entry of each piece that was sent beyond `requested` and `in_flight_last`.
+    /// The index of the last entry of each piece that was sent beyond `requested` and `in_flight_last`. The length
+    /// limits how far the catch-up can run ahead of the Raft core.
     sent_ahead: VecDeque<Index>,
-    /// Is a piece being read, or does the catch-up wait for its turn or for a place to read?
+    /// Whether the catch-up waits for a disk read to complete, for a free read slot, or for the pacer.
     pub(super) is_waiting: bool,
-    /// The reason why the next piece may be sent, if it may.
+    /// The permission to send the next piece, if the catch-up has obtained it.
     pub(super) permit: Option<SendPermit>,
     pub(super) growth: LogGrowth,
 }
@@ -40,14 +46,17 @@ impl CatchUp {
         }
     }
 
-    /// Can only the catch-up send this request in order?
+    /// Returns whether `append` has to go through this catch-up to keep the entries in order. That is the case if the
+    /// catch-up is waiting, or has already sent entries that the request covers.
     pub(super) fn must_send(&self, append: &AppendEntries) -> bool {
         self.is_waiting || append.previous.index < self.remaining.previous.index
     }
 
-    /// The core requests more entries. While the follower makes progress, each request begins later than the one
-    /// before. Then the entries already sent are in flight and are not sent again. Otherwise they were lost, and the
-    /// catch-up starts over.
+    /// Merges a new request of the Raft core into this catch-up.
+    ///
+    /// While the follower makes progress, each request begins later than the previous request. The entries that were
+    /// already sent are then in flight, and are not sent again. If a request does not begin later, those entries count
+    /// as lost, and the catch-up starts over. It also starts over if the request begins beyond the remaining range.
     pub(crate) fn on_request(&mut self, append: AppendEntries) {
         let begin = append.previous.index;
         if begin <= self.requested || begin > self.remaining.last {
@@ -66,7 +75,8 @@ impl CatchUp {
         }
         let mut previous = self.remaining.previous;
         let last = self.remaining.last;
-        // Such a request is the only one in flight, and begins after all entries that were acknowledged.
+        // A request with `may_shorten` is the only request in flight, and begins after all acknowledged entries. So the
+        // entries before it need not be sent.
         if append.may_shorten && previous.index < begin {
             previous = append.previous;
         }
@@ -77,14 +87,15 @@ impl CatchUp {
         };
     }
 
-    /// The next piece to send, if one may be sent now.
+    /// Returns the remaining range, from whose start the next piece is taken. Returns `None` if nothing remains, if the
+    /// catch-up is waiting, or if too many pieces are in flight.
     pub(crate) fn next_piece(&self) -> Option<AppendEntries> {
         let has_more = self.remaining.previous.index < self.remaining.last;
         let may_send = !self.is_waiting && self.sent_ahead.len() < CATCH_UP_PIECES_MAX;
         (has_more && may_send).then_some(self.remaining)
     }
 
-    /// A piece was sent. `last` is its last entry.
+    /// Records that a piece was sent. `last` is the last entry of that piece.
     pub(crate) fn on_sent(&mut self, last: Position) {
         assert!(
             last.index > self.remaining.previous.index,
@@ -98,7 +109,7 @@ impl CatchUp {
     }
 }
 
-/// The last entry that the core counts as in flight after a request.
+/// Returns the last entry that the Raft core counts as in flight after it has made this request.
 fn last_in_flight(append: &AppendEntries) -> Index {
     if append.may_shorten {
         append.previous.index

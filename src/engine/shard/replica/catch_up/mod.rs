@@ -1,17 +1,25 @@
-//! Sends entries to a follower that is far behind. They are read and sent in order, in small pieces.
+//! Sends log entries to a follower that is far behind. This process is called a *catch-up*.
+//!
+//! The Raft core may request many old entries at once. Reading and sending them in one go would occupy the disks and
+//! the nodes for milliseconds, and delay the commands of clients. So a catch-up splits the range into small *pieces*,
+//! and sends one piece after the other without further requests. Requests that the core makes in the meantime are
+//! merged into the catch-up.
 //!
 //! ```text
-//!                          ┌── in memory ──> sent ───────────────┐
-//!   request ──> CatchUp ───┤                                     ├──> the next piece, until all is sent
-//!      ^                   └── on disk ────> read, then sent ────┘    or enough is under way
+//!                                  ┌── in memory ──> send ──────────────┐
+//!   request of the core ──> piece ─┤                                    ├──> next piece, until all are sent
+//!      ^                           └── on disk ────> read, then send ───┘    or too many are in flight
 //!      └────── acknowledged pieces make the core request later entries
 //! ```
 //!
-//! If a large request were read and sent at once, it would block disks and nodes for other commands for milliseconds.
-//! So a catch-up has only one read under way, and continues by itself. Requests that the core makes in the meantime
-//! join it.
+//! Before a piece is sent, the catch-up needs a permit, which usually comes from the shard's pacer. To read from disk,
+//! it also needs a *read slot*, because a shard limits its concurrent reads. `follower` chooses the next piece, `pacer`
+//! decides when it may be sent, and `rate` adapts the pacer's speed.
 //!
-//! `follower` chooses the next piece, `pacer` decides whose turn it is, and `rate` adapts the speed.
+//! Invariants:
+//!
+//! * A leader has at most one catch-up for each follower, and its catch-ups end with its term.
+//! * A catch-up sends its pieces in log order, unless it starts over, and waits for one disk read at a time.
 
 mod follower;
 mod pacer;
@@ -29,20 +37,21 @@ use pacer::{LogGrowth, SendPermit};
 
 pub(crate) use pacer::{CatchUpId, CatchUpPacer};
 
-/// The followers of one leader that are far behind.
+/// The catch-ups of one leader, at most one for each follower.
 #[derive(Debug, Default)]
 pub(crate) struct CatchUps(Vec<CatchUp>);
 
 impl CatchUps {
-    /// Ends the catch-up. The follower needs none while the entries that it lacks are in memory.
+    /// Ends the catch-up of the follower `to`, if it has one.
     pub(crate) fn end(&mut self, to: ReplicaNumber) {
         self.0.retain(|catch_up| catch_up.to != to);
     }
 }
 
 impl Group {
-    /// Should a catch-up send this request? Yes if only the catch-up can send it in order, or if the follower lacks
-    /// many committed entries.
+    /// Returns whether a request of the Raft core must go through a catch-up instead of being sent directly. That is
+    /// the case if the follower lacks many committed entries, or if sending directly would break the order of an
+    /// existing catch-up.
     pub(crate) fn needs_catch_up(&self, to: ReplicaNumber, append: &AppendEntries) -> bool {
         let (begin, committed) = (append.previous.index, self.replica.commit_index());
         let lacking = committed.number().saturating_sub(begin.number());
@@ -56,7 +65,8 @@ impl Group {
         }
     }
 
-    /// Leaves a request of the core to the catch-up of a follower. It is dropped if this replica no longer leads.
+    /// Passes a request of the Raft core to the catch-up of the follower `to`. Drops the request if this replica is no
+    /// longer the leader.
     pub(crate) fn catch_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -68,8 +78,8 @@ impl Group {
         }
     }
 
-    /// The log holds entries that a follower needs, but cannot read them. Only another leader can send them, so this
-    /// one hands over leadership if possible.
+    /// Called when reading a piece from disk has failed. Ends the catch-up. If the log still contains the entries, only
+    /// another leader can send them, so this replica transfers its leadership if possible.
     pub(crate) fn on_piece_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -89,7 +99,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Adds a request to the catch-up of a follower, which sends the entries when its turn comes.
+    /// Merges a request into the follower's catch-up, or starts a catch-up with it. Then sends as much as is allowed.
     fn add_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -99,7 +109,8 @@ impl Leader<'_> {
         let growth = LogGrowth::new(self.replica.last_index(), context.now_ns);
         if let Some(catch_up) = self.catch_up_of(to) {
             catch_up.on_request(append);
-            // While the catch-up waits in a long queue, nothing else would notice that commits wait for this follower.
+            // Check here whether commits have stalled. While the catch-up waits in a long queue, no other code would
+            // notice that commits depend on this follower.
             let _ = self.update_growth(context.now_ns, to);
         } else {
             self.state
@@ -118,8 +129,9 @@ impl Leader<'_> {
             .find(|catch_up| catch_up.to == to)
     }
 
-    /// Sends the entries that are in memory, and reads the first piece that is not. If nothing can be sent to the
-    /// follower now, the catch-up pauses until the core makes another request.
+    /// Sends pieces as long as they are in memory and permitted, and starts to read the first piece that is only on
+    /// disk. If the connection to the follower cannot take an append, the catch-up pauses until the Raft core makes
+    /// another request.
     fn continue_catch_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -161,7 +173,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Takes a turn for the next piece, or queues the catch-up for one. Returns whether the piece may be sent now.
+    /// Obtains a permit for the next piece, or else queues the catch-up in the pacer. Returns whether the piece may be
+    /// sent now.
     fn try_take_permit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -171,8 +184,8 @@ impl Leader<'_> {
         let reason = self.update_growth(now_ns, to);
         let catch_up = self.catch_up_of(to).expect("it has more to send");
         if catch_up.permit.is_none() {
-            // If the log is short of space, the catch-up is not delayed: entries can be freed once the follower has
-            // them.
+            // A catch-up is not paced while the log is short of space, because entries can be freed once the follower
+            // has them.
             context.pacer.on_durable(context.log.durable(), now_ns);
             let is_free = reason == Some(SendPermit::Unpaced)
                 || context.log.space_level() > SpaceLevel::Free
@@ -192,12 +205,12 @@ impl Leader<'_> {
         !catch_up.is_waiting
     }
 
-    /// The reason why a piece may be sent to a follower regardless of the pace, if there is one.
+    /// Updates the catch-up's record of how the log has grown. Returns a permit if the next piece may bypass the pacer.
     fn update_growth(&mut self, now_ns: u64, to: ReplicaNumber) -> Option<SendPermit> {
         let (last, commit_index) = (self.replica.last_index(), self.replica.commit_index());
         let catch_up = self.catch_up_of(to)?;
         let reason = catch_up.growth.update(last, commit_index, now_ns);
-        // The group may need this follower to commit these entries.
+        // The next piece consists of uncommitted entries, and the group may need this follower to commit them.
         let is_newer = catch_up.remaining.previous.index >= commit_index;
         if is_newer {
             Some(SendPermit::Unpaced)
@@ -224,8 +237,8 @@ impl Leader<'_> {
                 }
                 catch_up.on_sent(Position { term, index: last });
             }
-            // The entry was released while it was read. The follower is refilled, or requests entries that the log
-            // still holds.
+            // The log was truncated past this entry during the read. The follower then gets a checkpoint, or requests
+            // entries that the log still contains.
             (None, _) | (_, None) => self.state.catch_ups.end(to),
         }
     }
@@ -270,7 +283,8 @@ impl Leader<'_> {
         }
     }
 
-    /// A catch-up has got what it waited for: a turn, or a place to read.
+    /// Resumes the catch-up or the checkpoint transfer to a follower, after it has waited for the pacer or for a read
+    /// slot.
     fn resume_sending<S: Environment>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
         if self.replica.term() != id.term {
             return;
@@ -282,8 +296,8 @@ impl Leader<'_> {
         self.on_stream_slot(context, id.to);
     }
 
-    /// The node of these members can be reached again. Entries that were appended in the meantime are no reason to
-    /// hurry.
+    /// Called when the node of these followers is reachable again. Resets the measured growth of the log, so that
+    /// entries appended during the outage do not let their catch-ups bypass the pacer.
     pub(crate) fn on_followers_reconnected(&mut self, numbers: &[ReplicaNumber], now_ns: u64) {
         let growth = LogGrowth::new(self.replica.last_index(), now_ns);
         let catch_ups = self.state.catch_ups.0.iter_mut();
@@ -292,8 +306,9 @@ impl Leader<'_> {
         }
     }
 
-    /// A piece was read from disk. It is sent if this replica still leads in the same term, because then its log still
-    /// holds the piece, and if the catch-up has not started over in the meantime.
+    /// Called when a piece has been read from disk. Sends the piece if two conditions hold: this replica still leads in
+    /// the same term, which guarantees that its log still has these entries, and the catch-up has not started over
+    /// during the read.
     pub(crate) fn on_piece_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -332,7 +347,7 @@ fn resume_catch_up<S: Environment>(
     }
 }
 
-/// A read of entries ended: the followers that wait for a place get their turn.
+/// Called when a disk read has ended. Resumes catch-ups that wait for a read slot, as long as slots are free.
 pub(crate) fn give_slots_to_followers<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -342,7 +357,8 @@ pub(crate) fn give_slots_to_followers<S: Environment>(
     }
 }
 
-/// The pause is over: catch-ups continue, as many as the pace allows.
+/// Called when the pacer's timer fires. Resumes as many waiting catch-ups as the current speed allows, and sets the
+/// timer again for the others.
 pub(crate) fn on_catch_ups_due<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let now_ns = context.now_ns;
     context.pacer.is_timer_set = false;

@@ -1,14 +1,17 @@
-//! Limits how fast followers that are far behind receive the entries that they lack, over all groups of a shard.
+//! Limits the combined speed of all catch-ups of a shard. A *catch-up* sends old entries, in small pieces, to a
+//! follower that is far behind.
 //!
-//! Catch-ups use the same disks and cores as the commands of clients. So a catch-up gets its next turn only when the
-//! previous piece has used up its time at the current speed. Some catch-ups need no turn:
+//! Catch-ups use the same disks and CPU cores as the commands of clients, and would slow those down. So each piece gets
+//! a *time slot*, whose length is the piece's size divided by the current speed, and the next piece waits until that
+//! slot has ended. Slots are also booked in a schedule that all shards of the node share, so shards that send at the
+//! same time take turns.
 //!
-//! * The log of the group grows meanwhile. For each new entry two are sent; otherwise the follower would fall further
-//!   behind.
-//! * Others wait for the follower, because nothing can be committed, or no log space freed, without it.
-//! * The log writes nothing, so there is no foreground work to protect. This applies to all catch-ups.
+//! A piece needs no slot in these cases:
 //!
-//! The time of a piece is booked in the budget of the node, so shards that send at once take turns, too.
+//! * The group's log grows during the catch-up. For each new entry, two entries may be sent without a slot. Otherwise
+//!   the follower could fall further behind.
+//! * The group depends on the follower to commit entries, or to free log space.
+//! * The shard's log has written nothing for a while, so there is no foreground work to protect.
 
 use crate::limits::{CATCH_UP_BURST_NS, CATCH_UP_IDLE_TIMEOUT_NS, CATCH_UP_PIECE_BYTES};
 use crate::shard::parts::Environment;
@@ -19,7 +22,7 @@ use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Identifies a waiting catch-up. A catch-up that was started in an earlier term is over.
+/// Identifies a waiting catch-up. If the group's term is no longer `term`, the catch-up has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CatchUpId {
     pub(super) group: GroupId,
@@ -27,32 +30,33 @@ pub(crate) struct CatchUpId {
     pub(super) term: Term,
 }
 
-/// Why a piece may be sent.
+/// The reason why a piece may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SendPermit {
-    /// The catch-up has its turn, and the piece counts against the speed.
+    /// The piece has a time slot, and counts against the speed limit.
     Paced,
-    /// The log grows, and the follower must not fall further behind.
+    /// The log is growing, and the piece is needed so that the follower does not fall further behind.
     KeepUp,
-    /// Others wait for the follower, or there is no foreground work to protect.
+    /// The group depends on the follower, or there is no foreground work to protect.
     Unpaced,
 }
 
-/// How the log has grown since the last turn of a catch-up.
+/// Tracks the growth and the commits of a group's log during one catch-up, to decide when a piece needs no time slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogGrowth {
-    /// The last entry that was counted.
+    /// The last index of the log at the previous `update`.
     last: Index,
-    /// The number of entries that may be sent without a turn. Negative if the last piece had more.
+    /// The number of entries that may be sent without a time slot. A piece is allowed unless this is negative. It
+    /// starts at -1, and becomes negative again when a piece has more entries than were left.
     spare_entries: i64,
-    /// The commit index at the last look.
+    /// The commit index at the previous `update`.
     commit_index: Index,
-    /// Since when nothing was committed although entries wait for it.
+    /// The time of the last `update` that found the commit index changed, or no entries waiting to be committed.
     stalled_since_ns: u64,
 }
 
 impl LogGrowth {
-    /// For a log that ends at `last`.
+    /// Starts to track a log whose last index is `last`.
     pub(crate) const fn new(last: Index, now_ns: u64) -> Self {
         Self {
             last,
@@ -62,7 +66,8 @@ impl LogGrowth {
         }
     }
 
-    /// Updates the counts. Returns why a piece may be sent without a turn, if it may.
+    /// Records the log's current last index and commit index. Returns a permit if a piece may be sent without a time
+    /// slot, because commits have stalled or because the log has grown.
     pub(crate) fn update(
         &mut self,
         last: Index,
@@ -86,44 +91,46 @@ impl LogGrowth {
         }
     }
 
-    /// This many entries were sent because the log grows.
+    /// Deducts the entries of a piece that was sent with the permit `KeepUp`.
     pub(crate) fn on_sent(&mut self, entries: u64) {
         self.spare_entries = self.spare_entries.saturating_sub_unsigned(entries);
     }
 }
 
-/// The turns of all catch-ups of a shard.
+/// Assigns time slots to the catch-ups of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct CatchUpPacer {
     rate: CatchUpRate,
-    /// The newest batch that the log has written, and when that was seen.
+    /// The newest durable batch of the shard's log that the pacer has seen. `written_ns` is when the pacer first saw
+    /// it.
     written: Sequence,
     written_ns: u64,
-    /// When the next piece may be sent.
+    /// The time from which the next piece may be sent.
     due_ns: u64,
-    /// Catch-ups that wait for their turn.
+    /// The catch-ups that wait for a time slot, in the order of their arrival.
     pub(super) waiting: VecDeque<CatchUpId>,
-    /// Whether a pause for them is under way.
+    /// Whether a timer is set that will resume the waiting catch-ups.
     pub(super) is_timer_set: bool,
 }
 
 impl CatchUpPacer {
-    /// Everything up to this batch is on its way to the disk. The speed follows from how long that takes.
+    /// Called when the log has submitted all batches up to `newest` to the disk. The speed of catch-ups is adapted to
+    /// the duration of such writes.
     pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
         self.rate.on_submitted(newest, now_ns);
     }
 
-    /// A write has completed, and everything up to this batch is durable.
+    /// Called when a write has completed, and all batches up to `durable` are durable.
     pub(crate) fn on_write_completed(&mut self, durable: Sequence, now_ns: u64) {
         self.rate.on_durable(durable, now_ns);
     }
 
-    /// Old entries, or a chunk of a checkpoint, are sent to a follower.
+    /// Records that catch-up traffic was sent to a follower, such as old entries or a chunk of a checkpoint.
     pub(crate) fn on_piece_sent(&mut self) {
         self.rate.on_piece_sent();
     }
 
-    /// The log has written everything up to this batch.
+    /// Records the newest durable batch of the log, from which `is_idle` detects whether the log is writing.
     pub(crate) fn on_durable(&mut self, written: Sequence, now_ns: u64) {
         if written != self.written {
             self.written = written;
@@ -131,7 +138,7 @@ impl CatchUpPacer {
         }
     }
 
-    /// Whether the log has written nothing for a while, so that there is no foreground work to protect.
+    /// Returns whether the log has written nothing for a while, so that there is no foreground work to protect.
     pub(crate) const fn is_idle(&self, now_ns: u64) -> bool {
         now_ns - self.written_ns > CATCH_UP_IDLE_TIMEOUT_NS
     }
@@ -140,7 +147,8 @@ impl CatchUpPacer {
         now_ns >= self.due_ns
     }
 
-    /// Takes a turn if one is due. A full piece is charged before it is read; otherwise many would be read at once.
+    /// Takes the next time slot if it is due, and returns whether it was. The slot is charged for a full piece before
+    /// the piece is read. Otherwise many pieces would be read at once.
     pub(crate) fn try_take(&mut self, now_ns: u64) -> bool {
         let is_due = self.is_due(now_ns);
         if is_due {
@@ -150,13 +158,14 @@ impl CatchUpPacer {
         is_due
     }
 
-    /// The piece of a turn had this many bytes. Corrects the charge.
+    /// Corrects the charge of `try_take`, which assumed a full piece, to the actual size of the piece.
     fn on_sent(&mut self, bytes: usize) {
         let due_ns = self.due_ns + self.rate.cost_ns(bytes);
         self.due_ns = due_ns.saturating_sub(self.rate.cost_ns(CATCH_UP_PIECE_BYTES));
     }
 
-    /// The time of the last piece begins only after `wait_ns`, because other pieces of the node were booked first.
+    /// Postpones the next piece if the slot of the previous piece begins only after `wait_ns`, because other pieces on
+    /// this node were booked first.
     fn on_booked(&mut self, bytes: usize, wait_ns: u64, now_ns: u64) {
         if wait_ns > 0 {
             let end_ns = now_ns + wait_ns + self.rate.cost_ns(bytes);
@@ -164,7 +173,8 @@ impl CatchUpPacer {
         }
     }
 
-    /// Adds a catch-up that waits for its turn. Returns the pause to start, unless one is under way.
+    /// Queues a catch-up that waits for a time slot. Returns the duration of the timer that the caller must set, or
+    /// `None` if a timer is already set.
     pub(crate) fn wait(&mut self, now_ns: u64, catch_up: CatchUpId) -> Option<Duration> {
         self.waiting.push_back(catch_up);
         self.pause(now_ns)
@@ -178,7 +188,7 @@ impl CatchUpPacer {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// The piece of a turn had this many bytes. Charges the shard and the node.
+    /// Charges a piece that was sent with a time slot to this shard's pacer and to the node's shared schedule.
     pub(crate) fn on_paced_piece(&mut self, bytes: usize) {
         if self.log.disk().budget().is_some() {
             let usual_ns = self.pacer.rate.cost_ns(bytes);
@@ -191,7 +201,9 @@ impl<S: Environment> ShardContext<S> {
         self.pacer.on_booked(bytes, wait_ns, self.now_ns);
     }
 
-    /// Books the pause after a piece of a chore. Returns the time until it ends.
+    /// Books the pause that follows `bytes` of background I/O in the node's shared schedule. The pause is `usual_ns`
+    /// long, unless limits are configured for the disk, which then determine its length. Returns the time until the
+    /// pause ends.
     pub(crate) fn book_pause_ns(&self, io_kind: BackgroundIo, bytes: usize, usual_ns: u64) -> u64 {
         let pause = self
             .log
@@ -201,7 +213,7 @@ impl<S: Environment> ShardContext<S> {
         pause_ns + self.book_ns(io_kind, pause_ns)
     }
 
-    /// [`Disk::book`], in the unit of the shard's clock.
+    /// Calls [`Disk::book`] with nanoseconds. Returns the time until the booked pause begins.
     fn book_ns(&self, io_kind: BackgroundIo, pause_ns: u64) -> u64 {
         let wait = self
             .log
@@ -210,7 +222,7 @@ impl<S: Environment> ShardContext<S> {
         u64::try_from(wait.as_nanos()).expect("each shard has booked only a few pauses")
     }
 
-    /// A catch-up has to wait for its turn.
+    /// Queues a catch-up until its time slot is due, and sets the pacer's timer if necessary.
     pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
         let pause = self.pacer.wait(self.now_ns, catch_up);
         self.begin_pause(pause);

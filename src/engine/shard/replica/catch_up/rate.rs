@@ -1,39 +1,43 @@
-//! How fast followers that are far behind are caught up: as fast as possible without a noticeable effect on others.
+//! Adapts the speed of a shard's catch-ups, which send old entries to followers that are far behind.
+//!
+//! Catch-ups should be as fast as possible without slowing down clients. Every client command waits for a durable
+//! write, and these writes share the disk and the CPU core with catch-ups. So the speed is controlled by the mean
+//! duration of writes:
 //!
 //! ```text
-//!   no catch-up is active   measure how long durable writes take ──> the baseline
-//!   a catch-up is active    hardly longer than the baseline ──> faster    much longer ──> slower, down to the minimum
+//!   no catch-up is active   measure the mean duration of writes, as the baseline
+//!   a catch-up is active    writes take at most a third longer than the baseline ──> raise the speed
+//!                           writes take longer than that                         ──> lower the speed
 //! ```
-//!
-//! The commands of all clients wait for durable writes, and durable writes share the disk and the core with catch-ups.
 
 use crate::limits::{CATCH_UP_BYTES_PER_SECOND_MAX, CATCH_UP_BYTES_PER_SECOND_MIN};
 use crate::storage::Sequence;
 
-/// Writes are judged together for at least this long, and at least [`WRITES_MIN`] of them: a single write may be slow
-/// for any reason.
+/// The minimum duration of a sample of writes. A sample also needs at least [`WRITES_MIN`] writes, because a single
+/// write may be slow for any reason.
 const SAMPLE_NS: u64 = 50_000_000;
 
 const WRITES_MIN: u64 = 8;
 
-/// The writes since the last judgement.
+/// The writes that were timed since the last call of `adjust`.
 #[derive(Clone, Copy, Debug, Default)]
 struct WriteSample {
     since_ns: u64,
     writes: u64,
     took_ns: u64,
-    /// Whether a catch-up was active in this time.
+    /// Whether a catch-up has sent anything during this sample.
     is_catching_up: bool,
 }
 
-/// The common speed of all catch-ups of a shard.
+/// The speed limit that all catch-ups of a shard share.
 #[derive(Debug)]
 pub(super) struct CatchUpRate {
     bytes_per_second: u64,
     /// The mean duration of a write while no catch-up is active.
     baseline_ns: Option<u64>,
     sample: WriteSample,
-    /// The write that is being timed, and when it began. One write is timed at a time.
+    /// The newest batch of the write that is being timed, and the time of its submission. Only one write is timed at a
+    /// time.
     timed: Option<(Sequence, u64)>,
 }
 
@@ -49,22 +53,24 @@ impl Default for CatchUpRate {
 }
 
 impl CatchUpRate {
-    /// How long this many bytes take at the current speed.
+    /// Returns how long it takes to send `bytes` at the current speed.
     pub(super) const fn cost_ns(&self, bytes: usize) -> u64 {
         bytes as u64 * 1_000_000_000 / self.bytes_per_second
     }
 
-    /// Old entries are sent to a follower.
+    /// Marks the current sample as taken during a catch-up.
     pub(crate) fn on_piece_sent(&mut self) {
         self.sample.is_catching_up = true;
     }
 
-    /// Everything up to this batch is on its way to the disk.
+    /// Called when all batches up to `newest` were submitted to the disk. Starts to time this write, unless another
+    /// write is being timed.
     pub(super) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
         self.timed.get_or_insert((newest, now_ns));
     }
 
-    /// Everything up to this batch is durable.
+    /// Called when all batches up to `durable` are durable. Adds the timed write to the sample if it has completed, and
+    /// adjusts the speed when the sample is complete.
     pub(crate) fn on_durable(&mut self, durable: Sequence, now_ns: u64) {
         let Some((_, began_ns)) = self.timed.take_if(|(timed, _)| *timed <= durable) else {
             return;
@@ -87,7 +93,8 @@ impl CatchUpRate {
             self.baseline_ns = Some((3 * baseline_ns + mean_ns) / 4);
             return;
         }
-        // The slowest commands may take 50 % longer. They suffer more than the mean, so that may grow by a third.
+        // The slowest commands are allowed to take 50 % longer. They are affected more than the mean is, so the mean
+        // may only grow by a third.
         let are_writes_slowed = mean_ns > baseline_ns + baseline_ns / 3;
         let wanted = match are_writes_slowed {
             true => self.bytes_per_second / 4 * 3,

@@ -1,14 +1,25 @@
-//! Is there room for another command? `proposals` checks its size and its sequence number.
+//! Decides whether a leader has the capacity to append another entry. `proposals` checks a command's size and sequence
+//! number before that.
+//!
+//! A leader that accepted every command would fill its disk or memory, or would answer after the clients have given up.
+//! So a command must pass these checks, and gets the refusal in the right column if it fails:
 //!
 //! ```text
-//!   command ─> disk and memory?  ─> few enough under way? ─> oldest one recent? ─> output fits the caches? ─> append
-//!                  NoSpace               Overloaded               Overloaded          WindowFull, Overloaded
+//!   1  disk and memory have free space                            NoSpace
+//!   2  few enough commands and bytes are in flight                Overloaded
+//!   3  the oldest command in flight is recent                     Overloaded
+//!   4  the output will fit into the caches of session and group   WindowFull, Overloaded
 //! ```
 //!
-//! An accepted command must still be useful when it is done. So the queue is limited in commands, in bytes and in time;
-//! the limit in time holds however slow disk and processor are. A refusal only compares a few numbers, and tells the
-//! client when to retry. The more clients are refused, the longer this delay becomes. Otherwise they would retry so
-//! often that the leader does nothing but refuse.
+//! The third check bounds the queueing delay, however slow the disk and the CPU are. The caches keep each output until
+//! its client acknowledges it.
+//!
+//! The shard's log has two watermarks. Above the *soft mark*, commands that need more space are refused. Above the
+//! *hard mark*, the remaining commands are refused too.
+//!
+//! Refusing is cheap, because it only compares a few numbers. `Overloaded` tells the client when to retry, and this
+//! delay grows as more commands are refused. Otherwise clients would retry so often that the leader did nothing but
+//! refuse them.
 
 use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_MS_MAX, PROPOSALS_MAX};
 use crate::shard::capacity::disk;
@@ -20,8 +31,8 @@ use margay_machine::{CheckedCommand, CommandView, Shortage};
 use margay_types::{GroupId, SessionId};
 use margay_wire::refusal::Refusal;
 
-/// Would a command of `payload_bytes` put more than `bytes_max` under way, or is the oldest command too old?
-/// `age_ns_max` is asked only when the usual limit is passed.
+/// Returns whether a command of `payload_bytes` would raise the bytes in flight above `bytes_max`, or the oldest
+/// command in flight is too old. `age_ns_max` is called only if that command is older than `PROPOSAL_MS_MAX`.
 fn is_queue_full(
     in_flight: &Waiters,
     (payload_bytes, bytes_max): (usize, usize),
@@ -33,11 +44,11 @@ fn is_queue_full(
         || (age_ns > PROPOSAL_MS_MAX * 1_000_000 && age_ns > age_ns_max())
 }
 
-/// A session counts as small if it uses at most 1/64 of its cache limit.
+/// A session counts as small if its cached outputs take at most 1/64 of the limit for one session.
 const SMALL_CACHE_SHARE: u64 = 64;
 
 impl Leader<'_> {
-    /// Is there room for one more command from a client?
+    /// Checks that the leader has the disk space, memory and queue capacity for one more command from a client.
     #[inline(always)]
     pub(crate) fn admit<S: Environment>(
         &mut self,
@@ -64,7 +75,8 @@ impl Leader<'_> {
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.in_flight_bytes_max());
-        // A group with nothing under way goes on: others may be what overdraws the disk.
+        // An overloaded disk does not block a group that has nothing in flight, because other groups may cause the
+        // load.
         if is_queue_full(&self.state.waiters, sizes, context.now_ns, age_ns_max)
             || (context.write_pacer.is_overdrawn(context.now_ns) && self.state.waiters.bytes() > 0)
             || self.admit_housekeeping(context, payload_bytes).is_err()
@@ -76,13 +88,14 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// The refusal of a leader that is not busy, but waits for space: in its own log, or in those of members that have
-    /// stored nothing for a while.
+    /// Returns the refusal `NoSpace` if the leader is held up by a lack of space rather than by load. Either its own
+    /// log has reached the hard mark, or full members have kept commands waiting for a while.
     #[cold]
     fn no_space_refusal<S: Environment>(&self, context: &ShardContext<S>) -> Option<Refusal> {
         let is_old =
             |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
-        // Such members store an entry now and then, which may not be applied yet.
+        // Full members still store an entry now and then, so a few committed entries may be unapplied. The members
+        // count as the bottleneck if more entries wait to be committed than to be applied.
         let commit = self.replica.commit_index();
         let waits_for_members = self.state.waiters.oldest_ns().is_some_and(is_old)
             && self.tail.last.since(commit) > commit.since(self.machine.host.applied_index())
@@ -94,8 +107,9 @@ impl Leader<'_> {
         )
     }
 
-    /// Commands that do not grow the state are accepted up to the hard mark. Without them nobody could give up a lock,
-    /// or delete what fills the disk or the memory.
+    /// Returns whether `command` may be accepted although disk space or memory is short. Commands that do not grow the
+    /// state are accepted up to the hard mark. Otherwise no client could release a lock, or delete the data that fills
+    /// the disk or the memory.
     #[cold]
     fn may_pass_soft_mark<S: Environment>(
         &self,
@@ -110,7 +124,8 @@ impl Leader<'_> {
         };
         let shortage = Shortage::new(disk::checkpoint_bytes_max(left_bytes, segment_bytes))
             .with_tight_memory(context.memory.is_tight());
-        // Members do not say whether it is their memory that is full, from which group 0 is exempt.
+        // Group 0, which has the cluster's metadata, is exempt from memory limits. A full member does not report
+        // whether it lacks memory or disk space, so only the local log decides for this group.
         let is_exempt = self.id() == GroupId::SYSTEM && log.space_level() == SpaceLevel::Free;
         is_exempt
             || (log.space_level() < SpaceLevel::Hard
@@ -120,8 +135,8 @@ impl Leader<'_> {
                     .needs_room(command.operation, command.bytes, shortage))
     }
 
-    /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused
-    /// earlier, so that these entries have room.
+    /// Checks that there is capacity for one more entry that manages sessions, or that the leader appends on its own
+    /// initiative. Ordinary commands have stricter limits, which leaves capacity for these entries.
     pub(crate) fn admit_housekeeping<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -131,7 +146,8 @@ impl Leader<'_> {
         self.admit_if(context, has_space)
     }
 
-    /// Is there room for one more entry that will free space? It may use the reserve of the log.
+    /// Checks that there is capacity for one more entry that will free space. Such an entry may use the log's reserve,
+    /// which is the space that ordinary entries must leave free.
     pub(crate) fn admit_with_reserve<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -159,8 +175,9 @@ impl Leader<'_> {
             }))
     }
 
-    /// Does the command's output fit into the caches of its session and of the group, whatever the commands under way
-    /// produce? If it did not fit when applied, the command would have been written, sent and applied for nothing.
+    /// Checks that the command's output will fit into the output caches of its session and of the group, even if all
+    /// commands in flight produce their largest outputs. A command whose output does not fit is rejected when its entry
+    /// is applied, so writing and replicating it would be wasted.
     #[inline(always)]
     pub(super) fn admit_output(
         &mut self,
@@ -173,7 +190,8 @@ impl Leader<'_> {
             // The entry that opens the session is not applied yet, so no outputs are cached for it.
             return Ok(());
         };
-        // The command itself may release cached outputs. They are only counted if the limit is exceeded.
+        // The command may acknowledge earlier outputs, which frees their space in the cache. That space is only
+        // computed if a limit is exceeded.
         let freed = || {
             view.cached_bytes
                 - self
@@ -193,7 +211,8 @@ impl Leader<'_> {
             .sequencing
             .reserved_bytes_of_all(self.machine.host.applied_index(), self.tail.last);
         let group_bytes = self.machine.host.cached_bytes() + reserved + command.cached_bytes_max;
-        // Outputs that are kept for clients that are gone must not block sessions that use hardly any cache.
+        // The last quarter of the group's cache is reserved for small sessions, so that the outputs of vanished clients
+        // cannot block them.
         let is_small = fits(
             held_bytes,
             limits.session_cache_bytes_max / SMALL_CACHE_SHARE,
@@ -211,7 +230,7 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// The refusal of an overloaded leader, with the delay after which the client should retry.
+    /// Counts a refusal for overload, and returns it with the delay after which the client should retry.
     pub(super) fn overloaded(&mut self, now_ns: u64) -> Refusal {
         let retry_after_ms = self.state.backoff.on_refused(now_ns);
         Refusal::Overloaded { retry_after_ms }

@@ -1,4 +1,8 @@
-//! Translates the answers of a machine's host to the wire protocol, and sends them to the requests that wait.
+//! Turns the results of applied entries into responses to clients.
+//!
+//! The *host* runs a group's state machine and manages its sessions, but knows nothing about connections or the wire
+//! protocol. For each applied entry, it returns answers that are addressed to commands or sessions. On the leader, this
+//! file finds the requests that wait for these answers, and sends each request an output or a refusal.
 
 use crate::limits::OVERLOADED_RETRY_MS;
 use crate::shard::parts::requests::attachments::Attachment;
@@ -11,8 +15,9 @@ use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
 
-/// Was the command not applied when its turn came, so that its sequence number must be sent again? Then the numbers
-/// that were counted when it and the later commands were appended are wrong.
+/// Returns whether `code` means that the host rejected a logged command without using up its sequence number. The
+/// client must then send that number again. The leader's expected sequence number for the session is wrong in that
+/// case, because the leader counted the command when it appended the entry.
 fn leaves_sequence_unused(code: Code) -> bool {
     match code {
         Code::NotNext | Code::WindowFull | Code::CacheFull => true,
@@ -30,7 +35,7 @@ fn leaves_sequence_unused(code: Code) -> bool {
     }
 }
 
-/// Sends one answer of the machine's host.
+/// Sends one answer of the host to a client, as an output or as a refusal.
 pub(super) fn respond<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,
@@ -43,7 +48,8 @@ pub(super) fn respond<S: Environment>(
     }
 }
 
-/// The refusal for a code of the machine's host. `None` if the output itself is the answer.
+/// Translates an answer code of the host into a refusal. Returns `None` if the command succeeded, so that `output` is
+/// the response.
 pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
     Some(match code {
         Code::Output => return None,
@@ -71,8 +77,8 @@ pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
     })
 }
 
-/// What a client receives when an entry has opened its session. The attachment number is set later, when the session is
-/// attached to the connection.
+/// Builds the response to a request that has opened a session. The attachment number is filled in later, when the
+/// session is attached to the connection.
 fn open_response(host: &Host, session: SessionId, incarnation: u32) -> Attached {
     let applied = host.session(session).map(|view| view.applied);
     Attached {
@@ -85,7 +91,7 @@ fn open_response(host: &Host, session: SessionId, incarnation: u32) -> Attached 
 }
 
 impl Leader<'_> {
-    /// Sends the answers of the entry at `index` to the requests that wait for them here.
+    /// Sends the answers of the entry at `index` to the requests that wait for them on this leader.
     pub(super) fn route_answers<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -181,8 +187,9 @@ impl Leader<'_> {
         context.attach(to, head, attachment, attached);
     }
 
-    /// A command was not applied when its turn came. The later ones of its session that were counted are not applied
-    /// either, and some may be in no log.
+    /// Called when the host has rejected a logged command without using up its sequence number. The session's later
+    /// commands will then not be applied either, and some may be in no log. So this forgets the expected sequence
+    /// number, and tells the session's waiting retries which number to send next.
     #[cold]
     #[inline(never)]
     fn reset_sequencing<S: Environment>(

@@ -1,10 +1,14 @@
-//! Applies committed entries to the machine, in order, and sends the answers to the waiting requests.
+//! Applies committed entries to the state machine in log order, and passes on the resulting answers and events.
 //!
-//! Applying only computes. An answer is sent only if a request waits for it here, in this process life. So followers
-//! send no answers, and neither does a replay after a restart.
+//! Applying an entry only computes its results. An answer is sent only if a request is waiting for it in this process.
+//! So followers answer no commands, and neither does a replay after a restart.
 //!
-//! A turn applies a limited number of bytes, for a limited time. Heartbeats then leave in time, however slow a machine
-//! is. A machine may also pause inside an entry, which ends its turn.
+//! A slow machine must not delay the shard's heartbeats. So each *turn* (one iteration of the shard's event loop) has a
+//! budget of bytes and time for applying, and the remaining entries wait for the next turn. A machine may also pause in
+//! the middle of an entry, and continue it later.
+//!
+//! The machine runs inside a `Host`, which adds sessions and timers. Entries that are no longer cached in memory are
+//! read from disk in the background. Each such read needs a *read slot*, because a shard limits its concurrent reads.
 
 use crate::limits::APPLY_BYTES_PER_TURN;
 use crate::shard::parts::{Clock, Environment};
@@ -22,21 +26,24 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, ReplicaNumber};
 use std::cell::Cell;
 
-/// Whether a read of committed entries from disk is under way.
+/// Whether a group can apply entries, or what it is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadState {
-    /// No: the next entries are in memory, or there is nothing to apply.
+    /// No read is in progress, and committed entries can be applied.
     Idle,
-    /// Yes, or it waits for a place. Applying continues when the entries arrive.
+    /// Committed entries are being read from disk, or the read waits for a read slot. Applying continues when they
+    /// arrive.
     UnderWay,
-    /// No, and nothing is applied until there is memory again.
+    /// Applying is paused until the node has free memory again.
     Paused,
-    /// No, but the machine must get its kept entries first.
+    /// The machine was restored from a checkpoint, and must first get back its *kept entries*: the log entries that it
+    /// keeps as part of its state.
     Rebuilding,
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Reads some of these entries from disk. The caller has taken a place among the loads.
+    /// Starts a background read of the entries from `first` to `last`, or of as many as one turn may apply. The caller
+    /// must already hold a read slot.
     pub(crate) fn load(
         &mut self,
         (group, replica): (GroupId, ReplicaNumber),
@@ -59,14 +66,15 @@ impl<S: Environment> ShardContext<S> {
 }
 
 impl Group {
-    /// Are there committed entries that the machine has not applied, and can it apply them now?
+    /// Returns whether there are committed entries that are not applied yet, and the machine can apply them now.
     pub(super) fn can_apply(&self) -> bool {
         self.machine.state.is_running()
             && self.load_state == LoadState::Idle
             && self.machine.host.applied_index() < self.replica.commit_index()
     }
 
-    /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
+    /// Applies as many committed entries as the turn's budget allows, and answers the queries that were waiting for
+    /// them.
     pub(crate) fn apply_committed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let memory = &context.memory;
         if ((memory.is_exhausted() && self.must_wait_for_memory(memory))
@@ -77,7 +85,8 @@ impl Group {
         }
         if self.can_apply() {
             self.apply_some(context);
-            // Timers that did not fit into these entries get the next one at once.
+            // If timers are still due after these entries, append a tick (an empty entry that lets timers fire) at
+            // once.
             if self.machine.are_sessions_dirty && !self.can_apply() {
                 self.append_due_tick(context);
             }
@@ -140,20 +149,21 @@ impl Group {
         );
     }
 
-    /// A place for a read may be free now, so the machine tries again.
+    /// Lets the group try again to apply entries. Called when a read slot may have become free, and by
+    /// `resume_applying`.
     pub(crate) fn on_load_slot<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.load_state = LoadState::Idle;
         self.mark_ready(context);
     }
 
-    /// There is memory again.
+    /// Resumes applying if it was paused for lack of memory.
     pub(crate) fn resume_applying<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.load_state == LoadState::Paused {
             self.on_load_slot(context);
         }
     }
 
-    /// Something was read from the log for this replica.
+    /// Passes the result of a background read of the log to the code that requested the read.
     pub(crate) fn on_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -180,7 +190,7 @@ impl Group {
         }
     }
 
-    /// Committed entries have been read from disk.
+    /// Applies committed entries that have just been read from disk.
     fn on_committed_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -191,8 +201,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Applies entries that were read from disk, starting at the offset `from`. If the turn has no time for all of
-    /// them, the rest is kept for the next turn.
+    /// Applies entries that were read from disk, starting at the byte offset `from`. Entries for which the turn has no
+    /// budget left are saved for the next turn.
     fn apply_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -204,8 +214,9 @@ impl Group {
         }
     }
 
-    /// Applies whole records up to the commit index, while the turn has time. The records may begin at or before the
-    /// applied index; applied ones are skipped. Returns the bytes of the records that are done.
+    /// Applies the entries in `bytes` up to the commit index, until the turn's budget is spent or the machine pauses or
+    /// stops. Entries that are already applied are skipped. Returns the total size of the records that were applied or
+    /// skipped.
     fn apply_records<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -297,7 +308,9 @@ impl Group {
         }
     }
 
-    /// Log time stands still while an entry or a backlog takes several turns, so that no lease or session ends for it.
+    /// Stops or restarts the leader's log time, which is the clock that sessions and timers run on. The clock is
+    /// stopped while the machine is paused inside an entry, or works through a backlog after a restart or an election.
+    /// Otherwise leases and sessions could expire because of that delay.
     #[cold]
     pub(super) fn sync_log_clock<S: Environment>(&mut self, context: &ShardContext<S>) {
         let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
@@ -308,7 +321,7 @@ impl Group {
         }
     }
 
-    /// Does what an entry requires of the replica, besides its machine.
+    /// Performs the side effects that an applied entry has on the replica, outside of the state machine.
     #[cold]
     #[inline(never)]
     fn after_apply<S: Environment>(
@@ -330,9 +343,11 @@ impl Group {
                 self.note_members(context, at.index, &configuration);
                 self.machine.applied_configuration = (at.index, configuration);
             }
-            // A corrected binary would carry out the skipped callback, if it had to apply that entry again.
+            // Request a checkpoint. If a corrected binary had to replay the failed entry, it would run the callback
+            // that this entry skips.
             EntryKind::Skip => self.machine.triggers.on_skip(),
-            // Commands only postpone the expiry of their session, so they never make the upkeep due earlier.
+            // A command only postpones the expiry of its session, so session housekeeping does not need to be
+            // rescheduled.
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
             EntryKind::NoOp => {
                 if let Some(mut leader) = self.as_leader() {
@@ -353,8 +368,8 @@ impl Group {
         self.machine.are_sessions_dirty = true;
     }
 
-    /// Detaches ended sessions from the connections of this node, whether or not it leads: a client may have attached
-    /// its session here before it went to another leader.
+    /// Detaches the sessions that the applied entry has ended from their connections. This runs on followers too,
+    /// because a client may have attached its session here before it moved to another leader.
     fn end_attachments<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -372,8 +387,8 @@ impl Group {
     }
 }
 
-/// Shows the machine the commands in these records, from the offset `from` on. Returns the offset up to which it has
-/// looked; the end, if it does not care.
+/// Lets the machine preview the upcoming commands in `records`, starting at the byte offset `from`. Returns the offset
+/// up to which the machine has looked, or the end of `records` if it has looked at nothing.
 #[inline(never)]
 fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
     let (ahead, seen_bytes) = (&records[from..], Cell::new(None));
@@ -388,7 +403,8 @@ fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
     from + seen_bytes.get().unwrap_or(ahead.len())
 }
 
-/// Applies an entry that is no [`Input`]: one that may be kept, or one of a later version.
+/// Applies an entry that does not decode as an [`Input`]. That is either a command whose entry the machine may keep as
+/// part of its state, or an entry that this binary does not understand, which stops the machine.
 #[inline(never)]
 fn apply_keeping(
     host: &mut Host,
@@ -401,7 +417,7 @@ fn apply_keeping(
     }
 }
 
-/// Decodes an entry that may be kept.
+/// Decodes a command whose entry the machine may keep as part of its state.
 pub(crate) fn keeping_entry<'a>(record: &RecordView<'a>) -> Result<KeepingEntry<'a>, InputError> {
     let kind = record.kind();
     let time = record

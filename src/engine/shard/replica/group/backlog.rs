@@ -1,7 +1,12 @@
-//! The entries that a new machine, or a new leader, must apply before it can serve.
+//! Tracks the *backlog*: the entries that a newly created state machine, or a new leader, must apply before it can
+//! serve clients.
 //!
-//! Meanwhile no client is heard, so a leader's log time stands still. It runs while the entries wait for a quorum or
-//! for memory, because only timers may be able to free the room.
+//! Sessions and timers run on *log time*, the clock with which the leader stamps its entries. While a leader works
+//! through its backlog, it cannot serve its clients, so their sessions could expire through no fault of theirs. Log
+//! time is therefore stopped during that work. It keeps running while the entries wait for a quorum or for memory,
+//! because timers may be the only way to free the missing space.
+//!
+//! A replica that is replaying its log also avoids being the leader.
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice};
@@ -11,13 +16,13 @@ use margay_raft::MemberProgress;
 use margay_types::{Index, Rules};
 use margay_wire::peer::KeptSays;
 
-/// Up to where a machine must apply, and why.
+/// The index up to which the machine must apply entries before it can serve, and the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Backlog {
     None,
-    /// It was made from a checkpoint or a creation, and the log has entries behind that.
+    /// The machine was just created or restored from a checkpoint, and the log has later entries.
     Replay(Index),
-    /// Its replica was elected.
+    /// The replica has just been elected leader.
     Term(Index),
 }
 
@@ -29,7 +34,7 @@ impl Backlog {
         };
     }
 
-    /// That of a machine which has applied so much of a log.
+    /// Returns the backlog of a new machine that has applied the entries up to `applied`, if the log ends at `last`.
     pub(super) fn of_new_machine(applied: Index, last: Index) -> Self {
         match applied < last {
             true => Self::Replay(last),
@@ -39,7 +44,8 @@ impl Backlog {
 }
 
 impl Group {
-    /// Is the machine at work on its backlog?
+    /// Returns whether the machine is working through a backlog, and is not held up by a lack of committed entries, a
+    /// lack of memory, or a rebuild of its state.
     pub(super) fn is_applying_backlog(&self) -> bool {
         self.machine.backlog != Backlog::None
             && self.machine.state.is_running()
@@ -51,7 +57,9 @@ impl Group {
         matches!(self.machine.backlog, Backlog::Replay(_)) && self.is_applying_backlog()
     }
 
-    /// Called after the machine has had its turn. A follower must also work off what has come meanwhile.
+    /// Called after each round of applying. Clears the backlog once its last entry is applied. On a follower, the
+    /// backlog also lasts while the machine is far behind the commit index, because more entries may have arrived
+    /// meanwhile.
     #[cold]
     pub(super) fn update_backlog<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Backlog::Replay(end) | Backlog::Term(end) = self.machine.backlog
@@ -63,7 +71,11 @@ impl Group {
         self.sync_log_clock(context);
     }
 
-    /// Periodic: keeps leadership away from a replica that replays, or writes a lost segment again.
+    /// Keeps leadership away from this replica while it replays its log, or while its shard rewrites a damaged log
+    /// segment. Called by periodic housekeeping.
+    ///
+    /// A follower reports to its leader that it is rebuilding, so that the leader prefers other successors. A leader
+    /// that is replaying transfers its leadership to a member that can serve.
     pub(super) fn avoid_leading<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();
         if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
@@ -82,7 +94,8 @@ impl Group {
         }
     }
 
-    /// Would this member serve at once as the next leader?
+    /// Returns whether `member` could serve clients immediately if it became the leader. Always returns `false` on a
+    /// follower.
     pub(crate) fn can_serve(&self, member: &MemberProgress, now_ns: u64) -> bool {
         let state = self.leader_state();
         member.applies && state.is_some_and(|it| !it.kept.is_rebuilding(member.number, now_ns))

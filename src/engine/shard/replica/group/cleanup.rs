@@ -1,18 +1,21 @@
-//! What a leader appends by itself while it refuses commands for lack of room, so that they can go on.
+//! Lets a state machine free space while its leader refuses commands for lack of disk space or memory.
 //!
-//! ```text
-//!   a command that frees room is admitted ─────────────────────────┬──> timers get some ticks
-//!   no room for three seconds ──> the machine's cleanup, every 2 s ┘
-//! ```
+//! Without this, a full group could stay full, because freeing space also takes log entries. The leader appends two
+//! kinds of entries on its own:
 //!
-//! Machines finish a large deletion in timers. But timers could also go on for ever, so their ticks are counted.
+//! * The machine's *cleanup* command, if the machine defines one. It is appended every two seconds once the shortage
+//!   has lasted for three seconds, or without that delay if memory is very low.
+//! * *Ticks*, which are empty entries that let the machine's timers fire. Machines use timers to finish a large
+//!   deletion. But timers could also go on forever and fill the log, so ticks are rationed. A limited number is granted
+//!   after a cleanup, or when a client's command that needs no space is admitted.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::storage::SpaceLevel;
 use margay_raft::EntryKind;
 
-/// Periodic: lets the machines free room where there is none.
+/// Appends a cleanup command in each group that this shard leads, if the group lacks space and a cleanup is due. Called
+/// periodically.
 pub(crate) fn clean_up_full_groups<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -55,7 +58,8 @@ fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
 }
 
 impl Leader<'_> {
-    /// Returns whether a timer that is due gets its tick.
+    /// Returns whether a tick may be appended for a timer that is due. During a shortage of space, this uses up one of
+    /// the rationed ticks.
     pub(super) fn take_tick_for_timer<S: Environment>(
         &mut self,
         context: &ShardContext<S>,

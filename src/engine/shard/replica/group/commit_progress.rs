@@ -1,11 +1,14 @@
-//! How the commit index of a leader has moved between its checks, which come once a second.
+//! Samples a leader's commit index once a second, to detect members that are behind and groups whose commits have
+//! stalled.
 
 use margay_types::Index;
 
-/// A group commits nothing if entries have waited in vain at so many checks in a row.
+/// A group counts as stalled after this many consecutive checks that found uncommitted entries and an unchanged commit
+/// index.
 const STALLED_CHECKS: u8 = 5;
 
-/// The commit index at the last two checks.
+/// The commit index at the last two checks (`before` is the older value), and the number of consecutive checks without
+/// progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CommitProgress {
     before: Index,
@@ -15,7 +18,7 @@ pub(super) struct CommitProgress {
 }
 
 impl CommitProgress {
-    /// The state when a leader begins.
+    /// Creates the state for a new leader whose commit index is `commit`.
     pub(super) const fn new(commit: Index) -> Self {
         let (before, last) = (commit, commit);
         let has_checked = false;
@@ -27,7 +30,9 @@ impl CommitProgress {
         }
     }
 
-    /// Before the first check, 0 does not count: a new leader does not know yet what the others have.
+    /// Returns whether a member with this match index lacks entries that were already committed at the second to last
+    /// check. Before the first check, a match index of 0 does not count as behind, because a new leader does not know
+    /// yet which entries the members have.
     pub(super) fn is_missed_by(&self, match_index: Index) -> bool {
         match_index < self.before && (match_index > Index::ZERO || self.has_checked)
     }

@@ -1,4 +1,7 @@
-//! What a replica does when there is a new connection to one of its members.
+//! Handles a new connection to a node that has members of this group.
+//!
+//! While the connection was down, messages may have been lost, and the other node may have restarted or had its disk
+//! rolled back. So the replica discards assumptions about that node, and repeats the messages that its members need.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::links::peers::Peers;
@@ -7,7 +10,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife, ReplicaNumber};
 
 impl Group {
-    /// There is a new connection to the shard that has this group on another node.
+    /// Called when a connection is established to the shard that has this group on `node`. A `boot_id` that differs
+    /// from the last known value shows that the node's process has restarted.
     pub(crate) fn on_peer_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -30,7 +34,11 @@ impl Group {
         }
     }
 
-    /// Gathers the reminders for the members on a node. It does not step the core, whose ticks could send first.
+    /// Queues a *reminder* for each member on `node`: a message with the terms and acknowledgements that this replica
+    /// remembers of the member, from which the member can detect a disk rollback.
+    ///
+    /// The reminder must precede all other messages. So this function does not call `step`, which would first process
+    /// pending ticks, and these could send messages.
     pub(crate) fn queue_reminders(
         &mut self,
         peers: &mut Peers,
@@ -53,7 +61,7 @@ impl Group {
         there.map(|member| member.number).collect()
     }
 
-    /// The process of that member's node was restarted.
+    /// Called when the process of `member`'s node has restarted.
     fn on_member_restart<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -67,7 +75,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// There is a new connection to the node of that member.
+    /// Notifies the Raft core that `member` is reachable. The core only needs to know if it leads, or if it is still
+    /// asking the members what they remember about this replica.
     pub(crate) fn on_connected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,8 +1,13 @@
-//! Executes the effects of `raft`, in exactly the order in which they were returned.
+//! Drives the Raft core of one replica: passes inputs to it, and executes the effects that it returns.
 //!
-//! Writes go into the open batch of the log at once. A `Send` may also leave at once, because the core holds back
-//! messages that promise something not yet durable. A leader sends entries to followers before they are durable on its
-//! own disk (thesis 10.2.1).
+//! The core (the crate `raft`) does no I/O, so this file performs its log writes and sends its messages. Effects are
+//! executed in exactly the order in which they were returned. Writes go into the log's open batch at once. A `Send` may
+//! also leave at once, because the core itself holds back messages that depend on a write that is not yet durable. A
+//! leader sends entries to followers before they are durable on its own disk (thesis 10.2.1).
+//!
+//! Some work is deferred to the end of the *turn* (one iteration of the shard's event loop), so that it can be batched.
+//! A group requests such work by entering the shard's *ready list*. The core measures time in ticks of 10 ms. Instead
+//! of visiting each group at each tick, the shard keeps an *alarm* for the next tick at which the group has work.
 
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
 use crate::shard::parts::Environment;
@@ -16,20 +21,22 @@ use margay_raft::{
 use margay_types::{Index, ReplicaNumber, Rules, Ticks};
 use smallvec::SmallVec;
 
-/// When this many bytes wait for the next write, appends leave without it: sending them takes a while, too.
+/// Once this many bytes wait for the next disk write, `flush` no longer holds appends back, because sending that much
+/// data takes time too.
 /// Test: `large_commands_wait_for_no_write`.
 const DEFERRED_BYTES_MAX: usize = 64 << 10;
 
-/// Entries that the log lent for a request to one member. The next member gets the same ones if it needs the same
-/// range.
+/// Entries that were looked up in the log's cache for an append to one member. They are reused if the next member needs
+/// the same range.
 struct BorrowedEntries {
-    /// First index, last index and maximum size in bytes.
+    /// The first index, the last index, and the maximum size in bytes of the lookup.
     range: (Index, Index, usize),
     entries: CachedEntries,
 }
 
 impl Group {
-    /// Gives an input to the core, after the ticks that passed before it, and executes the effects.
+    /// Passes an input to the Raft core, and executes the resulting effects. The core first processes the ticks that
+    /// have passed since its last input.
     pub(crate) fn step<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -38,7 +45,8 @@ impl Group {
         self.step_with(context, &[], input)
     }
 
-    /// Like [`Group::step`], for an input with entries. Their `records` are written if the core accepts them.
+    /// Works like [`Group::step`], for an input that carries entries. `records` holds these entries, and is written to
+    /// the log as far as the core accepts them.
     fn step_with<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -52,8 +60,8 @@ impl Group {
         answer
     }
 
-    /// Calls the core for something other than a message. The group is always put on the agenda, so the end of the turn
-    /// sends and applies what follows.
+    /// Calls the Raft core and executes the resulting effects. Unlike `step`, this always puts the group on the ready
+    /// list, so that it sends and applies at the end of the turn.
     pub(crate) fn call_core<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -67,10 +75,11 @@ impl Group {
         answer
     }
 
-    /// An alarm of this group rings.
+    /// Called when an alarm of this group fires. Lets the core process the elapsed ticks, and sets the next alarm. An
+    /// idle group may become quiescent instead, which means that it stops its heartbeats and its alarm.
     pub(crate) fn on_alarm<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.alarm_tick != context.alarms.tick() {
-            // The alarm was set to a different tick in the meantime.
+            // This alarm is stale: the group's alarm has been changed since it was set.
             return;
         }
         self.alarm_tick = u64::MAX;
@@ -85,8 +94,8 @@ impl Group {
         self.set_alarm(context);
     }
 
-    /// Makes sure that the alarm rings when the core is due. If the core becomes due later, the alarm is not moved: it
-    /// then rings early, which is harmless.
+    /// Makes sure that the alarm fires no later than the core's next deadline. If that deadline moves back, the alarm
+    /// stays. It then fires early, which is harmless.
     pub(crate) fn set_alarm<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let due = self.due_tick(context);
         if due < self.alarm_tick {
@@ -94,7 +103,8 @@ impl Group {
         }
     }
 
-    /// The next tick at which the core must do more than count, or at which all leaders send heartbeats.
+    /// Returns the next tick at which the core has a deadline, or `u64::MAX` if the group needs no alarm. A leader is
+    /// also due at the next tick at which all leaders of the shard send their heartbeats together.
     fn due_tick<S: Environment>(&self, context: &ShardContext<S>) -> u64 {
         if self.quiescence.is_quiescent() || self.is_set_aside() {
             return u64::MAX;
@@ -107,7 +117,8 @@ impl Group {
         }
     }
 
-    /// The core has been told nothing since this tick, and need not count the ticks before it.
+    /// Skips the ticks before `tick`, so that they do not count towards the core's election or heartbeat timeout.
+    /// Called when the replica starts, and when it wakes from quiescence.
     pub(crate) fn count_ticks_from(&mut self, tick: u64) {
         let quiescent_ticks = tick.saturating_sub(self.counted_tick);
         self.replica
@@ -115,12 +126,13 @@ impl Group {
         self.counted_tick += quiescent_ticks;
     }
 
-    /// No alarm rings for this group until the next one is set.
+    /// Cancels the group's alarm.
     pub(crate) fn clear_alarm(&mut self) {
         self.alarm_tick = u64::MAX;
     }
 
-    /// All nodes know how to find out who forgot something. They do from now on.
+    /// Enables the core's detection of disk rollbacks and of diverged logs, as far as the cluster version (the *rules*)
+    /// guarantees that all nodes understand the necessary messages.
     pub(crate) fn enable_healing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
             self.step(context, Replica::enable_lineages);
@@ -129,7 +141,7 @@ impl Group {
         }
     }
 
-    /// A message from another member arrived.
+    /// Handles a Raft message from another member.
     pub(crate) fn on_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -156,8 +168,8 @@ impl Group {
         }
     }
 
-    /// Entries from the leader arrived. Each of the `records` has been checked. If the log has no room for them, the
-    /// core takes none, and this replica counts as lagging until there is room.
+    /// Handles entries from the leader. The caller has validated each of the `records`. If the log has no space for
+    /// them, the core accepts none, and this replica counts as lagging until there is space again.
     pub(crate) fn on_append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -176,14 +188,17 @@ impl Group {
             true => core.on_append(from, append, &entries, effects),
             false => core.on_append_without_room(from, append, &entries, effects),
         });
-        // Under load heartbeats are rare, and the readers here must not wait for one to learn of a lag.
+        // Record the leader's commit index, so that clients that read from this replica notice when it lags. Heartbeats
+        // carry that index too, but they are rare under load.
         if append.commit_index > self.replica.commit_index() {
-            // An append that was read from disk may be older than the last heartbeat.
+            // An append that the leader had to read from disk may be older than the last heartbeat, so keep the higher
+            // index.
             self.on_leader_commit(context, append.commit_index.max(self.leader_commit()));
         }
     }
 
-    /// The disk has completed no write of any group for `stalled`.
+    /// Notifies the core that the disk has not completed a write of any group for `stalled` ticks. A leader may then
+    /// transfer its leadership.
     pub(crate) fn on_stalled_disk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -194,7 +209,7 @@ impl Group {
         });
     }
 
-    /// All writes of this group up to `write` are durable.
+    /// Notifies the core that all writes of this group up to `write` are durable.
     pub(crate) fn on_written<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -203,8 +218,11 @@ impl Group {
         self.step(context, |core, effects| core.on_written(write, effects));
     }
 
-    /// Sends what the events of this turn made possible. Called at the end of the turn. Entries that wait for the same
-    /// write share one append, because a follower's write would not begin sooner than the one here.
+    /// Sends the messages that the inputs of this turn have made possible, and sets the alarm. Called at the end of the
+    /// turn.
+    ///
+    /// If the new entries have to wait for the local disk anyway, sending may be deferred, so that entries of the same
+    /// write share one append. A follower could not begin its write any sooner than the leader.
     pub(crate) fn flush<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
@@ -219,7 +237,7 @@ impl Group {
         self.set_alarm(context);
     }
 
-    /// Executes the effects of an input. Puts the group on the agenda if the end of the turn has work for it.
+    /// Executes the effects of an input, and puts the group on the ready list if it has work for the end of the turn.
     pub(super) fn execute_and_schedule<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -232,7 +250,7 @@ impl Group {
         } else {
             self.execute(context, effects, received);
         }
-        // If the role changed earlier in this turn, the alarm may not be set yet.
+        // If the role changed earlier in this turn, the alarm may not have been set for the new role yet.
         let may_be_due_sooner =
             self.ready_flags.sends() || !self.replica.inputs_only_postpone_due();
         if !sends && may_be_due_sooner {
@@ -246,8 +264,10 @@ impl Group {
         );
     }
 
-    /// Executes effects in order. `received` holds the records of the append that is being stepped. Callers must touch
-    /// the group, because `flush` sets the alarm at the end of the turn.
+    /// Executes effects in order. `received` holds the records of the append that caused them, if any.
+    ///
+    /// This function does not set the alarm. The caller must set it, or put the group on the ready list so that `flush`
+    /// sets it at the end of the turn.
     fn execute<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -278,7 +298,8 @@ impl Group {
         context.effects = effects;
     }
 
-    // Inlined, all arms would be prepared before the loop, which mostly has one effect.
+    // If this were inlined, the setup of all match arms would be hoisted out of the caller's loop, which usually
+    // handles only one effect.
     #[inline(never)]
     fn execute_one<S: Environment>(
         &mut self,
@@ -379,7 +400,8 @@ impl Group {
         );
     }
 
-    /// Sends entries from the batches in memory. A follower that is far behind gets a catch-up instead.
+    /// Sends entries to a follower from the log's cache. If the follower is far behind, or the entries are only on
+    /// disk, the request goes to a catch-up instead, which sends them in paced pieces.
     #[inline(never)]
     fn send_append<S: Environment>(
         &mut self,
@@ -431,7 +453,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Appends an entry of this leader to the log.
+    /// Stamps a new entry of this leader with the current log time, and appends it to the log.
     #[inline(always)]
     pub(crate) fn store<S: Environment>(
         &mut self,

@@ -1,4 +1,4 @@
-//! Invariants of a replica that hold between two turns.
+//! Asserts the invariants of a replica that must hold between two iterations of the shard's event loop.
 
 use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
 use crate::shard::parts::Environment;
@@ -97,7 +97,8 @@ impl Group {
         );
     }
 
-    /// Work that can continue is on the agenda.
+    /// Asserts that applying is not stuck: a group that can apply entries is on the shard's ready list, and a group
+    /// that waits for a read or a rebuild has one in progress.
     fn check_ready_list<S: Environment>(&self, context: &ShardContext<S>) {
         let group = self.id();
         assert!(
@@ -115,7 +116,8 @@ impl Group {
         );
     }
 
-    /// The alarm rings no later than the core is due.
+    /// Asserts that the group's alarm fires no later than the next deadline of the Raft core. A quiescent group (an
+    /// idle group without heartbeats) needs no alarm, but must have committed all its entries.
     fn check_alarm<S: Environment>(&self, context: &ShardContext<S>) {
         if self.ready_flags.sends() || self.is_set_aside() {
             return;
@@ -142,7 +144,8 @@ impl Group {
         );
     }
 
-    /// Upkeep that is due is scheduled.
+    /// Asserts that the group's periodic work is scheduled: the refresh or expiry of sessions, and all tasks that are
+    /// due.
     fn check_housekeeping<S: Environment>(&self, context: &ShardContext<S>) {
         if self.ready_flags.applies() || self.machine.host.applied_index() < self.tail.last {
             return;

@@ -1,13 +1,18 @@
-//! What only a leader has and may do.
+//! Holds the state that only a leader has, and provides [`Leader`], the view through which leader-only code accesses a
+//! group.
+//!
+//! A replica can lose its leadership with any input to the Raft core, so code that checks the role once could go on to
+//! act as a leader when it no longer is. The types prevent this. Code that a follower must not reach is a method of
+//! `Leader`, and this view cannot pass inputs to the core. So the replica stays the leader while the view exists. After
+//! passing an input, the caller has to obtain a new view from the `Group`:
 //!
 //! ```text
-//!   Group ── as_leader ──> None, or a Leader
-//!         ── leading ────> the refusal that names the leader, or a Leader
-//!         ── serving ────> the same, and a refusal if the machine has stopped
+//!   as_leader         a Leader, or None
+//!   require_leader    a Leader, or a refusal that redirects the client to the leader
+//!   require_serving   like require_leader, but also a refusal if the state machine cannot apply entries
 //! ```
 //!
-//! Code that a follower must not reach is a method of [`Leader`]. The view has no way to step the core, so a replica
-//! cannot lose its leadership while one exists. After a step, ask again.
+//! *Log time* is the clock with which the leader stamps its entries. Sessions and timers run on it.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::capacity::cleanup_budget::CleanupBudget;
@@ -44,7 +49,8 @@ use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 use std::ops::Deref;
 
-/// A replica that leads, borrowed from its [`Group`].
+/// A view of a replica that is the leader. It borrows from the replica's [`Group`] the parts that leader-only code
+/// needs.
 pub(crate) struct Leader<'a> {
     id: GroupId,
     pub(crate) state: &'a mut LeaderState,
@@ -60,7 +66,8 @@ pub(crate) struct Leader<'a> {
     pub(super) ready_flags: &'a mut ReadyFlags,
 }
 
-/// The core of a leader. It can be read and take proposals, but not be stepped: a step might end the leadership.
+/// Restricted access to the Raft core of a leader. It allows reading and proposing, but no other inputs, because those
+/// might end the leadership.
 pub(crate) struct LeadingCore<'a>(&'a mut Replica);
 
 impl Deref for LeadingCore<'_> {
@@ -81,7 +88,7 @@ impl LeadingCore<'_> {
     }
 }
 
-/// The state of a leader in one term.
+/// The state of a leader in one term. It is dropped when the replica stops leading.
 ///
 /// The order of the fields is the memory layout. The fields that every command needs come first.
 #[derive(Debug)]
@@ -91,31 +98,35 @@ pub(crate) struct LeaderState {
     pub(super) term: Term,
     pub(crate) hold: BackupHold,
     pub(crate) holders: StateHolders,
-    /// Provides the log time of new entries.
+    /// The clock that provides the log time of new entries.
     pub(super) clock: LogClock,
-    /// Requests that wait for outputs.
+    /// The client requests that wait for their entries to be applied.
     pub(super) waiters: Waiters,
     /// Counts accepted and refused commands, and decides when refused clients should retry.
     pub(super) backoff: RetryBackoff,
-    /// The next sequence number of every session.
+    /// The next sequence number that the leader expects from each session.
     pub(super) sequencing: Sequencing,
-    /// Keep-alives of idle sessions since the last refresh entry.
+    /// The keep-alives that are not logged yet. The leader logs them together in its next *refresh entry*.
     pub(super) keep_alives: KeepAlives,
-    /// The last upkeep entry (expiry, checkpoint, settings) that this leader appended. The next one waits until this
-    /// one is applied.
+    /// The index of the last housekeeping entry (such as an expiry, a checkpoint or new settings) that this leader
+    /// appended. The next such entry waits until this entry is applied.
     pub(super) housekeeping: Index,
-    /// The last tick entry. It is tracked apart from `housekeeping`, so that busy timers hold up no checkpoint.
+    /// The index of the last tick, an empty entry that lets timers fire. It is tracked separately from `housekeeping`,
+    /// so that busy timers do not delay a checkpoint.
     pub(super) tick: Index,
-    /// The last refresh entry, for the same reason.
+    /// The index of the last refresh entry. It is tracked separately from `housekeeping`, so that frequent refreshes do
+    /// not delay a checkpoint.
     pub(super) refresh: Index,
-    /// When this leader began to hear sessions, if that was long after its first entry. The time before does not count.
+    /// The log time at which this leader began to serve sessions, if that was long after the first entry of its term.
+    /// The time in between does not count towards the expiry of sessions.
     pub(super) serving_since: Option<LogTime>,
-    /// No session is expired before this time.
+    /// The log time before which this leader expires no session.
     pub(super) expires_from: LogTime,
     pub(super) renewals: Renewals,
-    /// The commit index that the replicas with readers were told.
+    /// The last commit index that was sent ahead of the next heartbeat to the followers at which sessions listen for
+    /// events.
     pub(super) notified_commit: Index,
-    /// An earlier commit index, to find members that are behind.
+    /// Earlier samples of the commit index, which reveal lagging members and stalled commits.
     commit_progress: CommitProgress,
     pub(crate) catch_ups: CatchUps,
     pub(crate) streams: OutgoingStreams,
@@ -128,7 +139,8 @@ pub(crate) struct LeaderState {
 }
 
 impl Group {
-    /// The view of a leader. Otherwise the refusal that sends a client to the leader.
+    /// Returns the leader's view of this group. If this replica is not the leader, returns a refusal that redirects the
+    /// client.
     pub(crate) fn require_leader(&mut self) -> Result<Leader<'_>, Refusal> {
         match self.leader {
             Some(ref mut state) => Ok(Leader {
@@ -149,7 +161,8 @@ impl Group {
         }
     }
 
-    /// The view of a leader that can serve commands: its machine applies.
+    /// Returns the leader's view of this group if the leader can serve commands. Returns a refusal if this replica is
+    /// not the leader, or if its machine is stopped, is being rebuilt, or is paused for lack of memory.
     pub(crate) fn require_serving(&mut self) -> Result<Leader<'_>, Refusal> {
         let load_state = self.load_state;
         let leader = self.require_leader()?;
@@ -162,19 +175,21 @@ impl Group {
         }
     }
 
-    /// The time of a rebuild is no log time, just as the time without a leader: no client could be heard meanwhile.
+    /// Restarts the leader's clock from the highest log time in the log. Called after the machine was rebuilt or
+    /// reloaded. No client could be served meanwhile, so that period does not count as log time, just like a period
+    /// without a leader.
     pub(crate) fn resume_log_time<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(state) = &mut self.leader {
             state.clock = LogClock::new(self.tail.time_max, context.observed);
         }
     }
 
-    /// The view of a leader, if this replica is one.
+    /// Returns the leader's view of this group, or `None` if this replica is not the leader.
     pub(crate) fn as_leader(&mut self) -> Option<Leader<'_>> {
         self.is_leading().then(|| self.require_leader().ok())?
     }
 
-    /// The state of a leader, for questions that change nothing.
+    /// Returns read-only access to the leader's state, or `None` if this replica is not the leader.
     pub(crate) fn leader_state(&self) -> Option<&LeaderState> {
         self.leader.as_ref()
     }
@@ -183,18 +198,21 @@ impl Group {
         self.leader.is_some()
     }
 
-    /// Does this replica lead, and has it applied an entry of its own term? See [`Leader::has_applied_own_term`].
+    /// Returns whether this replica is the leader and has applied an entry of its own term. See
+    /// [`Leader::has_applied_own_term`].
     pub(crate) fn has_applied_own_term(&self) -> bool {
         let state = self.leader_state();
         state.is_some_and(|state| self.machine.host.term() == state.term)
     }
 
-    /// Is there no other change of leader or members under way in this group, and no backup that it would spoil?
+    /// Returns whether `is_steady` holds and, in addition, the group is not paused for a backup, which a change of
+    /// leader or members would spoil.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_steady() && !self.leader_state().is_some_and(|it| it.hold.is_active())
     }
 
-    /// Does this replica lead and apply, with no change of leader or members under way?
+    /// Returns whether this replica is a leader that has applied an entry of its own term and whose machine runs, with
+    /// no leadership transfer or membership change in progress.
     pub(crate) fn is_steady(&self) -> bool {
         self.has_applied_own_term()
             && self.machine.state.is_running()
@@ -203,8 +221,8 @@ impl Group {
             && self.replica.configuration_index() <= self.replica.commit_index()
     }
 
-    /// Makes the leader's state match the role. It must exist before the first effect of the term is executed, because
-    /// it stamps entries. It ends as soon as this replica no longer leads.
+    /// Creates or drops the `LeaderState` so that it matches the role and term of the Raft core. The state must exist
+    /// before the first effect of a new term is executed, because its clock stamps the entries.
     pub(super) fn sync_leader_state<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let led = self.replica.is_leader().then(|| self.replica.term());
         if self.leader_state().map(|state| state.term) == led {
@@ -230,7 +248,8 @@ impl Group {
         }
     }
 
-    /// Drops the leader's state, if there is one. Everybody who waits here is sent to `successor`.
+    /// Drops the `LeaderState`, if there is one. The clients that wait on this leader are refused, and redirected to
+    /// `successor`.
     pub(super) fn end_leadership<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -249,7 +268,8 @@ impl Group {
         self.evict_listeners(context, &refusal, |route| route != EventRoute::Reader);
     }
 
-    /// Counts the commands in the unapplied part of the log.
+    /// Derives each session's next sequence number from the commands in the unapplied part of the log. If that part is
+    /// not entirely in memory, the numbers stay unknown until it has been applied.
     fn sequencing_of_tail<S: Environment>(&self, context: &ShardContext<S>) -> Sequencing {
         let (applied, last) = (self.machine.host.applied_index(), self.tail.last);
         let applied = if mutant::is(Mutant::NextFromTableAlone) {
@@ -287,8 +307,11 @@ impl Group {
         Sequencing::from_tail(commands.into_iter())
     }
 
-    /// If this replica leads, transfers leadership to another voter. Candidates are voters that answered recently and
-    /// satisfy `is_fit`; the one with the longest matching log is chosen.
+    /// Transfers leadership to another voter, if this replica is the leader and a candidate exists.
+    ///
+    /// A candidate must have responded recently, must satisfy `is_fit`, and must not be fenced (excluded from quorums
+    /// after a disk rollback). The preferred candidate is one that can serve at once, then one whose node is not giving
+    /// up its leaderships, and then the one with the highest match index.
     pub(crate) fn hand_over<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -318,18 +341,17 @@ impl Group {
             return;
         };
         self.tick_before_hand_over(context);
-        // The result does not matter: it fails only if a transfer is already under way or leadership is lost.
+        // The result can be ignored. The call fails only if a transfer is already in progress or leadership is lost.
         let _ = self.call_core(context, |core, effects| core.transfer(to, effects));
     }
 }
 
 impl Leader<'_> {
-    /// The id of the group.
     pub(crate) fn id(&self) -> GroupId {
         self.id
     }
 
-    /// Addresses the other members.
+    /// Returns the helper that addresses messages to the other members.
     pub(crate) fn routing(&self) -> Routing<'_> {
         Routing {
             group: self.id,
@@ -339,23 +361,24 @@ impl Leader<'_> {
         }
     }
 
-    /// The head of a response from this group.
+    /// Returns the header for a response to a client, with the current term and applied index.
     pub(super) fn head(&self) -> ResponseHead {
         self.machine.head(self.replica.term())
     }
 
-    /// May this leader answer that something does *not* exist, such as a session or an output? Only after it has
-    /// applied an entry of its own term. Until then, an unapplied entry of an earlier term may still create it.
+    /// Returns whether this leader has applied an entry of its own term. Only then may it answer that something does
+    /// *not* exist, such as a session or an output. Before that, an unapplied entry of an earlier term may still create
+    /// it.
     pub(crate) fn has_applied_own_term(&self) -> bool {
         self.machine.host.term() == self.state.term
     }
 
-    /// Is an entry of the leader's own upkeep not applied yet? The next one waits for it.
+    /// Returns whether the last housekeeping entry is still unapplied, so that the next such entry has to wait.
     pub(crate) fn has_pending_housekeeping(&self) -> bool {
         self.state.housekeeping > self.machine.host.applied_index()
     }
 
-    /// The log time for the entries of this turn.
+    /// Returns the log time for a new entry, and records it as the highest log time in the log.
     pub(super) fn stamp(&mut self, observed: ObservedTime) -> LogTime {
         let stamped = self.state.clock.now(observed);
         assert!(
@@ -367,21 +390,22 @@ impl Leader<'_> {
         stamped
     }
 
-    /// Remembers the commit index. After the next call, members that still lack it count as behind.
+    /// Samples the commit index. Members that still lack this index at the next call count as behind from then on.
     pub(crate) fn note_commit(&mut self) {
         self.state
             .commit_progress
             .note_commit(self.replica.commit_index(), self.tail.last);
     }
 
-    /// The machine went back to an earlier state. Nothing is decided until it has applied the whole log again.
+    /// Called when the machine was reset to an earlier state. Holds back the commands of sessions, housekeeping entries
+    /// and ticks until the machine has applied the current log again.
     pub(crate) fn wait_for_replay(&mut self) {
         self.state.sequencing = Sequencing::waiting(self.tail.last);
         self.state.housekeeping = self.tail.last;
         self.state.tick = self.tail.last;
     }
 
-    /// Refuses a request that cannot be answered yet.
+    /// Refuses a request with `NotReady`, which tells the client to retry shortly.
     pub(super) fn refuse_not_ready<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -393,7 +417,8 @@ impl Leader<'_> {
         context.refuse(to, self.head(), &refusal);
     }
 
-    /// Refuses the requests that wait for their entries. Those that wait for receipts are sent to the next leader.
+    /// Refuses all commands and session renewals that wait on this leader. Commands that are applied and only wait for
+    /// their events to be received get `LeadershipLost`. All other requests get `refusal`.
     pub(super) fn refuse_all<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -410,7 +435,7 @@ impl Leader<'_> {
 }
 
 impl LeaderState {
-    /// The state at the start of a term. `inherited` is the highest log time in the log.
+    /// Creates the state for the start of a term. `inherited` is the highest log time in the log.
     fn new(
         term: Term,
         inherited: LogTime,
@@ -446,18 +471,18 @@ impl LeaderState {
         }
     }
 
-    /// Does a member lack entries that were committed a while ago? `match_index` is the last entry that it is known to
-    /// have.
+    /// Returns whether a member with this match index lacks entries that were committed a while ago.
     pub(crate) fn is_behind(&self, match_index: Index) -> bool {
         self.commit_progress.is_missed_by(match_index)
     }
 
-    /// Has the commit index stood here for seconds, although entries wait?
+    /// Returns whether the commit index has been stuck at `commit` for several seconds, although there are uncommitted
+    /// entries.
     pub(crate) fn is_stalled_at(&self, commit: Index) -> bool {
         self.commit_progress.is_stalled_at(commit)
     }
 
-    /// The number of requests that wait for an entry.
+    /// Returns the number of requests that wait for an entry to be applied.
     pub(crate) fn waiters_count(&self) -> usize {
         self.waiters.count()
     }

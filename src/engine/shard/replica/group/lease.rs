@@ -1,14 +1,20 @@
-//! The clock of a leader's lease. The core says on which rounds a lease rests; this file says when they started.
+//! Computes when a leader's lease ends. During its lease, a leader can answer `BoundedLinearizable` queries without
+//! contacting a quorum.
+//!
+//! The leader numbers its heartbeats and appends in *rounds*. A follower that confirms a round does not vote or
+//! campaign for one election timeout. The Raft core knows which rounds a quorum has confirmed, but has no clock. So
+//! this file records when each round started, and the lease counts from that time:
 //!
 //! ```text
-//!   leader     round starts ───────────────── lease ─────────────────┤ drift
-//!   follower        └──> hears it, and elects nobody for its election timeout ──┤
+//!   leader     round starts ───────────────── lease ─────────────────┤ margin for clock drift
+//!   follower        └──> receives it, and does not vote for one election timeout ──┤
 //! ```
 //!
-//! A start is noted before the round leaves, by the time of the turn, so it is never too late. A lease is judged by a
-//! reading of the clock after the request was taken, so a process that was stopped in between finds it ended.
+//! Two rules keep the lease safe. A start time is taken before the round is sent, so it can be too early but never too
+//! late. And a lease is checked against a fresh reading of the clock after the query has arrived, so a process that was
+//! suspended finds its lease expired.
 //!
-//! Starts are noted from the first read of a term that could use them. Other groups pay nothing.
+//! Recording begins with the first query of a term that could use a lease, so groups without such queries pay nothing.
 
 use crate::limits::{LEASE_PERCENT, TICK_NS};
 use crate::shard::parts::{Clock, Environment};
@@ -18,21 +24,24 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Ticks};
 use std::collections::VecDeque;
 
-/// A follower may count this many ticks at once after it has heard its leader: one of that turn, and two that are late.
+/// The number of ticks by which a follower's election timeout may end early. Right after hearing from its leader, a
+/// follower may count three ticks at once: the current tick and two overdue ticks.
 const LEASE_EARLY_TICKS: u32 = 3;
-/// Most starts of rounds that a leader knows. The oldest is forgotten, when its lease has ended anyway.
+/// The maximum number of start times that a leader stores. They are spaced so that the lease of the oldest has ended by
+/// the time it is dropped.
 /// Test: `many_rounds_share_few_starts_and_none_is_too_late`.
 const LEASE_STARTS_MAX: usize = 32;
 
-/// When the recent rounds of a term started.
+/// The start times of the recent rounds of one term.
 #[derive(Debug, Default)]
 pub(super) struct RoundStarts {
-    /// No round from this one on started before this time. Ascending in both.
+    /// Pairs of a round and a time, both ascending. Neither that round nor any later round started before that time.
     starts: VecDeque<(Round, u64)>,
 }
 
 impl RoundStarts {
-    /// Round `next` has not started at `now_ns`. Rounds within `spacing_ns` share the start of the first.
+    /// Records that the round `next` has not started before `now_ns`. To save space, rounds within `spacing_ns` share
+    /// the start time of the first of them.
     fn note(&mut self, next: Round, now_ns: u64, spacing_ns: u64) {
         match self.starts.back_mut() {
             Some((round, at_ns)) if *round == next => *at_ns = now_ns,
@@ -46,7 +55,8 @@ impl RoundStarts {
         }
     }
 
-    /// Until when a member that confirmed `round` elects nobody else; 0 if the start of the round is not known.
+    /// Returns the time until which a member that has confirmed `round` will not help to elect another leader.
+    /// `sticky_ticks` is the member's election timeout. Returns 0 if the start of the round is unknown.
     fn sticky_until_ns(&self, round: Round, sticky_ticks: Ticks) -> u64 {
         let start = self.starts.iter().rfind(|(first, _)| *first <= round);
         let ticks = u64::from(sticky_ticks.number().saturating_sub(LEASE_EARLY_TICKS));
@@ -57,7 +67,8 @@ impl RoundStarts {
 }
 
 impl Group {
-    /// The index that a linearizable read must see, if a lease proves it. Call it after the request was taken.
+    /// Returns the index that a linearizable read must reflect, if this replica is a leader with a valid lease. Must be
+    /// called after the request has arrived.
     pub(super) fn index_by_lease<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -77,7 +88,8 @@ impl Group {
         (now_ns < end_ns).then(|| self.replica.commit_index())
     }
 
-    /// A round may be about to begin. It renews the lease, if anybody has asked for one.
+    /// Records a start time for the next round, if a query has tried to use a lease in this term. Called before the
+    /// Raft core may start a round.
     pub(super) fn prepare_lease<S: Environment>(&mut self, context: &ShardContext<S>) {
         let leader = self.leader.as_ref().filter(|_| context.timing.has_leases());
         if leader.is_some_and(|it| !it.round_starts.starts.is_empty()) {
@@ -92,7 +104,8 @@ impl Group {
         }
     }
 
-    /// What no leader may do: an answer moves the start of its round to now.
+    /// Injects a bug for mutation tests: a response moves the start of its round to the present. Does nothing unless
+    /// that mutant is enabled.
     pub(super) fn restart_round(&mut self, message: &margay_raft::Message, now_ns: u64) {
         if let margay_raft::Message::HeartbeatResponse(answer) = message
             && let Some(leader) = &mut self.leader
@@ -104,7 +117,8 @@ impl Group {
         }
     }
 
-    /// No start of a round is noted too late, or the lease would outlast the promises that it rests on.
+    /// Asserts that the recorded start times are bounded in number, ascending, and not in the future. With a start time
+    /// that is too late, the lease would outlast the followers' election timeouts.
     pub(super) fn check_lease<S: Environment>(&self, context: &ShardContext<S>) {
         let Some(leader) = &self.leader else { return };
         let (group, starts) = (self.id(), &leader.round_starts.starts);

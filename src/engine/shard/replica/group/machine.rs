@@ -1,7 +1,10 @@
-//! One instance of a group's machine, with everything that lives and dies with it.
+//! Holds one instance of a group's state machine, and handles its replacement and its failure.
 //!
-//! A replica gets another instance when it installs the state of a member, or goes back to its own checkpoint. What
-//! must not outlive the old one belongs in [`MachineInstance`], so that nobody has to remember to reset it.
+//! A replica gets a new instance when it installs the state of another member, or reloads its own checkpoint. Data
+//! about the old instance would be wrong for the new instance. Such data belongs in [`MachineInstance`], where it is
+//! replaced as a whole, so that no code has to remember to reset it.
+//!
+//! The machine runs inside a `Host`, which adds sessions, timers and events.
 
 use crate::limits::INLINE_DROP_BYTES_MAX;
 use crate::shard::parts::Environment;
@@ -21,24 +24,24 @@ use margay_types::{Index, SequenceNumber, SessionId, Term};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 
-/// A machine in its host, and what the replica knows about it.
+/// A state machine in its host, with the data that is valid only for this instance.
 ///
 /// The order of the fields is the memory layout. The fields that every command needs come first.
 #[repr(C)]
 pub(crate) struct MachineInstance {
-    /// Did anything change that may make the session upkeep due earlier?
+    /// Whether a change may have moved the next session refresh, session expiry or timer to an earlier time, so that
+    /// housekeeping must be rescheduled.
     pub(super) are_sessions_dirty: bool,
     pub(crate) triggers: CheckpointTriggers,
     pub(crate) state: MachineState,
     pub(super) backlog: Backlog,
-    /// Committed entries read from disk, and the offset of the first one that is not applied.
+    /// Committed entries that were read from disk, and the byte offset of the first entry that is not applied yet.
     pub(super) loaded: Option<(Vec<u8>, usize)>,
     pub(crate) host: Host,
-    /// The members according to the applied entries, with the index of that configuration. A checkpoint taken now
-    /// contains them.
+    /// The last applied configuration and its log index. A checkpoint of the current state contains this configuration.
     pub(crate) applied_configuration: (Index, Configuration),
     pub(crate) chain: OwnChain,
-    /// Entries that took too long to apply.
+    /// Statistics of the entries that took too long to apply.
     pub(crate) slow: SlowEntries,
 }
 
@@ -61,12 +64,13 @@ impl MachineInstance {
         }
     }
 
-    /// Has it stopped? One that is only being built has not.
+    /// Returns whether the machine is not running, for any reason except that it is still being built from its
+    /// checkpoint after startup.
     pub(crate) fn has_stopped(&self) -> bool {
         !self.state.is_running() && !self.state.is_being_built()
     }
 
-    /// The head of a response from this state.
+    /// Returns the header for a response to a client, with `term` and the applied index.
     pub(super) fn head(&self, term: Term) -> ResponseHead {
         ResponseHead {
             term,
@@ -75,7 +79,7 @@ impl MachineInstance {
         }
     }
 
-    /// The refusal that says why a session does not exist.
+    /// Returns the refusal for a session that is not open, which tells the client why.
     pub(super) fn no_session_refusal(&self, session: SessionId) -> Refusal {
         if self
             .host
@@ -93,7 +97,7 @@ impl MachineInstance {
     }
 }
 
-/// A leader whose machine has stopped, or replays, hands over leadership as soon as another member can take it.
+/// Periodically tries to transfer leadership away from a replica whose machine has stopped or is replaying the log.
 impl Task for MachineInstance {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         (group.is_leading() && !group.machine.state.is_running()) || group.is_replaying()
@@ -106,12 +110,14 @@ impl Task for MachineInstance {
 }
 
 impl Group {
-    /// Does the replica wait for its large state to be read, after the start?
+    /// Returns whether the machine is still being built from its checkpoint. Large checkpoints are read in the
+    /// background after startup.
     pub(crate) fn is_being_built(&self) -> bool {
         self.machine.state.is_being_built()
     }
 
-    /// Goes on with another host, which has not stopped.
+    /// Replaces the machine's host by `host`, and treats the new machine as running. `configuration` is the last
+    /// configuration that `host` has applied, with its index.
     pub(crate) fn replace_host<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -134,8 +140,9 @@ impl Group {
         context.drop_host(before.host, bytes_before);
     }
 
-    /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
-    /// on other replicas; the next leader of the group knows the outcome.
+    /// Called when the machine has stopped. On a leader, the commands that wait for their entries are refused with
+    /// `StoppedMachine`. These entries may still be applied on other replicas, so the next leader of the group knows
+    /// their outcomes.
     pub(crate) fn on_stopped<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -144,7 +151,8 @@ impl Group {
         self.enter_state(context, MachineState::of(stopped));
     }
 
-    /// The same, for a caller that knows the state.
+    /// Puts the machine into `state`, which must not be `Running`, and stops serving clients. If the state is a problem
+    /// that operators should know about, also writes a line to the node's log.
     pub(crate) fn enter_state<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -156,7 +164,8 @@ impl Group {
         self.stop_serving(context, state);
     }
 
-    /// The same, without a line in the log.
+    /// Puts the machine into `state`, which must not be `Running`, and stops serving clients. Unlike `enter_state`,
+    /// this does not report the state in the node's log.
     pub(crate) fn stop_serving<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -183,8 +192,8 @@ impl Group {
         });
     }
 
-    /// Committed entries cannot be read from disk. The machine stops, and `status` names the group. If the read was
-    /// only given up because the node is shutting down, nothing happens.
+    /// Called when committed entries cannot be read from disk. Stops the machine, after which `margay status` reports
+    /// the group. Does nothing if the read was only cancelled because the node is shutting down.
     pub(super) fn on_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -204,8 +213,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Transfers leadership to a replica whose machine still applies, if this one has stopped: otherwise the group
-    /// could make no progress. If there is no such replica, this one keeps leading.
+    /// If this replica leads but its machine is not running, transfers leadership to a member whose machine is.
+    /// Otherwise the group could make no progress. If there is no such member, this replica remains the leader.
     pub(crate) fn hand_over_if_stopped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.machine.state.is_running() {
             self.hand_over(context, |member| member.applies);
@@ -214,7 +223,9 @@ impl Group {
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Drops a state. A frozen copy shares its data, so a large state can be freed on another thread.
+    /// Drops a host whose state takes about `bytes`, without blocking the shard for long. For a large state, this first
+    /// takes a frozen copy that shares the data. The copy then holds the last references, and is dropped on another
+    /// thread.
     pub(crate) fn drop_host(&mut self, mut host: Host, bytes: u64) {
         let frozen =
             (bytes >= INLINE_DROP_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));
@@ -223,12 +234,12 @@ impl<S: Environment> ShardContext<S> {
         self.drop_in_background(frozen, bytes);
     }
 
-    /// Drops a value of about this size, on another thread if it is large.
+    /// Drops `value`, whose size is about `bytes`. A large value is dropped on another thread.
     pub(crate) fn drop_in_background(&self, value: impl Send + 'static, bytes: u64) {
         if bytes >= INLINE_DROP_BYTES_MAX {
             let disk = self.log.disk().clone();
             self.log.disk().spawn(Box::pin(async move {
-                // Without a thread it is dropped here.
+                // If no thread is available, the value is dropped on this thread.
                 let _ = disk.spawn_blocking(Box::new(move || drop(value))).await;
             }));
         }

@@ -1,13 +1,17 @@
-//! Whether the machine of a replica applies, and why not.
+//! Describes whether a replica's state machine is running, and if not, why.
+//!
+//! The reason determines which refusal clients get, and what is reported to operators. These are the usual transitions:
 //!
 //! ```text
 //!   AwaitingState ─┐
-//!   BeingBuilt ────┴─> Running <─┬─> Unloaded       until its checkpoint, or the state of the leader, fits
-//!                                ├─> EntriesLost    until a member sends them
-//!                                └─> Failed         until a skip, or the state of the leader
+//!   BeingBuilt ────┴─> Running <─┬─> Unloaded       until its checkpoint or the leader's state fits into memory
+//!                                ├─> EntriesLost    until a member sends the missing entries
+//!                                └─> Failed         until an operator skips the entry, or the leader sends its state
 //! ```
 //!
-//! A rebuild from kept entries is apart from this, because it goes on while entries are lost.
+//! *Kept entries* are log entries that a machine keeps as part of its state. After a restore from a checkpoint, the
+//! machine is *rebuilt* by passing these entries to it again. A rebuild is not a state of this enum, because it
+//! continues during `EntriesLost`.
 
 use crate::codes::Code;
 use crate::limits::NOT_READY_RETRY_MS;
@@ -16,23 +20,25 @@ use margay_machine::{StopReason, Stopped};
 use margay_types::GroupId;
 use margay_wire::refusal::Refusal;
 
-/// Each state but the first has its index, and its words for operators.
+/// The state of a replica's machine. Each variant except `Running` holds a `Stopped`, with the log index at which the
+/// machine stands and a message for operators.
 #[derive(Debug)]
 pub(crate) enum MachineState {
     Running,
-    /// A new replica waits for the state of the others.
+    /// The replica is new, and waits for another member to send it the machine's state.
     AwaitingState(Box<Stopped>),
-    /// Its checkpoint is being read, after a start.
+    /// The node has just started, and is still reading the machine's checkpoint.
     BeingBuilt(Box<Stopped>),
-    /// Its state is only on disk.
+    /// The machine's state is only on disk, because the node lacks the memory for it.
     Unloaded(Box<Stopped>),
-    /// No member has some of the entries that it keeps.
+    /// Some of the machine's kept entries are missing, and no member has supplied them.
     EntriesLost(Box<Stopped>),
     Failed(Box<Stopped>),
 }
 
 impl MachineState {
-    /// The only place that asks the released [`Stopped`] what kind it is.
+    /// Classifies a [`Stopped`]. That type is part of the released API and has no variants for these states, so this is
+    /// the only place that derives them from it.
     pub(crate) fn of(stopped: Stopped) -> Self {
         match Box::new(stopped) {
             it if it.awaits_state() => Self::AwaitingState(it),
@@ -50,7 +56,7 @@ impl MachineState {
         matches!(self, Self::BeingBuilt(_))
     }
 
-    /// Does it neither run, nor begin to by itself?
+    /// Returns whether the machine is stopped by a problem, as opposed to running or still starting up.
     pub(crate) const fn needs_attention(&self) -> bool {
         matches!(
             self,
@@ -73,7 +79,7 @@ impl MachineState {
         }
     }
 
-    /// What a client is told unless the machine runs.
+    /// Returns `Ok` if the machine is running, and otherwise the refusal for clients.
     pub(crate) const fn require_running(&self) -> Result<(), Refusal> {
         match self {
             Self::Running => Ok(()),
@@ -86,7 +92,7 @@ impl MachineState {
         }
     }
 
-    /// What operators are told.
+    /// Returns the message that describes this state to operators, or `None` if the machine is running.
     pub(crate) fn notice(&self, group: GroupId) -> Option<Notice> {
         let (code, text) = match self {
             Self::Running => return None,

@@ -1,7 +1,7 @@
-//! The node of each member of a group, which every message in and out needs.
+//! Maps the members of a group to their nodes, in order to address outgoing messages and validate incoming messages.
 //!
-//! This repeats the configuration in force, but lies in the replica's own memory instead of behind three pointers. With
-//! a thousand groups, that difference is most of the cost of a heartbeat.
+//! The current Raft configuration has the same mapping, but behind three pointers. With a thousand groups, those cache
+//! misses would be most of the cost of a heartbeat. So `Members` keeps a copy inside the `Group` struct.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::links::peers::Route;
@@ -14,23 +14,24 @@ use margay_types::{GroupId, NodeId, ReplicaNumber, Term};
 use margay_wire::peer::Envelope;
 use margay_wire::refusal::Refusal;
 
-/// The number of members that are stored in the replica itself. Few groups have more.
+/// The number of members that are stored inline, without a heap allocation. Few groups have more.
 const INLINE_MAX: usize = 8;
 
-/// Members and their nodes. The replica number 0 marks a free place.
+/// Pairs of a member and its node. The replica number 0 marks an unused slot.
 type MemberSlots<const COUNT: usize> = [(ReplicaNumber, NodeId); COUNT];
 
-/// The members of one group.
+/// The node of each member in a group's current configuration.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
     inline: MemberSlots<INLINE_MAX>,
     overflow: Option<Box<MemberSlots<{ MEMBERS_MAX - INLINE_MAX }>>>,
-    /// A sender that no configuration here has, and its node: a member that was added later than the last entry here.
+    /// The most recent sender that is not in this replica's configuration, and its node. Typically that is a member
+    /// which was added by an entry that this replica has not received yet.
     unknown_sender: Option<(ReplicaNumber, NodeId)>,
 }
 
 impl Members {
-    /// The members of a configuration.
+    /// Copies the members of `configuration`.
     pub(crate) fn of(configuration: &Configuration) -> Self {
         let mut members = configuration
             .members()
@@ -52,7 +53,7 @@ impl Members {
         }
     }
 
-    /// Another configuration is in force.
+    /// Replaces the members by those of a new configuration, and keeps `unknown_sender`.
     pub(super) fn update(&mut self, configuration: &Configuration) {
         *self = Self {
             unknown_sender: self.unknown_sender,
@@ -60,7 +61,7 @@ impl Members {
         };
     }
 
-    /// The node that holds a member.
+    /// Returns the node of a member, or `None` if the configuration has no such member.
     pub(crate) fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
         find(&self.inline, number).or_else(|| find(self.overflow.as_deref()?, number))
     }
@@ -73,7 +74,7 @@ fn find(slots: &[(ReplicaNumber, NodeId)], number: ReplicaNumber) -> Option<Node
     slot.filter(|_| is_valid).map(|(_, node)| *node)
 }
 
-/// Addresses the other members of a group. A replica and a [`Leader`] both have one.
+/// Addresses messages to the other members of a group. Both `Group` and [`Leader`] provide this view.
 #[derive(Clone, Copy)]
 pub(crate) struct Routing<'a> {
     pub(super) group: GroupId,
@@ -83,12 +84,12 @@ pub(crate) struct Routing<'a> {
 }
 
 impl Routing<'_> {
-    /// The term of this replica.
+    /// Returns the current term of this replica.
     pub(crate) fn term(&self) -> Term {
         self.replica.term()
     }
 
-    /// The envelope of a message from this replica to another member.
+    /// Returns the envelope (group, sender and receiver) for a message from this replica to the member `to`.
     pub(crate) fn envelope(&self, to: ReplicaNumber) -> Envelope {
         Envelope {
             group: self.group,
@@ -97,8 +98,8 @@ impl Routing<'_> {
         }
     }
 
-    /// The node of a member, according to the configurations that this replica knows. A replica that is set aside knows
-    /// nobody.
+    /// Returns the node of a member, or of the most recent unknown sender. Always returns `None` if this replica is set
+    /// aside, which means that the cluster does not know its group and the replica must not communicate.
     pub(crate) fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
         if self.stamps.is_aside() {
             return None;
@@ -113,14 +114,14 @@ impl Routing<'_> {
         node.or_else(|| unknown_sender().map(|(_, node)| node))
     }
 
-    /// The node of the leader, if it is known.
+    /// Returns the node of the leader, if it is known.
     pub(crate) fn leader_node(&self) -> Option<NodeId> {
         self.replica
             .leader()
             .and_then(|leader| self.node_of(leader))
     }
 
-    /// The refusal for requests that only a leader can serve.
+    /// Returns the refusal for a request that only the leader can serve. It names the leader's node, if that is known.
     pub(super) fn not_leader(&self) -> Refusal {
         Refusal::NotLeader {
             leader: self.leader_node(),
@@ -128,7 +129,7 @@ impl Routing<'_> {
         }
     }
 
-    /// The route for an append to a member, if one can leave now.
+    /// Returns the route for an append to the member `to`, or `None` if no append can be sent to it at the moment.
     pub(crate) fn route_for_append<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -140,7 +141,7 @@ impl Routing<'_> {
 }
 
 impl Group {
-    /// Addresses the other members.
+    /// Returns the helper that addresses messages to the other members.
     pub(crate) fn routing(&self) -> Routing<'_> {
         Routing {
             group: self.id,
@@ -150,8 +151,12 @@ impl Group {
         }
     }
 
-    /// Is this message addressed to this replica, does it mean the same group, and does it come from the node of the
-    /// sending member? A replica that is behind may not know the sender yet. It remembers the node for its answer.
+    /// Returns whether this replica may process a message that arrived from `node`. The message must be addressed to
+    /// this replica, and `node` must mean the same group by this group id (see `PeerStamps`). If the sender is a known
+    /// member, `node` must be that member's node.
+    ///
+    /// A replica that is behind may not know the sender yet. It then accepts the message, and remembers the sender's
+    /// node for the response.
     pub(crate) fn accepts(&mut self, envelope: &Envelope, node: NodeId) -> bool {
         if envelope.to != self.replica.number() || !self.stamps.is_same(node) {
             return false;
@@ -163,7 +168,8 @@ impl Group {
         known.is_none_or(|known| known == node)
     }
 
-    /// Breaks the rule on purpose: takes what a node says for the word of its first member.
+    /// Returns `from`, unless a mutation test is injecting a bug. The bug attributes each message to the first member
+    /// on the sender's node.
     pub(crate) fn counted_as(&self, from: ReplicaNumber) -> ReplicaNumber {
         if !mutant::is(Mutant::CountedByNode) {
             return from;

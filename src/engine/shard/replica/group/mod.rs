@@ -1,14 +1,24 @@
-//! A group as this shard has it: one replica with its machine. `raft` decides, `machine` computes, and [`Group`] holds
-//! both.
+//! Runs one replica of a Raft group, and serves its commands, queries, sessions and events.
+//!
+//! The crate `raft` decides what is committed, and the crate `machine` computes the results, but neither does any I/O.
+//! [`Group`] owns a Raft core and a state machine, and connects them to the shard's log, peers and clients. The files
+//! of this folder add its methods:
 //!
 //! ```text
-//!   command ── proposals ─ admission ──> driver ──> log, followers
-//!   entry   ── driver (effects of raft) ──> applying ──> machine, answers, events
-//!   query   ── queries ─ lease ─ reads     readers: sessions at followers
-//!   session ── sessions ─ renewals
+//!   command   proposals ──> admission ──> driver ──> log, followers
+//!   entry     driver (executes Raft's effects) ──> applying ──> machine ──> answers, events
+//!   query     queries ──> lease or quorum ──> reads
+//!   session   sessions, renewals, session_list; readers for sessions at followers
 //! ```
 //!
-//! This folder is the path of commands, queries and events. What only a leader may do is on [`leader::Leader`].
+//! Code that only a leader may run is a method of [`leader::Leader`].
+//!
+//! Invariants, which `invariants` asserts:
+//!
+//! * Only committed entries are applied, and the log is not truncated at the front beyond the applied index.
+//! * The group has a `LeaderState` exactly while the Raft core is the leader, and for the same term.
+//! * A group that can apply entries is on the shard's ready list, so that the work is not forgotten.
+//! * The numbers of waiting commands and waiting queries are bounded.
 
 pub(crate) mod admission;
 pub(crate) mod answers;
@@ -68,8 +78,8 @@ use std::collections::BTreeMap;
 
 pub(crate) use table::Groups;
 
-/// A replica and its machine. A field whose type belongs to a subject is that subject's state, and only it can look
-/// inside.
+/// One replica of a Raft group, with its state machine. Many fields hold the state of a feature, such as checkpoints,
+/// and have a type whose contents are private to that feature's module.
 ///
 /// The order of the fields is the memory layout. The fields that every heartbeat needs come first, next to each other.
 #[repr(C, align(64))]
@@ -78,26 +88,26 @@ pub(crate) struct Group {
     ready_flags: ReadyFlags,
     load_state: LoadState,
     pub(super) next_visit: NextVisit,
-    /// The last tick that the core has counted.
+    /// The last tick of the shard that the Raft core has processed.
     counted_tick: u64,
-    /// The tick at which the shard next advances the core's time.
+    /// The tick at which the shard must next let the Raft core process its ticks, or `u64::MAX` if no alarm is set.
     alarm_tick: u64,
     pub(super) quiescence: Quiescence,
-    /// The nodes of the members, from the configuration in force.
+    /// The node of each member in the current configuration.
     members: Members,
     pub(crate) stamps: PeerStamps,
     pub(crate) replica: Replica,
     listeners: Listeners,
     tail: LogTail,
     reads: Reads,
-    /// When the session upkeep is due, in observed time.
+    /// The time at which the next session refresh, session expiry or timer is due, on the shard's `ObservedTime` clock.
     sessions_due_ns: u64,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) machine: MachineInstance,
-    /// Only while this replica leads.
+    /// The leader's state. It is `None` unless this replica is the leader.
     leader: Option<LeaderState>,
     pub(super) tenure: Tenure,
-    /// The last known process life of each node with a member. A different one means that the node's process was
+    /// The last known boot id of each node that has a member. A different id shows that the node's process has
     /// restarted.
     peer_boot_ids: BTreeMap<NodeId, ProcessLife>,
     pub(crate) identity: Identity,
@@ -110,14 +120,14 @@ pub(crate) struct Group {
 
 /// The end of the group's log on this shard.
 struct LogTail {
-    /// The last entry whose record was appended.
+    /// The index of the last entry that was appended to the log. The entry need not be durable yet.
     last: Index,
-    /// The highest log time of all entries.
+    /// The highest log time of all entries. Log time is the timestamp that a leader gives to each entry.
     time_max: LogTime,
 }
 
 impl Group {
-    /// Creates a replica from what recovery or a creation produced.
+    /// Assembles a replica from parts that were recovered from disk or newly created.
     pub(crate) fn new(
         identity: Identity,
         replica: Replica,
@@ -157,14 +167,15 @@ impl Group {
         }
     }
 
-    /// Another replica takes the place of this one, or its group is deleted.
+    /// Shuts the replica down and drops its machine. Called when the replica is replaced or removed, or its group is
+    /// deleted.
     pub(crate) fn end<S: Environment>(mut self, context: &mut ShardContext<S>) {
         self.deactivate(context);
         let bytes = self.state_bytes();
         context.drop_host(self.machine.host, bytes);
     }
 
-    /// Takes part in nothing any more. Everybody who waits here is told.
+    /// Refuses the requests that wait on this replica, and removes the replica from the shard's queues and schedules.
     fn deactivate<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         self.end_leadership(context, None);
@@ -179,7 +190,8 @@ impl Group {
         context.deferred.forget(group);
     }
 
-    /// Group 0 knows no such group. From now on the replica only keeps what it has.
+    /// Quarantines this replica, because group 0, which has the cluster's metadata, does not know its group. The
+    /// replica keeps its data, but no longer communicates with peers or serves clients.
     pub(crate) fn set_aside<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.leader().is_some() {
             self.step(context, Replica::resign);
@@ -193,22 +205,24 @@ impl Group {
         self.stamps.set_aside();
     }
 
-    /// The id of the group.
     pub(crate) fn id(&self) -> GroupId {
         self.id
     }
 
-    /// Another one after each forced recovery. Together with the group's id it identifies the incarnation.
+    /// Returns a number that changes with each forced recovery, in which an operator lets the group continue without
+    /// its quorum. Together with the group's id, it identifies one incarnation of the group.
     pub(crate) fn recovery_number(&self) -> u32 {
         self.identity.created().recovery_number
     }
 
-    /// The history that this replica belongs to. A new one knows only a prefix of it until it has the log.
+    /// Returns the group's *history*, the list of its forced recoveries, according to the current configuration. A new
+    /// replica knows only a prefix of the list until it has received the log.
     pub(crate) fn history(&self) -> &History {
         &self.replica.configuration().history
     }
 
-    /// How far the machine is. A new replica goes through the earlier histories of its group, too.
+    /// Returns the applied index, together with the history of the last applied configuration. That may be an earlier
+    /// history than the replica's own, because a new replica also applies the entries from before a recovery.
     pub(crate) fn applied_revision(&self) -> Revision {
         let (_, configuration) = &self.machine.applied_configuration;
         Revision::new(
@@ -217,12 +231,13 @@ impl Group {
         )
     }
 
-    /// Are committed entries being read from disk for the machine?
+    /// Returns whether the machine waits for committed entries to be read from disk.
     pub(crate) fn is_loading(&self) -> bool {
         self.load_state == LoadState::UnderWay
     }
 
-    /// A new machine applies nothing for as long as it is rebuilt.
+    /// Suspends applying if `is_rebuilding` is true, and allows it otherwise. A restored machine must not apply entries
+    /// during its rebuild, in which it gets back the old log entries that are part of its state.
     pub(crate) fn suspend_applying(&mut self, is_rebuilding: bool) {
         self.load_state = match is_rebuilding {
             true => LoadState::Rebuilding,
@@ -230,12 +245,12 @@ impl Group {
         };
     }
 
-    /// The core's log was replaced by a checkpoint of another replica.
+    /// Called when the Raft core has replaced its log by a checkpoint from another replica.
     pub(crate) fn on_log_replaced(&mut self) {
         self.tail.last = self.replica.last_index();
     }
 
-    /// The head of a response from this group.
+    /// Returns the header for a response to a client, with the current term and applied index.
     pub(crate) fn head(&self) -> ResponseHead {
         self.machine.head(self.replica.term())
     }

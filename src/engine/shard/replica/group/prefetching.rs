@@ -1,7 +1,8 @@
-//! Fetches the memory of groups before it is used, on a shard that has more of them than its core's cache holds.
+//! Prefetches the memory of groups into the CPU cache, on a shard that has more groups than the cache can hold.
 //!
-//! A visit to a cold group waits for memory about ten times, one wait after the other. Asked for together, the lines
-//! arrive in the time of one or two. Where the next groups are known, they are fetched while the present one is served.
+//! Handling an input for an uncached group causes about ten cache misses, one after the other. If these cache lines are
+//! requested together, they arrive in the time of one or two misses. Where the next groups are known in advance, they
+//! are prefetched while the current group is being served.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -9,11 +10,12 @@ use margay_machine::Host;
 use margay_machine::shared::{prefetch, prefetch_ends};
 use margay_types::GroupId;
 
-/// Fewer groups stay in the cache, and fetching them would only cost instructions.
+/// The number of groups from which a shard prefetches. Fewer groups stay in the cache, so prefetching would only cost
+/// instructions.
 const COLD_GROUPS_MIN: usize = 128;
 
 impl Group {
-    /// What Raft needs for any input.
+    /// Prefetches the parts of the group that every input to the Raft core needs.
     fn prefetch_replica(&self) {
         prefetch(self);
         prefetch_ends(&self.listeners);
@@ -22,7 +24,7 @@ impl Group {
 }
 
 impl Groups {
-    /// Before an answer of a member, or a completed write.
+    /// Prefetches what a group needs to handle a message from a member, or a completed write.
     #[inline]
     pub(crate) fn prefetch_for_step(&self, id: GroupId) {
         if let Some(group) = self.cold_group(id) {
@@ -30,7 +32,7 @@ impl Groups {
         }
     }
 
-    /// Before entries from the leader.
+    /// Prefetches what a group needs to handle entries from its leader.
     #[inline]
     pub(crate) fn prefetch_for_append<S: Environment>(
         &self,
@@ -43,7 +45,7 @@ impl Groups {
         }
     }
 
-    /// Before a command of a client.
+    /// Prefetches what a group needs to handle a command from a client.
     #[inline]
     pub(crate) fn prefetch_for_command<S: Environment>(
         &self,
@@ -58,7 +60,7 @@ impl Groups {
         }
     }
 
-    /// Before these groups apply.
+    /// Prefetches what the groups in `ids` need to apply entries.
     #[inline]
     pub(crate) fn prefetch_for_apply<S: Environment>(
         &self,
@@ -88,7 +90,8 @@ impl Groups {
     }
 }
 
-/// Takes the id apart from the group, because reading it there would wait.
+/// Prefetches what a group needs to access its log. `id` is a separate parameter, because reading it from `group` would
+/// wait for a cache miss.
 fn prefetch_log<S: Environment>(context: &ShardContext<S>, id: GroupId, group: &Group) {
     prefetch_ends(&group.machine.triggers);
     if let Some(memory) = context.log.prefetch_target(id) {

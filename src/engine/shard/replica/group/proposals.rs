@@ -1,12 +1,17 @@
-//! How a client's command becomes an entry in the log: who may append, and in which order.
+//! Turns a client's command into a log entry on the leader.
+//!
+//! Clients retry commands, and may have many in flight, but each command of a session must be applied once and in
+//! order. So a client numbers the commands of its session, and the leader compares each sequence number with the number
+//! that it expects next:
 //!
 //! ```text
-//!   Command ─> attached here? ─> leading? ─> sequence known? ─┬─ next    ─> admitted? ─> decodes? ─> append, wait
-//!                                                             ├─ earlier ─> answer, or wait with the first request
-//!                                                             └─ gap     ─> refuse, with the next sequence number
+//!   the expected number   check capacity (`admission`), validate, append, and answer when the entry is applied
+//!   an earlier number     a retry: answer with the cached output, or wait together with the original request
+//!   a later number        a gap: refuse, and tell the client the expected number
 //! ```
 //!
-//! A refusal uses no sequence number and leaves no state behind. The client sends the command again, in order.
+//! A command that is refused here does not use up its sequence number, and is not stored. The client sends it again, in
+//! order.
 
 use crate::limits::{
     COMMAND_BYTES_MAX, GROWTH_UNCHECKED_BYTES_MAX, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX,
@@ -24,7 +29,7 @@ use margay_types::{Index, Rules, SequenceNumber, SessionId};
 use margay_wire::refusal::Refusal;
 
 impl Group {
-    /// A command of an attached session.
+    /// Handles a command of a session that is attached to the requester's connection.
     pub(crate) fn on_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -67,7 +72,8 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// A command of level `None`. It is appended as often as it arrives.
+    /// Handles a command of consistency level `None`, which has no session. Retries cannot be detected, so the command
+    /// is appended as often as it arrives.
     pub(crate) fn try_sessionless_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -123,8 +129,9 @@ impl Leader<'_> {
         header: &CommandView<'_>,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        // Admission comes before the machine decodes the command: an overloaded leader must not do that work, too. A
-        // skip is admitted like upkeep, because it releases the commands that wait after it.
+        // Check admission before the machine decodes the command, so that an overloaded leader is spared that work.
+        // `SKIP`, with which a client abandons a sequence number, gets the more lenient check, because it unblocks the
+        // commands that follow it.
         if header.operation == SKIP {
             self.admit_housekeeping(context, payload.len())?;
         } else {
@@ -150,7 +157,9 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// The kind of a command's entry. Members with older rules could not keep one.
+    /// Returns the kind of entry for a command, which depends on whether the machine may keep the entry as part of its
+    /// state. Refuses such a command if the group's version (its *rules*) is too old, because some members might be
+    /// unable to keep the entry.
     #[inline]
     fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
         let host = &self.machine.host;
@@ -161,7 +170,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Appends an entry, and answers the request when it is applied.
+    /// Appends an entry, and registers the request `to`, which is answered when the entry is applied.
     pub(crate) fn append_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -172,7 +181,9 @@ impl Leader<'_> {
         self.append_with_growth(context, to, kind, (payload, 0))
     }
 
-    /// The same for a command that counts as so much larger while it is under way.
+    /// Works like `append_for`, for a command that needs `growth_bytes` of memory beyond its own size when it is
+    /// applied. Refuses the command if that memory is not available. While the command is in flight, the growth counts
+    /// towards its size.
     #[inline(always)]
     fn append_with_growth<S: Environment>(
         &mut self,
@@ -199,7 +210,11 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Appends an entry, in this turn. Every entry that a shard proposes passes here, so a hold needs no other check.
+    /// Proposes an entry to the Raft core, appends it to the log, and schedules its replication. Returns its index.
+    ///
+    /// Refuses the entry while a backup has paused the group. Every entry that the shard proposes passes through here,
+    /// so callers need no such check of their own. Entries that the core creates itself, such as configurations, do not
+    /// pass through here.
     pub(crate) fn append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -229,8 +244,8 @@ impl Leader<'_> {
         Ok(proposed.position.index)
     }
 
-    /// A command whose sequence number was used before. The client gets the output, or waits together with the first
-    /// request. Nothing is logged twice.
+    /// Handles a command whose sequence number has been used before, without logging it again. The client gets the
+    /// cached output, or waits together with the original request.
     #[cold]
     fn on_duplicate<S: Environment>(
         &mut self,

@@ -1,19 +1,26 @@
-//! Queries to the machine: the index that an answer must reflect, and the queries that wait for it.
+//! Accepts queries to the state machine, and determines which log index each answer must reflect.
+//!
+//! Queries do not go through the log, so a replica could answer from a state that is too old. Each query therefore
+//! waits until the machine has applied enough for its consistency level. Each level adds to the condition of the level
+//! above it:
 //!
 //! ```text
-//!   Causal         applied >= the index that the client has seen           any replica
-//!   Sequential     ... and the session's earlier commands are applied      any replica
-//!   Linearizable   ... and an index that a quorum confirmed after arrival  the leader, or a follower that asks it
+//!   Causal         the highest index that the client has seen is applied
+//!   Sequential     the session's earlier commands are applied
+//!   Linearizable   a commit index is applied that a quorum confirmed after the query arrived
 //! ```
 //!
-//! A bound on staleness needs an index that a quorum has confirmed within that time. If there is none, the query asks
-//! for one like a linearizable one, and the next queries share it.
+//! Any replica can answer at these levels. For `Linearizable`, a follower asks the leader for the index.
+//! `BoundedLinearizable` works like `Linearizable`, except that a leader with a valid lease need not contact a quorum.
 //!
-//! A query may also ask for an entry that does not exist yet. Its answer then leaves with that of the next command, so
-//! a client follows a machine without polling and without events.
+//! A query may bound the staleness of its answer. It then needs an index that a quorum has confirmed within that time.
+//! If the replica knows no such index, it requests one as for a linearizable query, and later queries reuse it.
 //!
-//! A query is answered from the current state as soon as its index is applied. A query that waits too long is refused,
-//! so that the client can try another node.
+//! A query may also wait for an entry that does not exist yet. It is then answered together with the next command, so a
+//! client can follow a machine's changes without polling and without events.
+//!
+//! A query is answered from the current state as soon as its index is applied; see `reads`. A query that waits too long
+//! is refused, so that the client can try another node.
 
 use crate::limits::{
     LATER_QUERY_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
@@ -29,21 +36,23 @@ use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Identity, Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
-/// What this node's clock may show for each millisecond of a bound on staleness. The rest allows for a slow clock.
+/// The nanoseconds on this node's clock that are allowed for each millisecond of a staleness bound. The missing tenth
+/// is a margin for a slow clock.
 const AGE_NS_PER_MS: u64 = 900_000;
 
-/// What a query wants of the state, besides its level.
+/// An additional requirement of a query, besides its consistency level.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum QueryOption {
     Plain,
-    /// It must have all that was committed so many milliseconds ago.
+    /// The state must include everything that was committed at least this many milliseconds ago.
     MaxAge(u32),
-    /// It should have an entry after this one.
+    /// The query waits for a limited time until an entry after this index is applied. It is then answered either way.
     After(Index),
 }
 
 impl Group {
-    /// A query. If it has a session, that was checked when the session was attached.
+    /// Handles a query from a client. `session` needs no validation here, because it was checked when it was attached
+    /// to the connection.
     pub(crate) fn on_query<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -60,7 +69,8 @@ impl Group {
             return;
         }
         if self.replica.standing() != Standing::Intact {
-            // What this replica has applied may be older than what was answered here before.
+            // This replica has lost data or has diverged from its group. Its state may be older than answers that it
+            // gave before.
             let refusal = self.routing().not_leader();
             context.refuse(to, self.head(), &refusal);
             return;
@@ -115,7 +125,8 @@ impl Group {
         }
     }
 
-    /// Answers without a quorum, if the bound on staleness allows that.
+    /// Queues a query to be answered without contacting a quorum. Falls back to a quorum if the query has a staleness
+    /// bound, and no index was confirmed recently enough.
     fn answer_locally<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -123,7 +134,8 @@ impl Group {
         age_ms_max: Option<u32>,
     ) {
         if let Some(age_ms) = age_ms_max {
-            // The turn's time will not do: the process may have been stopped since.
+            // Read the clock instead of using the cached `context.now_ns`, because the process may have been suspended
+            // since that was set.
             let now_ns = context.clock.now_ns();
             let since_ns = now_ns.saturating_sub(u64::from(age_ms) * AGE_NS_PER_MS);
             match self.reads.index_at(since_ns) {
@@ -141,13 +153,16 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Asks the leader what is committed. It tells that by itself only to replicas at which sessions listen.
+    /// Asks the leader for its commit index. Without this, a follower learns of a commit only with the next append or
+    /// heartbeat, unless sessions listen for events there.
     pub(super) fn fetch_commit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let read = self.reads.next_id();
         self.call_core(context, |core, effects| core.read(read, effects));
     }
 
-    /// A client asks to which history this replica belongs, and whether that has reached an index.
+    /// Handles a client's request for the group's identity, which includes the number of its last forced recovery. The
+    /// client also wants to know whether the group's log has reached `index`. If `index` is not applied here yet, the
+    /// replica first catches up with the leader, as for a linearizable query.
     pub(crate) fn on_identify<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -175,8 +190,9 @@ impl Group {
         Ok(())
     }
 
-    /// A client wants the map. This replica of group 0 first catches up with the group. If the group has no leader, or
-    /// the leader does not answer, the map is answered from the state here.
+    /// Handles a client's request for the cluster map, which says where the groups are. The map is stored in group 0,
+    /// so this replica of group 0 first catches up with its leader. If there is no leader, or the leader does not
+    /// respond in time, the client gets the map from the local state.
     pub(crate) fn confirm_map<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -191,7 +207,8 @@ impl Group {
         self.request_read_index(context, pending);
     }
 
-    /// Asks the core for the index that the answer must reflect.
+    /// Asks the Raft core for a read index: a commit index that a quorum confirms after this call. The query waits for
+    /// the result.
     fn request_read_index<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -202,8 +219,8 @@ impl Group {
         self.call_core(context, |core, effects| core.read(read, effects));
     }
 
-    /// Asks again for the maps that found no leader. A node that has just started knows no leader yet, and its map may
-    /// be old.
+    /// Requests a read index again for the requests for the cluster map that found no leader. They are not answered
+    /// before their deadline, because a node that has just started knows no leader yet, and its map may be outdated.
     pub(super) fn retry_map_requests<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
@@ -219,12 +236,13 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Refuses all queries that wait, because the replica or its machine ends.
+    /// Refuses all waiting queries, because the replica is shut down or its machine is replaced.
     pub(crate) fn end_reads<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.reads.end(self.head(), context);
     }
 
-    /// The core cannot confirm a read now.
+    /// Called when the Raft core cannot provide a read index. Refuses the query, but keeps a request for the cluster
+    /// map for a retry.
     pub(super) fn on_read_refused<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -236,7 +254,7 @@ impl Group {
                 return;
             }
             self.reads.bytes -= pending.payload.len();
-            // A leader refuses a read only if too many wait. It must not redirect the client to itself.
+            // A leader refuses a read only if too many reads are waiting. It must not redirect the client to itself.
             let refusal = match self.leader {
                 Some(_) => Refusal::Overloaded {
                     retry_after_ms: OVERLOADED_RETRY_MS,

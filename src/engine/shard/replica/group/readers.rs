@@ -1,12 +1,16 @@
-//! Sessions that read and listen at a replica that does not lead.
+//! Serves *readers*: sessions that send their queries to a replica of their choice, usually a follower, and get their
+//! events from it.
+//!
+//! Such a session still sends its commands and keep-alives to the leader. It also tells the leader at which node it
+//! listens, and the leader then notifies that follower of each commit at once.
 //!
 //! ```text
 //!   client ── ReaderAttach, ReaderListen, Query ──> follower <── each commit, at once ── leader
 //!      └───── commands, keep-alives, Receipt: "I listen at that node" ────────────────────▲
 //! ```
 //!
-//! A follower that says nothing looks like a group in which nothing happens. So one that cannot keep up refuses its
-//! readers as soon as it knows, and they go on at another replica.
+//! A client cannot distinguish a lagging follower from a group in which nothing happens. So a follower refuses its
+//! readers as soon as it notices that it cannot keep up, and they move to another replica.
 
 use crate::limits::{NOT_READY_RETRY_MS, READER_LAG_ENTRIES_MAX};
 use crate::shard::parts::{Environment, Requester};
@@ -18,7 +22,7 @@ use margay_wire::client::{Attach, Attached, Attachment};
 use margay_wire::refusal::Refusal;
 
 impl Group {
-    /// A client attaches a session for queries and events.
+    /// Handles a client's request to attach a session to this replica, for queries and events.
     pub(crate) fn on_reader_attach<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -27,13 +31,15 @@ impl Group {
     ) -> Result<(), Refusal> {
         self.check_readers()?;
         if attach.session.number() > self.replica.commit_index().number() {
-            // The session is new. Without this, the client would have to wait for the next heartbeat.
+            // The session's id is the index of its opening entry, and this replica does not know yet that the entry is
+            // committed. Ask the leader, or the client would have to wait for the next heartbeat.
             self.fetch_commit(context);
         }
         let (attachment, applied) = self.bind(attach)?;
         let owner = self.check_owner(context, to.connection, attach.client)?;
         if let (Some(owner), Some(mut leader)) = (owner, self.as_leader()) {
-            // At the leader, such an attachment takes commands, too.
+            // On the leader, a reader's attachment also accepts commands. So the session's owner must be logged first,
+            // as for an ordinary attachment.
             leader.append_ownership(context, attach.client, owner)?;
             let retry_after_ms = NOT_READY_RETRY_MS;
             return Err(Refusal::NotReady { retry_after_ms });
@@ -49,7 +55,9 @@ impl Group {
         Ok(())
     }
 
-    /// Whether sessions may read and listen here.
+    /// Returns `Ok` if this replica can serve readers. For that, its machine must be running, it must know a leader,
+    /// and it must neither have lost data nor have diverged. A follower must also not be far behind, or in the middle
+    /// of restoring its state.
     pub(super) fn check_readers(&self) -> Result<(), Refusal> {
         self.machine.state.require_running()?;
         if self.replica.standing() != Standing::Intact || self.replica.leader().is_none() {
@@ -71,12 +79,13 @@ impl Group {
         commit.number().saturating_sub(applied.number()) > READER_LAG_ENTRIES_MAX
     }
 
-    /// The commit index in the last heartbeat, or in a later append that this log did not reach.
+    /// Returns the leader's commit index as last reported to this replica. It comes from the last heartbeat, or from a
+    /// later append whose commit index was beyond the local commit index.
     pub(crate) fn leader_commit(&self) -> Index {
         self.reads.leader_commit
     }
 
-    /// The leader says how far it has committed. This log may not reach that far.
+    /// Records the leader's commit index, which may be beyond the end of the local log.
     pub(super) fn on_leader_commit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -88,8 +97,8 @@ impl Group {
         }
     }
 
-    /// Sends the readers away if this replica cannot serve them. A leader tells the replicas that have readers what is
-    /// committed.
+    /// Refuses the readers that listen here if this replica can no longer serve them. On the leader, also sends a new
+    /// commit index to the followers that have readers.
     pub(super) fn maintain_readers<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Err(refusal) = self.check_readers() {
             self.evict_listeners(context, &refusal, |route| route == EventRoute::Reader);

@@ -1,4 +1,11 @@
-//! Queries to a machine that wait, and their answers.
+//! Holds the queries that cannot be answered yet, and answers them when the state machine has applied enough entries.
+//!
+//! `queries` accepts each query and decides what it must wait for. A query that needs a read index, such as a
+//! linearizable query, first waits in `unconfirmed` until a quorum has confirmed that index. All queries then wait in
+//! `confirmed` until their index is applied. A query that passes its deadline is refused.
+//!
+//! Requests for the cluster map (the *map*, which says where the groups are) and for a group's identity wait in the
+//! same way, but are not passed to the machine.
 
 use crate::limits::{
     NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
@@ -15,25 +22,25 @@ use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
-/// A query and its requester.
+/// A waiting query, with its requester and the conditions for answering it.
 #[derive(Debug)]
 pub(crate) struct PendingQuery {
     pub(super) to: Requester,
     pub(super) session: Option<SessionId>,
     pub(super) operation: OperationId,
     pub(super) payload: Vec<u8>,
-    /// The machine must have applied this index.
+    /// The index that the machine must have applied.
     pub(super) index: Index,
-    /// Until the deadline, it waits for an entry after this one, too.
+    /// If set, the query also waits for an entry after this index, but only until its deadline.
     pub(super) after: Option<Index>,
-    /// The session's commands must be applied up to this one.
+    /// The sequence number up to which the session's commands must be applied.
     pub(super) issued: SequenceNumber,
     pub(super) arrived_ns: u64,
     pub(super) deadline_ns: u64,
 }
 
 impl PendingQuery {
-    /// A question that is not for the machine, and waits for at most `wait_ms`.
+    /// Creates a request that is not passed to the machine, and that waits for at most `wait_ms`.
     pub(super) fn plain(to: Requester, now_ns: u64, wait_ms: u64) -> Self {
         Self {
             to,
@@ -48,7 +55,7 @@ impl PendingQuery {
         }
     }
 
-    /// The first index at which it can be answered.
+    /// Returns the lowest applied index at which the query can be answered.
     pub(super) fn first_index(&self) -> Index {
         let later = self.after.map_or(0, |it| it.number().saturating_add(1));
         self.index.max(Index::new(later))
@@ -74,40 +81,44 @@ impl PendingQuery {
 
 /// The waiting queries of one group.
 ///
-/// Each apply looks at the first field, which lies beside the tail of the group.
+/// `confirmed` is the first field because it is read whenever entries are applied. In this position, it is adjacent in
+/// memory to `Group::tail`.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(crate) struct Reads {
-    /// Queries that wait until their index is applied, ordered by that index.
+    /// The queries that need no further confirmation by a quorum, ordered by the index that must be applied.
     pub(super) confirmed: BTreeMap<(Index, ReadId), PendingQuery>,
-    /// Queries that wait until a round of heartbeats confirms their index.
+    /// The queries that wait for the Raft core to provide a read index.
     pub(super) unconfirmed: BTreeMap<ReadId, PendingQuery>,
-    /// Requests for the map that wait for a leader.
+    /// The requests for the map for which the Raft core refused a read index, usually for lack of a leader. They are
+    /// retried periodically.
     pub(super) leaderless: Vec<PendingQuery>,
-    /// Payload bytes of all waiting queries.
+    /// The total size of the payloads of all waiting queries.
     pub(super) bytes: usize,
     last: u64,
-    /// The commit index in the last heartbeat, or in a later append that this log did not reach.
+    /// The leader's commit index as last reported to this replica. It comes from the last heartbeat, or from a later
+    /// append whose commit index was beyond the local commit index.
     pub(super) leader_commit: Index,
-    /// When a query arrived whose index a quorum has confirmed, and that index: the newest such pair. The state at that
-    /// index has all that was committed by then, whatever has happened since.
+    /// The arrival time and the read index of the newest query that a quorum has confirmed. The state at that index
+    /// includes everything that was committed by that time. This stays true whatever happens later, so queries with a
+    /// staleness bound can reuse the index.
     confirmed_last: Option<(u64, Index)>,
-    /// The number of the newest read that the core has confirmed.
+    /// The highest `ReadId` that the Raft core has confirmed.
     last_ready: u64,
 }
 
 impl Reads {
-    /// Is no query waiting?
+    /// Returns whether no query is waiting.
     pub(crate) fn is_empty(&self) -> bool {
         self.count() == 0
     }
 
-    /// The number of waiting queries.
+    /// Returns the number of waiting queries.
     pub(crate) fn count(&self) -> usize {
         self.unconfirmed.len() + self.leaderless.len() + self.confirmed.len()
     }
 
-    /// Is there room for a query with a payload of `bytes`?
+    /// Returns whether one more query with a payload of `bytes` may wait.
     pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         self.count() < WAITING_READS_MAX && self.bytes + bytes <= WAITING_READ_BYTES_MAX
     }
@@ -117,7 +128,7 @@ impl Reads {
         ReadId(self.last)
     }
 
-    /// The core has confirmed an index for a read.
+    /// Called when the Raft core has confirmed `index` as the read index for `read`.
     pub(super) fn on_ready(&mut self, read: ReadId, index: Index) {
         self.last_ready = self.last_ready.max(read.0);
         if let Some(mut pending) = self.unconfirmed.remove(&read) {
@@ -128,13 +139,14 @@ impl Reads {
         }
     }
 
-    /// An index that has all that was committed at this time, if one is known.
+    /// Returns an index that covers everything that was committed at `time_ns`, if such an index is known.
     pub(super) fn index_at(&self, time_ns: u64) -> Option<Index> {
         let (arrived_ns, index) = self.confirmed_last?;
         (arrived_ns >= time_ns).then_some(index)
     }
 
-    /// Answers the queries whose index is applied, while the turn has time. Returns false if the time ran out.
+    /// Answers the queries whose conditions are met. Returns `false` if it stopped because the shard's time budget for
+    /// this iteration of the event loop is used up.
     pub(super) fn answer_ready<S: Environment>(
         &mut self,
         host: &Host,
@@ -152,8 +164,8 @@ impl Reads {
             if !pending.is_due(host) {
                 continue;
             }
-            // Without room for the answer the client would have to ask again, and each time the answer would be
-            // computed again. So the query waits instead.
+            // Wait until the connection's send buffer has space for the largest possible output. Otherwise the client
+            // would have to retry, and each retry would compute the answer again.
             if !context
                 .outbox
                 .has_capacity(pending.to.connection, OUTPUT_BYTES_MAX)
@@ -177,7 +189,8 @@ impl Reads {
         true
     }
 
-    /// Queries that have waited in vain for a later entry become plain ones. Returns whether there were any.
+    /// Ends the wait for a later entry for the queries that have reached their deadline. They become ordinary queries
+    /// with the new deadline `deadline_ns`. Returns whether any query in `confirmed` was affected.
     fn end_waits(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
         let is_over = |it: &PendingQuery| it.after.is_some() && it.deadline_ns <= now_ns;
         let plain = |it: &mut PendingQuery| (it.after, it.deadline_ns) = (None, deadline_ns);
@@ -194,12 +207,12 @@ impl Reads {
         has_any
     }
 
-    /// Refuses the queries that have waited too long.
+    /// Refuses the queries that have passed their deadline.
     fn expire<S: Environment>(&mut self, head: ResponseHead, context: &mut ShardContext<S>) {
         self.refuse_until(context.now_ns, head, context);
     }
 
-    /// Refuses all queries, because the replica ends.
+    /// Refuses all waiting queries. Requests for the map are answered from the local state instead.
     pub(crate) fn end<S: Environment>(
         &mut self,
         head: ResponseHead,
@@ -238,7 +251,8 @@ impl Reads {
 }
 
 impl Group {
-    /// Asks the core for a round that starts after this call.
+    /// Asks the Raft core to confirm the leadership with a round of heartbeats that starts after this call. Returns the
+    /// id to pass to `is_round_answered`.
     pub(crate) fn ask_for_round<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -248,13 +262,15 @@ impl Group {
         read
     }
 
-    /// Has a quorum answered that round, or a later one? It speaks for this replica only if that has led ever since.
+    /// Returns whether a quorum has responded to the round that was requested as `read`, or to a later round. This
+    /// confirms the leadership of this replica only if the replica has been the leader ever since the request.
     pub(crate) fn is_round_answered(&self, read: ReadId) -> bool {
         self.reads.last_ready >= read.0
     }
 }
 
-/// Queries that wait too long are refused, and requests for the map look for a leader again.
+/// Periodically handles the queries that have reached their deadline, and retries the requests for the map that found
+/// no leader.
 impl Task for Reads {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         !group.reads.is_empty()
@@ -273,14 +289,14 @@ impl Task for Reads {
     }
 }
 
-/// The queries of all groups whose answers are known, and leave later.
+/// The reads of all groups of a shard that are ready to be answered, but whose responses are postponed.
 #[derive(Debug, Default)]
 pub(crate) struct DeferredReads {
-    /// Requests for the map. They are answered together, at the end of the turn.
+    /// The requests for the map. They are answered together, at the end of the current iteration of the event loop.
     pub(super) maps: Vec<Requester>,
-    /// Did the group that is being served have a query whose connection has no room for the answer?
+    /// Whether the group that is being served has skipped a query because the connection's send buffer was full.
     is_blocked: bool,
-    /// Groups with such queries. They try again at the next tick.
+    /// The groups that have skipped a query because of a full send buffer. They try again at the shard's next tick.
     blocked: Vec<GroupId>,
 }
 
@@ -293,7 +309,7 @@ impl DeferredReads {
         std::mem::take(&mut self.blocked)
     }
 
-    /// This group has answered what it could.
+    /// Called after `group` has answered its queries. Schedules a retry if the group had to skip a query.
     pub(super) fn note_blocked(&mut self, group: GroupId) {
         if std::mem::take(&mut self.is_blocked) {
             self.blocked.push(group);
@@ -305,7 +321,7 @@ impl DeferredReads {
     }
 }
 
-/// Refuses a request. Requests for the map are not refused: they get the map as it is known here.
+/// Refuses a request. A request for the map is not refused, but gets the map from the local state.
 fn refuse<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,
@@ -383,8 +399,8 @@ fn answer<S: Environment>(
     context.responses.keep_output(output);
 }
 
-/// A query is refused once its session has ended. The session was open when it was attached, so a missing one has
-/// ended.
+/// Returns the refusal for a query whose session has ended, or `None` if the session is open. The session was open when
+/// it was attached, so a missing session must have ended.
 fn ended_session_refusal(host: &Host, session: SessionId) -> Option<Refusal> {
     match host.outcome(session, SequenceNumber::new(0)) {
         Outcome::NoSession(code) => answers::refusal_of(code, &[]),

@@ -1,33 +1,37 @@
-//! The work for the end of a turn: the groups that may send, and the groups whose machines may continue.
+//! Tracks which groups have work at the end of the *turn* (one iteration of the shard's event loop). There is one list
+//! of groups that may have messages to send, and one list of groups whose state machines may have work.
+//!
+//! With a thousand groups, each visit to a group causes cache misses. But most heartbeats, acknowledgements and
+//! completed writes leave nothing to do. So a group enters a list only if an input requires it:
 //!
 //! ```text
-//!   input                                            sends   applies
-//!   a command is appended                              x
-//!   an acknowledgement, or a finished write                       when it commits something
-//!   an append of the leader                                       when it commits something
-//!   a role or a configuration changes                  x          x
-//!   entries arrive from disk, or a piece of a checkpoint          x
+//!   input                                                  send list   apply list
+//!   a command is appended                                  yes
+//!   an acknowledgement arrives, or a write completes                   if it commits entries
+//!   an append arrives from the leader                                  if it commits entries
+//!   the role or the configuration changes                  yes         yes
+//!   entries or a piece of a checkpoint arrive from disk                yes
 //! ```
 //!
-//! Most heartbeats, acknowledgements and finished writes leave nothing to do. With a thousand groups, each visit to a
-//! group reads cold memory, so no group is visited without need: a single command of a group costs two visits at its
-//! leader and one at each follower. `prefetching.rs` makes the visits that remain cheaper.
+//! A single command thus costs two visits on the leader, and one on each follower. `prefetching.rs` makes these
+//! remaining visits cheaper.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Effect;
 use margay_types::GroupId;
 
-/// The groups of a shard that have work to do. Each is at most once in a list, in the order in which it was added.
+/// The groups of a shard that have work to do, in the order in which they will be served. Each list contains a group at
+/// most once.
 #[derive(Debug, Default)]
 pub(crate) struct ReadyList {
     to_send: Vec<GroupId>,
     to_apply: Vec<GroupId>,
-    /// The memory of the list that was finished last, for reuse.
+    /// An empty vector whose allocation is reused for the next list.
     spare: Vec<GroupId>,
 }
 
-/// The lists that contain a group.
+/// Records in a group which of the two lists contain it, so that it is not added twice.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadyFlags {
     sends: bool,
@@ -35,7 +39,7 @@ pub(crate) struct ReadyFlags {
 }
 
 impl ReadyFlags {
-    /// Enters the list of groups that may send.
+    /// Adds `group` to the send list, unless it is already there.
     pub(super) fn schedule_send(&mut self, group: GroupId, ready_list: &mut ReadyList) {
         if !self.sends {
             self.sends = true;
@@ -43,77 +47,80 @@ impl ReadyFlags {
         }
     }
 
-    /// Whether it is in the list of groups that may send.
+    /// Returns whether the group is in the send list.
     pub(crate) const fn sends(self) -> bool {
         self.sends
     }
 
-    /// Whether it is in the list of groups whose machines may continue.
+    /// Returns whether the group is in the apply list.
     pub(crate) const fn applies(self) -> bool {
         self.applies
     }
 }
 
 impl ReadyList {
-    /// Whether no group has work to do.
+    /// Returns whether both lists are empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.to_send.is_empty() && self.to_apply.is_empty()
     }
 
-    /// The number of groups that may send, and the number of groups whose machines may continue.
+    /// Returns the lengths of the send list and of the apply list.
     pub(crate) fn counts(&self) -> (usize, usize) {
         (self.to_send.len(), self.to_apply.len())
     }
 
-    /// Takes the groups that may send. The caller must call [`Group::clear_send_flag`] for each of them.
+    /// Takes the send list. The caller must call [`Group::clear_send_flag`] for each of its groups.
     pub(crate) fn take_to_send(&mut self) -> Vec<GroupId> {
         let next = std::mem::take(&mut self.spare);
         std::mem::replace(&mut self.to_send, next)
     }
 
-    /// Takes the groups whose machines may continue. The caller must call [`Group::clear_apply_flag`] for each of them.
+    /// Takes the apply list. For each of its groups, the caller must call [`Group::clear_apply_flag`], or put the group
+    /// back with `put_first`.
     pub(crate) fn take_to_apply(&mut self) -> Vec<GroupId> {
         let next = std::mem::take(&mut self.spare);
         std::mem::replace(&mut self.to_apply, next)
     }
 
-    /// The replica of this group ended, and has no more work.
+    /// Removes a group from both lists, because its replica is no longer active.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.to_send.retain(|listed| *listed != group);
         self.to_apply.retain(|listed| *listed != group);
     }
 
-    /// Returns a finished list, whose memory is reused.
+    /// Takes back a list that has been processed, in order to reuse its allocation.
     pub(crate) fn recycle(&mut self, mut list: Vec<GroupId>) {
         list.clear();
         self.spare = list;
     }
 
-    /// Puts groups that had no share in this turn first in the next one, before those that had a share and want more.
+    /// Puts the groups that were not served in this turn at the front of the apply list, ahead of the groups that were
+    /// served and have more work.
     pub(crate) fn put_first(&mut self, left: &[GroupId]) {
         self.to_apply.splice(..0, left.iter().copied());
     }
 }
 
 impl Group {
-    /// The lists that contain this group.
+    /// Returns which of the two lists contain this group.
     pub(crate) fn ready_flags(&self) -> ReadyFlags {
         self.ready_flags
     }
 
-    /// Puts the group on the agenda for both sending and applying.
+    /// Adds the group to both the send list and the apply list.
     pub(crate) fn mark_ready<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.schedule_send(context);
         self.schedule_apply(context);
     }
 
-    /// Puts the group on the agenda for sending, because its core may have messages to send.
+    /// Adds the group to the send list, because its Raft core may have messages to send.
     pub(crate) fn schedule_send<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.ready_flags
             .schedule_send(self.id, &mut context.ready_list);
     }
 
-    /// Puts the group on the agenda for applying. This includes answering queries and continuing a checkpoint.
+    /// Adds the group to the apply list. Besides applying entries, that visit answers queries and continues to write a
+    /// checkpoint.
     pub(crate) fn schedule_apply<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.ready_flags.applies {
             self.ready_flags.applies = true;
@@ -121,17 +128,19 @@ impl Group {
         }
     }
 
-    /// Takes the group off the agenda for sending, just before it sends. Later events put it back.
+    /// Marks the group as no longer in the send list. Called just before the group sends, so that later inputs add it
+    /// again.
     pub(crate) fn clear_send_flag(&mut self) {
         self.ready_flags.sends = false;
     }
 
-    /// Takes the group off the agenda for applying, just before it applies.
+    /// Marks the group as no longer in the apply list. Called just before the group applies entries.
     pub(crate) fn clear_apply_flag(&mut self) {
         self.ready_flags.applies = false;
     }
 
-    /// Puts the group on the agenda that the effects of an input require. Returns whether they require sending.
+    /// Adds the group to the lists that the effects of an input, or unsent messages of the Raft core, require. Returns
+    /// whether the group has to send.
     pub(super) fn schedule_for_effects<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

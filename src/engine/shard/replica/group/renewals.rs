@@ -1,9 +1,12 @@
-//! Tells clients that their sessions live on.
+//! Answers *renewals*, the requests with which a client obtains proof that its session is still alive.
 //!
-//! The answer to a keep-alive proves nothing: a leader that was deposed meanwhile gives it, too. A renewal is answered
-//! only when an applied entry has refreshed the session, and that entry was stamped in a later turn than the one that
-//! took the request. Log time never runs faster than the leader's clock. So no leader can expire the session before its
-//! clock has counted one timeout since the client *sent* the request. The client allows for a different clock rate.
+//! The response to an ordinary keep-alive proves nothing, because a leader that has been deposed without noticing would
+//! send it too. A renewal is answered only after an applied entry has refreshed the session. That entry must have a
+//! later *log time* (the timestamp that the leader gives to entries) than the arrival of the request.
+//!
+//! Sessions expire by log time, which never runs faster than the leader's clock. So no leader can expire the session
+//! until a full timeout has passed since the client *sent* the renewal. The client must allow for clocks that run at
+//! different rates.
 
 use crate::limits::WAITING_RENEWALS_MAX;
 use crate::shard::parts::{Environment, Requester};
@@ -14,17 +17,19 @@ use margay_wire::refusal::Refusal;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// All renewals of a group cause one entry in this part of their timeout.
+/// A renewal requests a refresh entry for the time of the previous refresh plus the session's timeout divided by this
+/// number. So all renewals of a group in that interval share one entry.
 const REFRESH_PARTS: u64 = 4;
-/// The same for urgent ones.
+/// The divisor that replaces `REFRESH_PARTS` if the client marks its renewal as urgent.
 const URGENT_REFRESH_PARTS: u64 = 20;
 
-/// The renewals that wait at a leader.
+/// The renewals that wait on a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Renewals {
-    /// For each session, the oldest first, with the log time from which a refresh counts.
+    /// The waiting renewals of each session, oldest first. Each has the earliest log time at which a refresh of the
+    /// session confirms it.
     waiting: BTreeMap<SessionId, SmallVec<[(LogTime, Requester); WAITING_RENEWALS_MAX]>>,
-    /// When this leader last took the keep-alives for an entry.
+    /// The log time at which this leader last collected the keep-alives for a refresh entry.
     refreshed: Option<LogTime>,
 }
 
@@ -33,7 +38,8 @@ impl Renewals {
         self.refreshed = Some(now);
     }
 
-    /// Takes the newest request of each session. It stands for the earlier ones.
+    /// Removes all waiting renewals, and returns the newest of each session. A response to that request also covers the
+    /// session's earlier requests.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Requester> + use<> {
         let waiting = std::mem::take(&mut self.waiting).into_values();
         waiting.filter_map(|requests| requests.last().map(|(_, to)| *to))
@@ -41,14 +47,15 @@ impl Renewals {
 
     fn wait(&mut self, session: SessionId, since: LogTime, to: Requester) {
         let requests = self.waiting.entry(session).or_default();
-        // The old ones stay, because their entries are nearest to being applied.
+        // If the list is full, replace the newest request. The older requests stay, because they will be confirmed
+        // soonest.
         requests.truncate(WAITING_RENEWALS_MAX - 1);
         requests.push((since, to));
     }
 }
 
 impl Group {
-    /// A client wants to know that its session lives.
+    /// Handles a renewal. Schedules a refresh of the session, and keeps the request until a refresh is applied.
     pub(crate) fn on_renew<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -58,7 +65,7 @@ impl Group {
     ) -> Result<(), Refusal> {
         let leader = self.require_serving()?;
         let (state, host) = (leader.state, &leader.machine.host);
-        // The attachments of a session end with it.
+        // When a session ends, it is detached from all connections. So the client's attachment is gone too.
         let view = host.session(session).ok_or(Refusal::UnknownAttachment)?;
         let since = state.clock.now(context.observed).plus_ns(1);
         state.keep_alives.on_heard(host, session, since);
@@ -77,7 +84,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Answers the renewals that applied entries have confirmed, and those of sessions that have ended.
+    /// Answers the renewals that applied entries have confirmed, and refuses the renewals of sessions that have ended.
     pub(super) fn answer_renewals<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (head, machine) = (self.head(), &*self.machine);
         self.state.renewals.waiting.retain(|session, requests| {

@@ -1,4 +1,4 @@
-//! What operators ask of the sessions of a group: a page of them, or the end of one.
+//! Handles an operator's requests to list the sessions of a group, and to end a session.
 
 use crate::limits::{NOT_READY_RETRY_MS, SESSIONS_PER_PAGE_MAX};
 use crate::shard::parts::requests::requester::Purpose;
@@ -14,7 +14,7 @@ use zerocopy::IntoBytes;
 const NS_PER_MS: u64 = 1_000_000;
 
 impl Leader<'_> {
-    /// One page of the open sessions.
+    /// Returns one page of the list of open sessions.
     pub(crate) fn list_sessions<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -29,7 +29,8 @@ impl Leader<'_> {
         Ok(SessionPage::new(self.machine.host.rules(), rows, next))
     }
 
-    /// Appends the revocation of a session. The operator is answered when it is applied.
+    /// Appends an entry that revokes a session on an operator's request. The operator gets the response when the entry
+    /// is applied.
     pub(crate) fn expire_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -53,7 +54,8 @@ impl Leader<'_> {
         self.append_for_session(context, to, EntryKind::Expire, payload.as_bytes())
     }
 
-    /// A new leader may not have applied all openings yet.
+    /// Refuses the request until this leader has applied an entry of its own term. Before that, it may not have applied
+    /// all entries that open sessions.
     fn require_all_sessions(&self) -> Result<(), Refusal> {
         let retry_after_ms = NOT_READY_RETRY_MS;
         self.has_applied_own_term()

@@ -1,8 +1,15 @@
-//! Sessions at the leader: open, attach, keep alive, close and expire.
+//! Manages client sessions on the leader: opens, attaches, refreshes, closes and expires them.
 //!
-//! Opening and closing go through the log. Keep-alives do not: the leader collects them and writes one refresh entry
-//! per quarter of the shortest timeout. An expiry is only proposed; whether the session expires is decided when the
-//! entry is applied.
+//! A session lets the group apply each command of a client exactly once. It outlives connections: the client *attaches*
+//! it to each new connection. All replicas must agree on which sessions exist, so opening, closing and expiring go
+//! through the log. The leader only proposes an expiry. Whether the session expires is decided when that entry is
+//! applied, by *log time*, the timestamp that the leader gives to each entry.
+//!
+//! Logging each keep-alive would be expensive. So the leader collects them, and logs them in one *refresh entry* per
+//! quarter of the shortest session timeout.
+//!
+//! Some behaviour depends on the group's *rules*, the version that all its members support. With access control, a
+//! session has an *owner*: the principal (the authenticated identity) that may use it.
 
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::{Environment, Requester};
@@ -25,15 +32,16 @@ const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
 };
 
-/// A quarter of the shortest timeout of a session: clients leave so much time to spare.
+/// A new leader counts as late if it applies the first entry of its term more than this long after appending it. The
+/// value is a quarter of the shortest session timeout, which is the margin that clients leave.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
-/// How long a new leader expires nobody. Terms extend a session only so far, and the last leader may have let that time
-/// pass without being able to hear it.
+/// The grace period in which a new leader expires no session. Elections extend a session only up to a limit, and the
+/// previous leader may have used up that extension while the client could not reach it.
 const TERM_GRACE_NS: u64 = 500_000_000;
 
 impl Group {
-    /// A client opens a session.
+    /// Handles a client's request to open a session.
     pub(crate) fn on_open<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -61,23 +69,25 @@ impl Group {
         if self.machine.host.rules() == Rules::FIRST
             && let Some(session) = self.machine.host.session_of(open.client)
         {
-            // Under later rules, the entry itself keeps the session alive.
+            // Under the first rules, opening an existing session again does not refresh it. Under later rules, the
+            // entry itself does.
             self.note_session_activity(context, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
         let mut leader = self.require_serving()?;
         leader.append_for_session(context, to, EntryKind::Open, payload.as_bytes())?;
-        // A higher attempt replaces the session, and so needs an owner, too.
+        // Log the owner even if the client already has a session. A request with a higher attempt number replaces that
+        // session, and the new session needs an owner too.
         if let Some(principal) = context.origins.principal(to.connection).map(|it| it.id)
             && leader.machine.host.rules() >= Rules::ACCESS
         {
-            // Without room for it, the session gets its owner when it is attached again.
+            // If this entry cannot be appended, the session gets its owner the next time that it is attached.
             let _ = leader.append_ownership(context, open.client, principal);
         }
         Ok(())
     }
 
-    /// A client attaches a session that it has opened before to another connection.
+    /// Handles a client's request to attach an existing session to a connection.
     pub(crate) fn on_attach<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -102,7 +112,8 @@ impl Group {
         self.require_serving()?;
         let (attachment, applied) = self.bind(attach)?;
         if let Some(owner) = self.check_owner(context, to.connection, attach.client)? {
-            // The log says which principal was the first.
+            // The session has no owner yet. Log this principal as the owner, and make the client retry. If several
+            // principals try this, the first entry in the log wins.
             self.note_session_activity(context, attachment.session);
             self.require_serving()?
                 .append_ownership(context, attach.client, owner)?;
@@ -119,18 +130,19 @@ impl Group {
         Ok((attachment, attached))
     }
 
-    /// Finds the session that a connection is to be bound to, and the number of its last applied command. Any replica
-    /// that has applied the session's opening can do this, not only the leader.
+    /// Validates a request to attach a session. Returns the attachment, and the sequence number of the session's last
+    /// applied command. This works on any replica that has applied the session's opening entry, not only on the leader.
     pub(super) fn bind(&self, attach: &Attach) -> Result<(Attachment, SequenceNumber), Refusal> {
         let session = attach.session;
         if attach.incarnation != self.recovery_number() {
-            // An operator let the group continue without its quorum.
+            // The client and this replica disagree on the group's last forced recovery, in which an operator let the
+            // group continue without its quorum.
             return Err(Refusal::UnknownSession);
         }
         let Some(view) = self.machine.host.session(session) else {
-            // A session's number is the index of the entry that opened it. If that index is applied here and the
-            // session does not exist, it has ended. Above the applied index it may exist, even if this replica does not
-            // know it: a newer leader may have opened it.
+            // A session's id is the index of the entry that opened it. If that index is applied here and the session
+            // does not exist, it has ended. A session with a higher id may exist although this replica does not know
+            // it, because a newer leader may have opened it.
             let is_applied = session.number() <= self.machine.host.applied_index().number();
             return Err(if self.has_applied_own_term() && is_applied {
                 self.machine.no_session_refusal(session)
@@ -152,7 +164,8 @@ impl Group {
         Ok((attachment, view.applied))
     }
 
-    /// Handles one session of a connection's keep-alive. Returns the code of the refusal if it was not accepted.
+    /// Handles the item for one session in a connection's keep-alive message. Returns the code of the refusal if the
+    /// item is not accepted.
     pub(crate) fn on_keep_alive<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -166,7 +179,7 @@ impl Group {
         Ok(())
     }
 
-    /// The client of a session sent something that leaves no entry in the log. It keeps the session alive.
+    /// Counts a request that leaves no entry in the log as a keep-alive for its session. Does nothing on a follower.
     pub(crate) fn note_session_activity<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -182,7 +195,7 @@ impl Group {
         }
     }
 
-    /// A client closes a session.
+    /// Handles a client's request to close a session.
     pub(crate) fn on_close<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -190,7 +203,8 @@ impl Group {
         attachment: &Attachment,
     ) {
         if self.machine.host.is_keyed(attachment.session) {
-            // It must outlive its caller, but not use up the places of the caller's connection meanwhile.
+            // This session represents an idempotency key, so it must stay open for later retries with that key. Only
+            // detach it, so that it does not count against the connection's limit of sessions.
             context.attachments.detach(to.connection, attachment);
             return context.answer(to, self.head(), &[]);
         }
@@ -203,7 +217,8 @@ impl Group {
         }
     }
 
-    /// Schedules the next upkeep of the group.
+    /// Schedules the group's periodic work: the next session refresh, session expiry or timer, and a visit if another
+    /// task is due.
     pub(crate) fn schedule_housekeeping<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if std::mem::take(&mut self.machine.are_sessions_dirty) {
             let at = self.sessions_due(context.observed.ns());
@@ -217,8 +232,8 @@ impl Group {
         self.schedule_visit(context);
     }
 
-    /// May this leader write entries about its sessions now? Not while an earlier one is unapplied, because its outcome
-    /// is not known yet.
+    /// Returns whether this replica is a serving leader that may append a housekeeping entry, such as an expiry. It may
+    /// not while the previous housekeeping entry is unapplied, because the outcome of that entry is not known yet.
     pub(crate) fn may_maintain(&self) -> bool {
         let applied = self.machine.host.applied_index();
         let is_free = |state: &LeaderState| state.housekeeping <= applied;
@@ -228,7 +243,8 @@ impl Group {
             && !self.is_set_aside()
     }
 
-    /// When the next refresh, expiry or tick is due, in observed time. Always later than this turn.
+    /// Returns when the next session refresh, session expiry or timer entry is due, on the shard's `ObservedTime`
+    /// clock. The result is always later than `observed_ns`, the current time.
     pub(super) fn sessions_due(&self, observed_ns: u64) -> u64 {
         let Some(state) = &self.leader else {
             return housekeeping::NEVER;
@@ -245,8 +261,11 @@ impl Group {
         })
     }
 
-    /// Writes the refreshes that are due, and proposes to expire sessions whose clients were silent for too long.
-    /// Called after all input of the turn was handled, so that no session expires whose keep-alive has already arrived.
+    /// Appends the refresh entry and the timer entry if they are due, and proposes to expire the sessions whose clients
+    /// have been silent for too long.
+    ///
+    /// Called after the shard has handled all pending input, so that no session expires whose keep-alive has already
+    /// arrived.
     pub(crate) fn maintain_sessions<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.sessions_due_ns = housekeeping::NEVER;
         if self.may_maintain() && !self.is_holding(context) {
@@ -283,17 +302,20 @@ impl Leader<'_> {
         let before = self.machine.host.session_of(open.client);
         let before = before.and_then(|it| self.machine.host.listed_session(it));
         if before.is_some_and(|it| it.is_revoked && it.view.attempt < open.attempt) {
-            // The client gets its next session when the machine has seen the end of this one.
+            // An operator has revoked the client's previous session. The client cannot open a new session until the
+            // machine has seen that session end.
             return Err(NOT_READY);
         }
         if self.has_applied_own_term() && !self.machine.host.has_place_for(open.client) {
-            // Without this check, a client that keeps trying would make a full group write every refusal into its log.
+            // The group has reached its limit of sessions. Refuse here, or each retry of the client would add an entry
+            // to the log that is only rejected when applied.
             return Err(Refusal::TooManySessions);
         }
         Ok(())
     }
 
-    /// By older rules, another request with the same idempotency key could replace the session of the first.
+    /// Validates a request to open the session that represents an idempotency key. Older rules do not support such
+    /// sessions: a second request with the same key could replace the session of the first request.
     fn check_keyed_open(&self, open: &margay_wire::client::Open) -> Result<(), Refusal> {
         let host = &self.machine.host;
         if !self.has_applied_own_term() {
@@ -307,7 +329,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Appends the entry that opens or closes a session. It is admitted like upkeep.
+    /// Appends an entry that opens, closes or revokes a session, and registers `to` for the response. Such an entry has
+    /// more lenient admission limits than a command.
     pub(super) fn append_for_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -319,7 +342,8 @@ impl Leader<'_> {
         self.append_for(context, to, kind, payload)
     }
 
-    /// The number of a session's next command.
+    /// Returns the sequence number that the session's next command must have. `applied` is the number of its last
+    /// applied command.
     fn next_sequence(
         &mut self,
         session: SessionId,
@@ -335,7 +359,7 @@ impl Leader<'_> {
         Ok(self.state.sequencing.next(session, applied))
     }
 
-    /// Keeps a keep-alive for the next refresh entry.
+    /// Saves a keep-alive for the next refresh entry.
     fn note_keep_alive<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -358,8 +382,9 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// The first entry of a term is applied, and has extended all sessions as of its own time. If its leader had a
-    /// long log to apply before it, no client could attach meanwhile.
+    /// Called when the first entry of this leader's term is applied. That entry has extended all sessions, counting
+    /// from its own log time. If the leader first had to apply a long log, no client could attach meanwhile, so this
+    /// function records when serving really began.
     pub(super) fn on_term_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
@@ -387,7 +412,8 @@ impl Leader<'_> {
             &mut due,
         );
         if let Some(since) = self.state.serving_since {
-            // Only the time in which nobody was heard is added, or slow elections could put an expiry off for ever.
+            // Extend each session only by the time in which this leader could not serve. With a full new timeout, a
+            // series of slow elections could postpone an expiry forever.
             let elected = self.state.clock.inherited();
             due.retain(|session| {
                 let listed = self.machine.host.listed_session(*session);
@@ -403,7 +429,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Writes the refresh entry that is due. Returns `false` if the log cannot take it; then the keep-alives stay.
+    /// Appends a refresh entry with the keep-alives that are due, if there are any. Returns `false` if no entry can be
+    /// appended at the moment. The keep-alives are then kept for a later attempt.
     pub(super) fn try_refresh<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -428,7 +455,8 @@ impl Leader<'_> {
             self.state.refresh = index;
         }
         self.state.renewals.on_refresh(now);
-        // Sessions that their commands have refreshed are not in the entry.
+        // A session that a command has refreshed is not in the entry, so its renewals (requests for proof that it is
+        // alive) may already be confirmed.
         self.answer_renewals(context);
         true
     }
@@ -440,7 +468,8 @@ impl Leader<'_> {
             && self.admit_housekeeping(context, bytes_max).is_ok()
     }
 
-    /// Appends an entry for the leader's own upkeep. If that fails, the entry is due again at the next tick.
+    /// Appends a housekeeping entry, which is an entry that no client request waits for. Does nothing if the log has no
+    /// space or the append is refused. An expiry is then due again at the shard's next tick.
     pub(crate) fn append_housekeeping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,4 +1,4 @@
-//! The groups of a shard, and the two ways in which an input finds its group.
+//! Holds the groups of a shard, and finds the group for a client's request or a peer's message.
 
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Group, ShardContext};
@@ -7,12 +7,13 @@ use margay_types::GroupId;
 use margay_wire::peer::Envelope;
 use margay_wire::refusal::Refusal;
 
-/// All intact replicas of a shard. Boxed, so that a lookup among thousands of groups touches few cache lines.
+/// The replicas of a shard, except for damaged replicas that await repair. They are boxed, so that a lookup among
+/// thousands of groups touches few cache lines.
 pub(crate) type Groups = GroupTable<Box<Group>>;
 
 impl Groups {
-    /// The group of a request, with the context. The group first catches up with the time, which may already send
-    /// messages.
+    /// Returns the group for a client's request, together with `context`, or a refusal if this shard cannot serve that
+    /// group. The group first processes the ticks that have elapsed, which may already send messages.
     #[inline(always)]
     pub(crate) fn for_request<'a, S: Environment>(
         &'a mut self,
@@ -29,7 +30,8 @@ impl Groups {
         Ok((&mut **group, context))
     }
 
-    /// The group that an envelope is for, if it came on the connection of that group and the replica accepts it.
+    /// Returns the group that a peer's message is addressed to. Returns `None` unless the message arrived on the
+    /// connection that is used for that group, and the replica accepts the envelope.
     #[inline]
     pub(crate) fn receiver_of<S: Environment>(
         &mut self,

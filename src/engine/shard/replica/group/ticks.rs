@@ -1,11 +1,15 @@
-//! A group gets the shard's ticks only when it is visited, so idle groups cost nothing.
+//! Passes the shard's clock ticks to a group's Raft core lazily.
+//!
+//! Visiting every group at every tick would make idle groups expensive. So a group processes all elapsed ticks at once,
+//! when it gets an input or its alarm fires.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
-    /// Lets the core count the ticks since its last input. This must come before every other input, so that the core
-    /// behaves as if it had received each tick in time.
+    /// Lets the Raft core process the ticks that have elapsed since its last input, and wakes the group if it is
+    /// quiescent (idle, without heartbeats). Must be called before every other input, so that the core behaves as if it
+    /// had received each tick on time.
     #[inline]
     pub(crate) fn advance_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.counted_tick != context.alarms.tick() || self.quiescence.is_quiescent() {
@@ -32,7 +36,7 @@ impl Group {
         let behind = u32::try_from(behind).expect("alarms ring long before");
         self.replica.advance(behind, &mut effects);
         if effects.is_empty() {
-            // Nothing was due, so the alarm is still right.
+            // No timeout has fired, so the group's alarm is still correct.
             context.effects = effects;
         } else {
             self.execute_and_schedule(context, effects, &[]);

@@ -1,8 +1,13 @@
-//! Timers fire when entries are applied. If none comes when a timer is due, the leader appends a tick.
+//! Appends *ticks*, which are empty log entries that only advance the group's log time.
 //!
-//! Log time since the last entry is lost with its leader. So while timers or sessions wait, a quiet leader also writes
-//! the time down: one second after its election, then at doubling intervals, and before it hands over. A leader that
-//! fails later than that loses at most half of its term, so changes of leader cannot put a deadline off for ever.
+//! *Log time* is the timestamp that the leader gives to each entry. A state machine's timers run on it, so they can
+//! only fire when an entry is applied. If no other entry arrives when a timer is due, the leader appends a tick.
+//!
+//! A new leader continues from the log time of the last entry, so the time since that entry is lost when a leader
+//! fails. Frequent changes of leader could thus postpone a deadline forever. To prevent that, an idle leader also
+//! appends ticks while timers or sessions exist: one second after its election, then at doubling intervals, and before
+//! it transfers leadership. A leader that fails after its first second therefore loses at most half of the time for
+//! which it has led.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -10,14 +15,15 @@ use margay_raft::EntryKind;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{LogTime, Rules};
 
-/// The first of the doubling intervals.
+/// The shortest of the doubling intervals at which an idle leader records the log time.
 const TICK_PAUSE_NS_MIN: u64 = 1_000_000_000;
 
-/// The last of them.
+/// The longest of the doubling intervals at which an idle leader records the log time.
 const TICK_PAUSE_NS_MAX: u64 = 60_000_000_000;
 
 impl Group {
-    /// When this replica must append a tick. `None` while its last one is not applied.
+    /// Returns the log time at which this leader must append its next tick. Returns `None` if no tick is needed, if
+    /// this replica is not a serving leader, or while the previous tick is unapplied.
     pub(crate) fn tick_due(&self) -> Option<LogTime> {
         if mutant::is(Mutant::NoTicks) {
             return None;
@@ -31,7 +37,7 @@ impl Group {
         (is_free && serves).then_some(due)
     }
 
-    /// The log time that an entry would get now. Only a leader knows it.
+    /// Returns the log time that an entry would get now, or `None` if this replica is not the leader.
     pub(crate) fn log_time_now<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -39,7 +45,8 @@ impl Group {
         self.leader_state().map(|it| it.clock.now(context.observed))
     }
 
-    /// When this leader must write the time down. `None` if nothing waits for time to pass.
+    /// Returns when this leader must next append a tick just to record the log time. Returns `None` if no timer or
+    /// session depends on the passing of time.
     fn time_due(&self) -> Option<LogTime> {
         let (host, last) = (&self.machine.host, self.tail.time_max);
         let led_ns = last.since_ns(self.leader_state()?.clock.inherited());
@@ -48,15 +55,17 @@ impl Group {
             .then(|| last.plus_ns(led_ns.clamp(TICK_PAUSE_NS_MIN, TICK_PAUSE_NS_MAX)))
     }
 
-    /// Appends a tick if one is due. Without room, timers wait like commands, unless they free some: see `freeing`. The
-    /// few ticks that write the time down do not.
+    /// Appends a tick if one is due. While disk space or memory is short, ticks for timers are held back like commands,
+    /// except for a ration that lets timers free space; see `cleanup`. The few ticks that only record the log time are
+    /// not rationed.
     pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
         if self.tick_due().is_none_or(|due| Some(due) > now) {
             return;
         }
         self.advance_ticks(context);
-        // Time must not pass in the log for sessions whose keep-alives find no room there.
+        // Do not record the time while a refresh entry (the logged keep-alives) is overdue. Otherwise sessions would
+        // age although their keep-alives cannot be logged.
         let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
         let is_for_time = self.time_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
         if let Some(mut leader) = self.as_leader()
@@ -66,7 +75,8 @@ impl Group {
         }
     }
 
-    /// Writes the time down for the next leader. Not if space is short: the successor would have to take the entry.
+    /// Appends a tick before a leadership transfer, so that the next leader continues from the current log time. Does
+    /// nothing if a peer is short of space, because the successor would have to store that entry first.
     pub(crate) fn tick_before_hand_over<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         if self.tick_due().is_some()

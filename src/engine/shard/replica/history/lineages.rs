@@ -1,5 +1,10 @@
-//! Carries the messages by which replicas find out whether their logs have one history, and sets a replica aside whose
-//! machine finds two.
+//! Connects the Raft core's detection of diverged logs to the network and to the state machine.
+//!
+//! After a disk rollback, two replicas may have committed different entries at the same index. To detect this, replicas
+//! compare their *lineages*, the lists of the terms in their logs. This file carries those messages.
+//!
+//! The state machine can reveal a divergence too, when terms or timestamps go backwards in the committed entries. The
+//! replica is then marked as *split*, which excludes it from quorums until an operator intervenes.
 
 use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -8,7 +13,8 @@ use margay_raft::{LineageMessage, Replica, Standing};
 use margay_types::{ReplicaNumber, Rules};
 use margay_wire::peer::{lineage, write_lineage};
 
-/// A peer sent a message about a lineage.
+/// Handles a lineage message from a peer. Writes a line to the node's log if the Raft core concludes that entries which
+/// it deleted earlier may have been committed.
 pub(crate) fn on_lineage<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -34,7 +40,7 @@ pub(crate) fn on_lineage<S: Environment>(
 }
 
 impl Group {
-    /// Sends a member a message about a lineage, ahead of the small messages of this turn.
+    /// Sends a lineage message to a member at once, ahead of any small Raft messages that are still being batched.
     pub(crate) fn send_lineage<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -50,13 +56,15 @@ impl Group {
         }
     }
 
-    /// Did log time or terms go back in the committed entries? No single history has that.
+    /// Returns whether the machine has stopped because timestamps or terms go backwards in the committed entries. No
+    /// leader writes such a log, so the entries must come from two diverged histories of the group.
     pub(crate) fn has_mixed_histories(&self) -> bool {
         let stopped = self.machine.state.stopped();
         stopped.is_some_and(|stopped| stopped.reason == StopReason::WentBack)
     }
 
-    /// Has the machine found two histories, and does the replica still take part?
+    /// Returns whether the replica still has to be marked as split because its log mixes two histories. That also
+    /// requires a cluster version (the *rules*) that supports this state.
     pub(crate) fn must_split<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.has_mixed_histories()
             && self.replica.standing() != Standing::Split
@@ -69,7 +77,8 @@ impl Group {
         }
     }
 
-    /// The lineage describes the log of this replica, and the replica belongs to the newest history that it knows.
+    /// Asserts that the lineage matches this replica's log, and that the configuration lists no forced recovery that
+    /// the replica has not adopted.
     pub(crate) fn check_lineage(&self) {
         let (group, number) = (self.id(), self.history_number());
         let later = self.history().recoveries_since(number).unwrap_or_default();

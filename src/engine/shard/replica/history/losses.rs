@@ -1,5 +1,8 @@
-//! A replica gave up its state or entries by itself, and they may have been the only copy. Nothing is wrong with it
-//! afterwards, so the reason in `health` lasts, also across restarts, until an operator acknowledges it.
+//! Reports possible data losses to operators.
+//!
+//! A replica sometimes discards its machine's state or some log entries automatically, in order to follow its group
+//! again. That data may have been the only copy. The replica is healthy afterwards, so the loss would go unnoticed. The
+//! health report therefore keeps showing it, even across restarts, until an operator acknowledges it.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::{Group, ShardContext};
@@ -7,7 +10,8 @@ use margay_machine::StopReason;
 use margay_raft::{PossibleLosses, Replica};
 
 impl Group {
-    /// An operator knows what a replica may have lost. Returns whether there was anything.
+    /// Clears the possible losses of this replica, because an operator has acknowledged them. Returns whether there
+    /// were any.
     pub(crate) fn acknowledge_losses<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -17,8 +21,12 @@ impl Group {
         context.rollback.acknowledge(self.id()) || had_any
     }
 
-    /// The state of the others is about to replace the machine's. That is no news if the machine runs or never began,
-    /// or if an operator's skip asks for it.
+    /// Called before the state of another member replaces the state of this replica's machine. Records a possible loss
+    /// if the machine had stopped.
+    ///
+    /// Nothing is recorded for the stop reason `Refused`, which covers cases such as a new replica that waits for its
+    /// first state. Nor is anything recorded if the state is replaced because an operator has had a failing callback
+    /// skipped.
     pub(crate) fn note_state_replaced<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(stopped) = self.machine.state.stopped() else {
             return;
@@ -36,7 +44,7 @@ impl Group {
         });
     }
 
-    /// What no operator has acknowledged yet.
+    /// Returns a message for each possible loss that no operator has acknowledged yet.
     pub(crate) fn loss_notices(&self) -> impl Iterator<Item = Notice> {
         let (group, losses) = (self.id(), self.replica.possible_losses());
         let replaced = losses.state_replaced;

@@ -1,12 +1,15 @@
-//! An operator gives up kept entries that no member has.
+//! Lets an operator give up *kept entries* that no member has any more. Kept entries are log entries that a state
+//! machine keeps as part of its state, so the machines cannot be restored without them.
 //!
-//! ```text
-//!   all machines have stopped ──> the others stand aside ──> one leads alone ──> it is rebuilt without the entries
-//!                                                                            ──> checkpoint ──> new replicas
-//! ```
+//! A machine that continues without these entries differs from every other copy. So this is done as a *forced
+//! recovery*, in which the group continues from a single replica:
 //!
-//! The machine then differs from every other one, so this is a forced recovery. The group usually has a leader all the
-//! same, because a stopped replica leads if no other can. Such a leader answers nothing, so no lease is in the way.
+//! 1. The other replicas stop voting, and the chosen replica becomes the only voter.
+//! 2. That replica rebuilds its machine without the lost entries, and writes a checkpoint.
+//! 3. New replicas get their state from it.
+//!
+//! Unlike in other forced recoveries, the group usually still has a leader, because a replica whose machine has stopped
+//! leads if no other can. Such a leader answers no queries, so its lease need not be waited for.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
@@ -15,8 +18,11 @@ use margay_types::Index;
 use margay_wire::admin::RecoverStep;
 
 impl Group {
-    /// May this replica take a step by which the entry is given up? Not if it has the entry or its effect, or leads a
-    /// member that may have them. The replica whose log is kept must have asked all members for the entry in vain.
+    /// Returns whether this replica may take `step` in a recovery that gives up `entry`.
+    ///
+    /// It may not if it still has the entry or a running machine that has applied the entry, or if it leads a member
+    /// that may have either. For the step `TakeOver`, this replica must also have asked all members for the entry
+    /// without success.
     pub(crate) fn may_give_up_entry<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -34,8 +40,8 @@ impl Group {
             && (!matches!(step, RecoverStep::TakeOver { .. }) || is_lost())
     }
 
-    /// Goes on without the entry and all others that are lost. Returns whether there is nothing left to wait for: a
-    /// restart would not need it, or the machine has stopped for another reason.
+    /// Makes the machine continue without `entry` and all other lost entries. Returns `true` once the caller need not
+    /// wait any longer: either a restart would no longer need the entry, or the machine has stopped for another reason.
     pub(crate) fn continue_without_entry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,10 +1,18 @@
-//! The history of a replica. Each forced recovery begins a new one.
+//! Tracks which *history* of its group a replica belongs to.
+//!
+//! In a *forced recovery*, an operator lets a group continue from one replica, without a quorum. Committed entries may
+//! be lost, so replicas from before and after the recovery must not be mixed. A history is the list of a group's forced
+//! recoveries, and is stored in the Raft configuration. A *descendant* of a history is a longer list that begins with
+//! it. Each history also has a number, which a replica knows from its creation, even before it has received the list.
 //!
 //! ```text
-//!   lineages       replicas compare where their logs come from
-//!   lost_entries   a recovery gives up kept entries that nobody has
-//!   losses         a loss is a reason of `health` until an operator acknowledges it
+//!   lineages       detects logs that have diverged
+//!   lost_entries   lets a recovery give up entries that no member has any more
+//!   losses         reports possible data losses until an operator acknowledges them
 //! ```
+//!
+//! Invariant: the configuration of a replica never lists a later recovery than the last recovery that the replica has
+//! adopted.
 
 pub(crate) mod lineages;
 mod losses;
@@ -17,25 +25,30 @@ use margay_types::{Ballot, History, Index};
 use margay_wire::admin::LogEnd;
 
 impl Group {
-    /// The [`History::number`] of the history that this replica belongs to.
+    /// Returns the [`History::number`] of the history that this replica belongs to.
     pub(crate) fn history_number(&self) -> u32 {
         History::number_of(self.recovery_number())
     }
 
-    /// Is this the history of the replica? It knows that even before it has the list.
+    /// Returns whether this replica belongs to `history`. This compares the numbers, so it works before the replica has
+    /// received the list of recoveries.
     pub(crate) fn belongs_to(&self, history: &History) -> bool {
         history.number() == self.history_number()
     }
 
-    /// The history of this replica, even if it lacks the list.
+    /// Returns the history of this replica. If the replica has not received the whole list yet, one placeholder stands
+    /// for the missing recoveries.
     pub(crate) fn full_history(&self) -> History {
         let last = self.entry_at(self.replica.last_index());
         full_history(self.history(), self.history_number(), last)
     }
 
-    /// A configuration is in force. If its history is a descendant, this replica has taken over.
+    /// Called when the role or the configuration has changed. If the configuration's history is a descendant of the
+    /// replica's own, the group has been recovered from this replica. The replica then adopts that history, and records
+    /// this in the log.
     pub(crate) fn sync_history<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        // The configuration says the same at the next start, so this record may be lost.
+        // It is harmless if the record is not written, because the configuration provides the same information at the
+        // next start.
         if self.adopt_history()
             && context
                 .log
@@ -46,7 +59,8 @@ impl Group {
         }
     }
 
-    /// Takes the history of the configuration, if that is a descendant. Returns whether it was one.
+    /// Adopts the history of the current configuration if it is a descendant of the replica's own. Returns whether it
+    /// was.
     pub(crate) fn adopt_history(&mut self) -> bool {
         let since = self.history().recoveries_since(self.history_number());
         let is_descendant = since.is_some_and(|since| !since.is_empty());
@@ -58,20 +72,22 @@ impl Group {
         is_descendant
     }
 
-    /// The entry at an index. Its term is 0 if the log does not know it.
+    /// Returns the position of the entry at `index`. The term is 0 if the log does not know it.
     pub(crate) fn entry_at(&self, index: Index) -> LogEnd {
         let term = self.replica.term_at(index).unwrap_or_default();
         LogEnd { term, index }
     }
 
-    /// Did its last recovery keep the log up to this entry? Under older rules, it is only known that there was one.
+    /// Returns whether the group's last forced recovery kept the log exactly up to `last`. Older cluster versions do
+    /// not list their recoveries. If the list is empty, this returns whether there was any recovery.
     pub(crate) fn was_recovered_at(&self, last: LogEnd) -> bool {
         let recovery = self.history().recoveries().last();
         recovery.map_or(self.recovery_number() > 0, |it| it.kept == last.index)
     }
 }
 
-/// The history with this number. If only a prefix is known, one recovery stands for all that are missing.
+/// Returns the history with this `number`, given its `known` part. If `known` is only a prefix, one placeholder
+/// recovery at `last` stands for all missing recoveries.
 pub(crate) fn full_history(known: &History, number: u32, last: LogEnd) -> History {
     let missing = known.recoveries_since(number).is_none();
     let full = known.and_at(Ballot::new(number.into()), last.term, last.index);

@@ -1,7 +1,11 @@
-//! The commands of operators: who asked for what, and what came of it.
+//! Records the commands of operators: who requested what, and with which outcome. A command gets a line in the node's
+//! log, and an audit record.
 //!
-//! Every request passes here before its subject gets it, and its answer is copied as it leaves the shard. So a subject
-//! does nothing for this, and cannot forget it.
+//! If each request handler had to log its own commands, some would forget to. So every operator request passes through
+//! this file before its handler gets it, and a *tap* on the shard's outbox copies the response as it leaves. The line
+//! is written once the response is known, or after a timeout.
+//!
+//! A *principal* is the authenticated identity of a client.
 
 use crate::codes::Code;
 use crate::limits::{
@@ -16,7 +20,7 @@ use margay_wire::admin::OperatorRequest;
 use margay_wire::admin::audit::AuditRecord;
 use margay_wire::refusal::Refusal;
 
-/// A command that has no line yet.
+/// A command whose line has not been written yet.
 #[derive(Debug)]
 struct PendingCommand {
     request: TappedRequest,
@@ -25,7 +29,9 @@ struct PendingCommand {
     date_ms: Option<u64>,
     wording: Wording,
     since_ns: u64,
-    /// Whether it was accepted from a principal with roles. A later refusal may then be that of another request.
+    /// Whether the command comes from a principal whose roles are checked, and was accepted without an immediate
+    /// response. A later refusal may then belong to another request with the same id. So such a command gets its line
+    /// even if the refusal only asks for a retry.
     is_under_way: bool,
 }
 
@@ -37,17 +43,20 @@ impl PendingCommand {
 
 const UNANSWERED: &str = "no answer yet; it may still take effect";
 
-/// The commands that wait for their outcomes, the oldest first.
+/// The commands that wait for their outcomes, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct CommandJournal {
     waiting: Vec<PendingCommand>,
-    /// Those that are in the log, but were refused as not ready. Their repetitions have the outcomes, if they come.
+    /// The commands that were appended to the Raft log, but were answered with `NotReady`. If the operator retries such
+    /// a command, the retry provides the outcome.
     proposed: Vec<PendingCommand>,
-    /// The last line, without the port, and its time. A verb that waits repeats its request, on new connections.
+    /// A summary of the last line without the client's port, and the time of that line. It is used to suppress
+    /// duplicates, because a subcommand that waits for a result repeats its request on new connections.
     last: Option<(String, u64)>,
 }
 
-/// An operator's request has reached the shard that it is for.
+/// Called when an operator's request has reached the shard that handles it. Starts to track the request, unless it is
+/// of a kind that gets no line.
 pub(crate) fn note_command<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -83,7 +92,8 @@ pub(crate) fn note_command<S: Environment>(
     });
 }
 
-/// The command that came last has been handled. Nothing of it is left to wait for if it has its answer.
+/// Called after the handler of the request `to` has returned. Sets `is_under_way` if the request is a tracked command
+/// that qualifies for it.
 pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Requester) {
     let request = (to.connection, to.request);
     let is_limited = context
@@ -97,19 +107,21 @@ pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Re
     }
 }
 
-/// The command that came last is in the log, although its operator is told to ask again.
+/// Called when the most recent command was appended to the Raft log, although its operator is told to retry. Moves the
+/// command to `proposed`.
 pub(crate) fn note_proposed<S: Environment>(context: &mut ShardContext<S>) {
     let commands = &mut context.journal.commands;
     if let Some(command) = commands.waiting.pop() {
         context.outbox.taps.remove(command.request);
         commands.proposed.retain(|it| !it.is_repeated_by(&command));
         commands.proposed.push(command);
-        // It changes something, so its line repeats no earlier one.
+        // This command changes something, so its line must not be suppressed as a duplicate of the previous line.
         commands.last = None;
     }
 }
 
-/// A request comes with the number of a command that waits. Its answer must not pass for that of the command.
+/// Called before a response to `request` can be sent. If a waiting command has the same connection and request id,
+/// writes its line now, so that the new response is not mistaken for that command's outcome.
 pub(crate) fn note_request_id<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -122,20 +134,22 @@ pub(crate) fn note_request_id<S: Environment>(
     }
 }
 
-/// Is there a command with its answer, and without its record?
+/// Returns whether any command has been answered, but still lacks its audit record.
 pub(crate) fn has_commands_to_record<S: Environment>(context: &ShardContext<S>) -> bool {
     let mut waiting = context.journal.commands.waiting.iter();
     waiting.any(|it| it.date_ms.is_some() && context.outbox.taps.is_answered(it.request))
 }
 
-/// Have commands taken half of the lines that the journal has for them at present?
+/// Returns whether the written and the waiting commands together take up at least half of the lines that the rate limit
+/// allows in the current window.
 pub(crate) fn has_many_commands<S: Environment>(context: &ShardContext<S>) -> bool {
     let journal = &context.journal;
     let written = journal.lines.written(Code::OperatorCommand);
     written + journal.commands.waiting.len() >= JOURNAL_LINES_MAX as usize / 2
 }
 
-/// Writes down the commands that are answered, or have waited long enough.
+/// Writes the lines of the commands that have been answered or have timed out. With `FlushMode::Final`, writes the
+/// lines of all commands.
 pub(super) fn record_commands<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -148,7 +162,8 @@ pub(super) fn record_commands<S: Environment>(
     let is_over = |it: &mut PendingCommand| taps.is_answered(it.request) || is_late(it);
     let waiting = &mut context.journal.commands.waiting;
     let over: Vec<PendingCommand> = waiting.extract_if(.., is_over).collect();
-    // A command that a later one has followed into the log must be told before it.
+    // If several commands are in `proposed`, write all but the newest now, so that the lines have the same order as the
+    // Raft log.
     let proposed = &mut context.journal.commands.proposed;
     let followed = Vec::from_iter(proposed.drain(..proposed.len().saturating_sub(1)));
     for command in &followed {
@@ -169,7 +184,7 @@ fn record_command<S: Environment>(
 ) {
     let outcome = match context.outbox.taps.remove(command.request) {
         Some(Ok(output)) => command.wording.outcome(&output),
-        // The operator asks again, here or elsewhere.
+        // The operator will retry, here or on another node, so this attempt gets no line.
         Some(Err(
             Refusal::NotLeader { .. }
             | Refusal::NotReady { .. }

@@ -1,8 +1,11 @@
-//! What happens to groups. The same thing in many groups is one line.
+//! Writes lines to the node's log about changes in groups: their leaders, members and versions.
 //!
-//! Every replica tells who leads, because a leader that dies cannot. Members and versions are told by the leader alone,
-//! when it applies an entry that its log did not have at its start. So neither a restart nor a replica that catches up
-//! tells them again.
+//! One failure can affect thousands of groups. So changes are collected for a second, and the same change in many
+//! groups becomes one line.
+//!
+//! Every replica reports changes of leader, because a leader that has crashed cannot. Changes of members and versions
+//! are reported only by the leader, and only for entries that its log did not have at startup. So neither a restart nor
+//! a replica that catches up reports them again.
 
 use crate::codes::Code;
 use crate::limits::JOURNAL_SUMMARIES_MAX;
@@ -16,17 +19,17 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// After a line about groups, what happens next is gathered for this long.
+/// After lines about groups were written, further changes are collected for this long.
 const GATHERING_NS: u64 = SECOND_NS;
-/// A group that has no leader for this long gets a line.
+/// A group is reported once this replica has known no leader for this long.
 const LEADERLESS_NS: u64 = 3 * SECOND_NS;
 
-/// What the journal knows of one replica.
+/// The state that decides which changes of one replica are reported.
 #[derive(Debug)]
 pub(crate) struct GroupJournal {
-    /// The last leader that was told.
+    /// The node and term of the last leader that was reported.
     leader: Option<(NodeId, Term)>,
-    /// Entries up to this one are old history.
+    /// The last index of the log when the replica started. Entries up to this index are not reported.
     last_at_start: Index,
 }
 
@@ -39,34 +42,35 @@ impl GroupJournal {
     }
 }
 
-/// One thing that has happened to some groups.
+/// One change that has happened in one or more groups. It becomes one line.
 #[derive(Debug)]
 struct Summary {
     code: Code,
     text: String,
-    /// Each with the term in which it happened.
+    /// The affected groups, each with its term at the time of the change.
     groups: BTreeMap<GroupId, Term>,
 }
 
-/// What has happened since the last lines, in the order in which it began.
+/// The changes whose lines have not been written yet, in the order of their first occurrence.
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
     open: Vec<Summary>,
     due_ns: u64,
 }
 
-/// The groups whose replicas here know no leader.
+/// The groups whose replicas on this shard know no leader, and since when.
 #[derive(Debug, Default)]
 pub(super) struct LeaderlessGroups {
     since_ns: BTreeMap<GroupId, u64>,
-    /// Those that have not had their line.
+    /// The leaderless groups that have not been reported yet.
     unreported: BTreeSet<GroupId>,
 }
 
 impl Journal {
     fn add(&mut self, code: Code, text: String, group: &Group) {
         let (id, term, open) = (group.id(), group.replica.term(), &mut self.summaries.open);
-        // What happens to one group stays in its order.
+        // Merge only into a summary that follows the group's previous change, so that the lines about each group stay
+        // in order.
         let last_position = open.iter().rposition(|it| it.groups.contains_key(&id));
         let mut later = open.iter_mut().skip(last_position.map_or(0, |it| it + 1));
         if let Some(summary) = later.find(|it| it.code == code && it.text == text) {
@@ -81,7 +85,8 @@ impl Journal {
 }
 
 impl Group {
-    /// The role, the term or the known leader may have changed.
+    /// Called when the role, the term or the known leader may have changed. Reports a new leader, or notes since when
+    /// the replica has known no leader.
     #[cold]
     pub(crate) fn note_leader<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (id, journal) = (self.id(), &mut context.journal);
@@ -102,7 +107,7 @@ impl Group {
                 self,
             );
         }
-        // A new replica hears its leader before it knows the members.
+        // A new replica can hear from its leader before it knows the members, and so the leader's node.
         let Some(node) = self.routing().leader_node() else {
             return;
         };
@@ -116,7 +121,8 @@ impl Group {
         journal.add(Code::LeaderChanged, text, self);
     }
 
-    /// The entry at `index` has other members, and is being applied.
+    /// Called when the configuration entry at `index` is applied. Reports the new members, unless they are unchanged or
+    /// the configuration is joint.
     pub(crate) fn note_members<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -141,7 +147,8 @@ impl Group {
         context.journal.add(Code::MembersChanged, text, self);
     }
 
-    /// The entry at `index` has put settings in force. New options have the line of the operator who asked for them.
+    /// Called when the settings entry at `index` is applied. Reports it if it raised a version. Changed options are not
+    /// reported here, because the operator's command has its own line.
     pub(crate) fn note_versions<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -161,7 +168,8 @@ impl Group {
     }
 }
 
-/// Finds the groups that have been without a leader for a while, and forgets those that are gone.
+/// Reports the groups that have had no leader for `LEADERLESS_NS`, and stops tracking groups that are gone or no longer
+/// need a report.
 pub(super) fn check_leaderless<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (journal, now_ns) = (&mut context.journal, context.now_ns);
     let LeaderlessGroups {

@@ -1,4 +1,8 @@
-//! Keeps the journal from filling the log, and says what that has cost.
+//! Rate-limits the lines that the shard's event journal writes to the node's log, so that a flood of events cannot fill
+//! that log.
+//!
+//! Each message code may have a fixed number of lines in each time window. At the end of a window, one line for each
+//! affected code reports how many lines were dropped.
 
 use crate::codes::Code;
 use crate::limits::{JOURNAL_LINES_MAX, JOURNAL_WINDOW_NS};
@@ -8,17 +12,18 @@ use crate::shard::replica::journal::FlushMode;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 
-/// A longer text is cut: it may contain names from the network.
+/// The maximum length of a line's text. Longer texts are truncated, because they may contain names that came from the
+/// network.
 const LINE_CHARACTERS_MAX: usize = 600;
 
-/// The lines of one code in this window.
+/// The numbers of written and dropped lines of one code in the current window.
 #[derive(Debug, Default)]
 struct LineCounts {
     written: u32,
     left_out: u64,
 }
 
-/// The lines of the present window.
+/// Counts the lines of each code in the current window, which began at `since_ns`.
 #[derive(Debug, Default)]
 pub(super) struct LineLimiter {
     since_ns: u64,
@@ -39,7 +44,7 @@ impl LineLimiter {
             return;
         }
         counts.written += 1;
-        // A line end in a name would forge a line.
+        // Replace control characters. Otherwise a newline in a name could forge a line in the log.
         let printable = |it: char| {
             if it.is_control() {
                 char::REPLACEMENT_CHARACTER
@@ -63,7 +68,8 @@ impl LineLimiter {
         self.counts.entry(code).or_default().left_out += 1;
     }
 
-    /// Begins another window if it is time, and says what was left out.
+    /// Starts a new window if the current window is over or `mode` is `Final`, and reports how many lines were dropped
+    /// in it.
     pub(super) fn end_window(&mut self, now_ns: u64, mode: FlushMode, notices: &mut Notices) {
         if now_ns < self.since_ns + JOURNAL_WINDOW_NS && mode == FlushMode::Periodic {
             return;

@@ -1,12 +1,21 @@
-//! The history in the node's log: what has happened, and is no problem that `health` would still show.
+//! Writes the shard's *journal*: the lines in the node's text log that record events, such as elections and operator
+//! commands.
+//!
+//! The health report only shows problems while they last. The journal lets an operator reconstruct later what has
+//! happened.
 //!
 //! ```text
-//!   groups     leaders, members, versions ──> summed up ──┐
-//!   commands   of operators, with their outcomes ─────────┼──> lines: at most so many ──> news
-//!   others     the bootstrap, nodes, slow writes ─────────┘
+//!   groups     leaders, members and versions, merged across groups ──┐
+//!   commands   operator commands and their outcomes ─────────────────┼──> line_limiter ──> the node's log
+//!   others     bootstrap, nodes, slow writes (through `record`) ─────┘
 //! ```
 //!
-//! Nothing depends on the journal, and it holds no keys, values or options of machines.
+//! `wording` describes operator commands in words.
+//!
+//! Invariants:
+//!
+//! * Replication and state machines do not depend on the journal, so lines may be dropped.
+//! * The journal contains no keys, values or options of state machines.
 
 mod commands;
 mod groups;
@@ -28,7 +37,7 @@ pub(crate) use commands::{
 };
 pub(crate) use groups::GroupJournal;
 
-/// What a shard has to tell, and has told lately.
+/// The events that a shard has yet to write, and the counts of its recent lines.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     lines: LineLimiter,
@@ -37,15 +46,15 @@ pub(crate) struct Journal {
     commands: CommandJournal,
 }
 
-/// Is it worth waiting for more to say in the same line?
+/// Whether `write` may hold back lines that are not due yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlushMode {
     Periodic,
-    /// The shard ends after this turn.
+    /// The shard is about to stop, so all pending lines must be written.
     Final,
 }
 
-/// Periodic: writes the lines that are due.
+/// Writes the lines that are due, and adds the audit records of operator commands to `records`. Called periodically.
 pub(crate) fn write<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -62,7 +71,7 @@ pub(crate) fn write<S: Environment>(
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Writes a line, unless there were too many of its code.
+    /// Writes a line to the node's log, unless lines with this code have reached their rate limit.
     pub(crate) fn record(&mut self, code: Code, text: &str) {
         self.journal
             .lines
@@ -70,7 +79,8 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// What has changed between two lists of nodes. One that came and went unseen is old history.
+/// Describes the differences between two versions of the table of nodes, with one text for each new or changed node. A
+/// node that has both joined and left in between is omitted.
 pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
     let describe = |row: &NodeRow| {
         let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();

@@ -1,7 +1,8 @@
-//! The requests of operators and their answers, in words.
+//! Describes operator requests and their responses in words, for the node's log and the audit records.
 //!
-//! A request gets a line unless it is named here as one that changes nothing, or is only a step. One that is not
-//! named at all gets a line with the name of its type.
+//! Every request gets a description, unless `wording_of` excludes it because it changes nothing or is only one step of
+//! a larger operation. A request that `wording_of` does not list is described by the name of its variant, so that it
+//! cannot go unlogged.
 
 use crate::shard::parts::node_states::NodeStates;
 use margay_types::{GroupId, Incarnation, NodeId};
@@ -14,10 +15,10 @@ use margay_wire::admin::{
 use margay_wire::genesis::Genesis;
 use std::fmt::{self, Debug, Display};
 
-/// Most things that a list names. The others are counted.
+/// The maximum number of items that `listed` names. Further items are only counted.
 const NAMED_MAX: usize = 12;
 
-/// What a request asks for, and how its answer is read.
+/// The description of a request, and a function that describes the outcome from the encoded response.
 #[derive(Debug)]
 pub(super) struct Wording {
     text: String,
@@ -25,13 +26,13 @@ pub(super) struct Wording {
 }
 
 impl Wording {
-    /// For a request whose answer is an enum: the names of its variants say what happened.
+    /// Creates the wording for a request whose response is an enum. The name of the variant describes the outcome.
     fn of<R: Request<Answer: Debug>>(_: &R, text: String) -> Self {
         let outcome = |output: &[u8]| Some(variant_label(&read_answer::<R>(output).ok()?));
         Self { text, outcome }
     }
 
-    /// For a request that is done unless it is refused.
+    /// Creates the wording for a request that has succeeded unless it is refused.
     fn plain(text: String) -> Self {
         let outcome = |_: &[u8]| Some("done".to_owned());
         Self { text, outcome }
@@ -48,7 +49,7 @@ impl Display for Wording {
     }
 }
 
-/// `None` if the request changes nothing.
+/// Returns the wording for a request, or `None` if the request is not logged.
 #[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
 pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Option<Wording> {
     use OperatorRequest as Operation;
@@ -103,9 +104,11 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             Wording::of(it, format!("restore keyspace {}", it.asked.name))
         }
         Operation::BackupStep(it) => {
-            // A backup begins with a pin of group 0. It asks for that many times, and releases it once.
+            // A backup begins by pinning a checkpoint of group 0, the metadata group. It requests the pin many times
+            // but releases it only once, so the release is the request that is logged.
             (it.group == GroupId::SYSTEM && it.action == BackupAction::Release).then_some(())?;
-            // Without the run, two backups would pass for a request that is repeated.
+            // Include the id of the backup run. Otherwise the line of a second backup would be suppressed as a
+            // duplicate.
             Wording::plain(format!("begin a backup, run {:x}", it.run >> 40))
         }
         Operation::BackupFinished(it) => {
@@ -182,7 +185,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             "expire session {group}/{} of client {}",
             it.session, it.client
         )),
-        // Clippy names a request that has no arm.
+        // Clippy warns if a known request falls through to this arm.
         _ => Wording {
             text: variant_label(request),
             outcome: |_| None,
@@ -287,7 +290,8 @@ fn step(step: &RecoverStep) -> Option<String> {
     (*step != RecoverStep::Look).then(|| variant_label(step))
 }
 
-/// The name of a variant, and nothing of its fields: `refused: bad name` for `Refused(BadName)`.
+/// Returns the name of an enum variant in lowercase words, without its data. For example, `Refused(BadName)` becomes
+/// `refused: bad name`.
 fn variant_label(value: &impl Debug) -> String {
     let mut label = String::new();
     for part in format!("{value:?}").split('(') {
@@ -311,7 +315,7 @@ fn variant_label(value: &impl Debug) -> String {
     label
 }
 
-/// `group 1`, `groups 1 2 3`, or the first few and how many more there are.
+/// Formats a list as `group 1` or `groups 1 2 3`. A long list shows its first items, and the number of the others.
 pub(super) fn listed(noun: &str, all: impl ExactSizeIterator<Item: Display>) -> String {
     let count = all.len();
     let named: String = all.take(NAMED_MAX).map(|it| format!(" {it}")).collect();

@@ -1,8 +1,19 @@
-//! The members of a running group.
+//! Changes the members of a running group, and verifies that peers mean the same group.
 //!
-//! A leader changes them when group 0 wants others (`reconfiguration`), or when one must be replaced
-//! (`replica_replacement`). `next_step` decides how, and `removal_proofs` tells those that are gone. `stamps` makes
-//! sure that peers mean the same group.
+//! Members change when group 0, which has the cluster's metadata, wants the group on other nodes, or when a replica is
+//! damaged or lost. The group's leader carries out the change.
+//!
+//! * `reconfiguration` accepts the requests of group 0, executes the steps, and reports the result.
+//! * `next_step` computes the next step towards the requested members.
+//! * `replica_replacement` replaces a replica by a new replica on the same node.
+//! * `removal_proofs` proves to a removed member that it may shut down.
+//! * `stamps` distinguishes groups that have the same id.
+//!
+//! Invariants:
+//!
+//! * An added replica joins as a non-voting learner, and becomes a voter only after it has caught up.
+//! * A new replica gets a higher replica number than any that the configuration has assigned before.
+//! * A leader asks a node to create a replica only after the configuration with that replica is committed.
 
 mod next_step;
 pub(crate) mod reconfiguration;

@@ -1,52 +1,57 @@
-//! The next step from the members that a group has to those that are wanted. It depends on nothing but its arguments,
-//! so any leader continues where the last one ended.
+//! Computes the next step that takes a group from its current members towards the requested members.
 //!
-//! ```text
-//!   1 learners      each wanted node gets a member; learners that nobody wants go
-//!   2 replacements  a filled learner without an intent votes, in the place of the voter on its node
-//!   3 voters        when all who join are filled: they vote and the others go, in one joint step
-//!                   a leader that is to go hands over first
-//! ```
+//! A change takes several steps, and the leader may fail between any two. The computation keeps no state of its own, so
+//! a new leader continues where the previous leader stopped.
 //!
-//! No voter goes before the one that takes its place is filled, and most of the next voters must be up to date.
+//! A *learner* is a member without a vote. Its *intent* says whether it is to become a voter or to stay passive. A
+//! learner without an intent is the replacement for the voter on its own node. The steps are tried in this order:
+//!
+//! 1. Add a learner on each requested node that has no member, and remove the learners that are not requested.
+//! 2. Let a replacement that has caught up take over the vote of the voter on its node.
+//! 3. When all joining learners have caught up, promote them and remove the leaving voters, in one step of joint
+//!    consensus. A majority of the resulting voters must be up to date. A leader that is to leave first transfers its
+//!    leadership.
+//!
+//! No voter is removed before the learner that takes its place has caught up.
 
 use margay_raft::configuration::{MEMBERS_MAX, VOTERS_MAX};
 use margay_raft::{Configuration, LearnerIntent, Member, TargetMembers};
 use margay_types::{NodeId, ReplicaNumber};
 use margay_wire::peer::{Hold, Wishes};
 
-/// What a leader knows of a member, from worst to best.
+/// The leader's assessment of a member, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fitness {
-    /// It has not answered for a while.
+    /// The member has not responded for an election timeout.
     Silent,
-    /// It lacks entries, forgot promises, or has had no time to answer.
+    /// The member lacks entries, has lost data in a disk rollback, or has not had time to respond.
     Behind,
-    /// It can be counted on.
+    /// The member responds and has caught up, so a quorum can rely on it.
     UpToDate,
 }
 
-/// What a leader does next.
+/// The next action of the leader in a membership change.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NextStep {
-    /// Nothing: the members are as wanted.
+    /// Do nothing, because the members are as requested.
     Done,
-    /// Nothing yet. With a reason if that may not pass by itself.
+    /// Wait. The `Hold` gives the reason if the obstacle may not go away by itself.
     Wait(Option<Hold>),
-    /// It changes the members.
+    /// Change the configuration to these members.
     Change(TargetMembers),
-    /// It lets one of these lead.
+    /// Transfer leadership to one of these members.
     HandOver(Vec<ReplicaNumber>),
 }
 
-/// A group whose configuration is committed, and not joint.
+/// The inputs for planning a step. `configuration` must be committed, and must not be joint.
 pub(super) struct StepPlanner<'a> {
     pub(super) configuration: &'a Configuration,
     pub(super) leader: ReplicaNumber,
     pub(super) fitness: &'a dyn Fn(Member) -> Fitness,
 }
 
-/// Could a group have these members?
+/// Returns whether the requested members are valid: there is at least one voter, there are not too many voters or
+/// members, and no node appears twice.
 pub(super) fn are_valid(request: &Wishes) -> bool {
     let mut nodes = [&request.voters[..], &request.passive].concat();
     nodes.sort_unstable();
@@ -55,13 +60,14 @@ pub(super) fn are_valid(request: &Wishes) -> bool {
         && nodes.is_sorted_by(|a, b| a < b)
 }
 
-/// The number for a new replica, after this one.
+/// Returns the replica number that follows `greatest`, or `None` if the numbers are exhausted.
 pub(super) fn number_after(greatest: ReplicaNumber) -> Option<ReplicaNumber> {
     greatest.number().checked_add(1).map(ReplicaNumber::new)
 }
 
 impl StepPlanner<'_> {
-    /// Without wishes, only replacements go on.
+    /// Returns the next step towards `request`. Without a request, only replacements that have already begun are
+    /// continued.
     pub(super) fn next_step(&self, request: Option<&Wishes>) -> NextStep {
         let Some(request) = request else {
             return self.replacement_step().unwrap_or(NextStep::Done);
@@ -91,7 +97,8 @@ impl StepPlanner<'_> {
         (self.fitness)(member) == fitness
     }
 
-    /// The member on a node that has made promises. Unlike other learners, it cannot be created again.
+    /// Returns the member on `node` that is or has been a voter. If the node has a learner, only that learner is
+    /// considered. Unlike other learners, a member that has voted must not be created again under the same number.
     fn voter_or_demoted_at(&self, node: NodeId) -> Option<Member> {
         let has_voted =
             |it: &Member| self.configuration.intent_of(it.number) == Some(LearnerIntent::Demoted);
@@ -133,7 +140,8 @@ impl StepPlanner<'_> {
                 let number = greatest;
                 target.set_learner(Member { number, node }, voter.is_none().then_some(intent));
             } else if let (None, Some(learner)) = (voter, learner) {
-                // A passive member that shall vote needs no other intent: it is promoted once it is up to date.
+                // A passive learner that is to become a voter keeps its intent, because it is promoted anyway once it
+                // is up to date.
                 let known = self.configuration.intent_of(learner.number);
                 if intent == LearnerIntent::Passive && known != Some(LearnerIntent::Demoted) {
                     target.set_learner(learner, Some(intent));
@@ -160,7 +168,8 @@ impl StepPlanner<'_> {
             target.remove(old.number);
         }
         target.set_voter(ready);
-        // A forced recovery in the middle of a change may leave more successors than can vote.
+        // A forced recovery (an operator lets the group continue without its quorum) in the middle of a change may
+        // leave more replacements than the limit of voters allows.
         (target.voters.len() <= VOTERS_MAX).then_some(NextStep::Change(target))
     }
 
@@ -168,7 +177,8 @@ impl StepPlanner<'_> {
         let Configuration {
             voters, learners, ..
         } = self.configuration;
-        // Its node may end such a voter at any moment, so no other change can count on it.
+        // A responsive voter with a replacement on its node may be shut down by that node at any moment, so no other
+        // change can rely on it.
         let may_end = |it: &Member| {
             self.learner_at(it.node).is_some() && !self.has_fitness(*it, Fitness::Silent)
         };
@@ -184,12 +194,14 @@ impl StepPlanner<'_> {
         leaving.sort_by_key(|it| ((self.fitness)(*it), it.number == self.leader));
         let silent = leaving.partition_point(|it| self.has_fitness(*it, Fitness::Silent));
         if !unready.is_empty() {
-            // A group that has lost a voter does not wait for all.
+            // Do not wait for all joining learners if voters have failed. Exchange as many silent voters as there are
+            // ready learners.
             let count = ready.len().min(silent);
             return self.joint_step(request, &ready[..count], &leaving[..count]);
         }
         match self.joint_step(request, &ready, &leaving) {
-            // A voter that forgot counts again only when it has heard all voters, so the silent ones must go first.
+            // A voter that has lost data counts again only after it has heard from all other voters. So the silent
+            // voters must be removed first.
             NextStep::Wait(Some(Hold::NoQuorum { .. })) if silent > 0 => {
                 self.joint_step(request, &[], &leaving[..silent])
             }
@@ -200,7 +212,8 @@ impl StepPlanner<'_> {
         }
     }
 
-    /// One joint step. If the leader is among those that leave, it is the last of them.
+    /// Plans one step of joint consensus that promotes `joining` and removes `leaving`. If the leader is in `leaving`,
+    /// it must be the last element.
     fn joint_step(&self, request: &Wishes, joining: &[Member], leaving: &[Member]) -> NextStep {
         if joining.is_empty() && leaving.is_empty() {
             return self.wait_step(request);
@@ -226,7 +239,8 @@ impl StepPlanner<'_> {
             Some((last, _)) if last.number == self.leader && !fit.is_empty() => {
                 NextStep::HandOver(fit)
             }
-            // Only a voter can take over, so the leader stays for one more step.
+            // Leadership can only go to a voter, and none of the remaining voters is up to date. So the leader stays
+            // for one more step if possible.
             Some((last, others)) if last.number == self.leader => {
                 let free_slots = VOTERS_MAX + others.len() - self.configuration.voters.len();
                 match (free_slots, others) {
@@ -240,7 +254,8 @@ impl StepPlanner<'_> {
         }
     }
 
-    /// No step is possible.
+    /// Returns the result for the case that no step is possible: `Wait` if the change still depends on some member, and
+    /// otherwise `Done`.
     fn wait_step(&self, request: &Wishes) -> NextStep {
         let learners = self.configuration.learners.iter().copied();
         let awaited = learners.filter(|it| {

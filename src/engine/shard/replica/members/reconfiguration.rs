@@ -1,12 +1,17 @@
-//! A leader changes the members of its group, step by step, and reports each committed configuration to group 0.
+//! Carries out membership changes on a group's leader, and reports each committed configuration to group 0.
 //!
-//! ```text
-//!   step ──> wishes, kept until they are fulfilled ──> next_step ──> core      learners are invited
-//!   a configuration is committed ──> report, repeated until it is noted        those who left get the proof
-//! ```
+//! Group 0 has the cluster's metadata, and decides on which nodes each group should have replicas. But only the group's
+//! own leader can change its Raft configuration, and that takes several steps:
 //!
-//! The wishes end with the term; group 0 repeats them. The configuration keeps only their version, so that older ones
-//! are refused for good.
+//! 1. Group 0 sends a *request* (`Wishes`) with the desired members. The leader keeps it until it is fulfilled.
+//! 2. Whenever the previous step is committed, the leader asks `next_step` for the next step, and passes it to the Raft
+//!    core.
+//! 3. The leader *invites* the nodes of new learners, which asks them to create their replicas. Nodes whose member was
+//!    removed get a proof of the removal.
+//! 4. The leader reports each committed configuration to group 0, until group 0 acknowledges it.
+//!
+//! The leader forgets the request when its term ends, so group 0 repeats it. The configuration stores only the
+//! request's version (`wanted_at`), so that later leaders also refuse older requests.
 
 use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
 use crate::shard::parts::Environment;
@@ -17,47 +22,53 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
 use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
 
-/// For this long after an invitation, a leader calls the new replica in each tick instead of with its heartbeats.
+/// For this long after an invitation, the leader probes the new replica at every tick instead of only with its
+/// heartbeats.
 const NEW_REPLICA_HURRY_NS: u64 = 20 * TICK_NS;
-/// For this many ticks after a step, a leader looks in each tick whether the next one is possible.
+/// For this many ticks after a new request or configuration, the leader checks at every tick whether the next step is
+/// possible.
 /// Test: `an_empty_group_moves_in_a_few_round_trips`.
 const CHANGE_HURRY_TICKS: u64 = 100;
-/// Ticks between two reports of a configuration that group 0 has not noted.
+/// The number of ticks between two reports of a configuration that group 0 has not acknowledged.
 const REPORT_PAUSE_TICKS: u64 = 100;
-/// A configuration with all members and the longest histories is smaller than this.
+/// An upper bound on the size of an encoded configuration, with the maximum number of members and the longest lists of
+/// forced recoveries.
 const CONFIGURATION_BYTES_MAX: usize = 9 << 10;
-/// What an entry counts for in the progress of a new replica. A leader does not know the sizes of old ones.
+/// The assumed size of an entry when the progress of a new replica is estimated. The leader does not know the sizes of
+/// old entries.
 const ENTRY_BYTES_GUESSED: u64 = 256;
 
-/// What a leader has to do about its members. Most have nothing.
+/// The membership change that a leader is working on. Most leaders have none.
 #[derive(Debug, Default)]
 pub(crate) struct Reconfiguration(Option<Box<MembershipChange>>);
 
 #[derive(Debug, Default)]
 struct MembershipChange {
     request: Option<Wishes>,
-    /// When they came. Earlier answers of a renewed node may be from its lost data directory.
+    /// The tick at which the request arrived. For a node that the request lists in `renew`, earlier responses are
+    /// ignored, because they may have come from the node's lost data directory.
     requested_tick: u64,
-    /// Group 0 may lack the configuration in force.
+    /// Whether group 0 still has to acknowledge the current configuration.
     is_unacknowledged: bool,
-    /// The configuration that was last reported, and when.
+    /// The index of the configuration that was last reported, and the tick of that report.
     reported: Option<(Index, u64)>,
-    /// When nodes were last asked to create the learners of this configuration.
+    /// The time at which nodes were last invited to create the learners of the current configuration.
     invited_ns: Option<u64>,
-    /// The nodes that had a member when the change began.
+    /// The nodes that had a member before the latest configuration change. Those that no longer have one get a proof of
+    /// the removal.
     former: Vec<NodeId>,
 }
 
-/// How far the wishes are.
+/// The progress of a request, as it is reported to group 0.
 #[derive(Default)]
 struct ChangeOutcome {
-    /// Their version, if they are fulfilled.
+    /// The version of the request, if the request has been fulfilled.
     settled: Option<Revision>,
     hold: Option<Hold>,
 }
 
 impl Task for Reconfiguration {
-    // Each visit wakes the group anyway.
+    // This task need not keep an idle group awake, because each visit wakes the group anyway.
     const PREVENTS_QUIESCENCE: bool = false;
 
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
@@ -74,7 +85,8 @@ impl Task for Reconfiguration {
 }
 
 impl Group {
-    /// This replica has another role or another configuration.
+    /// Called when the role or the configuration of this replica has changed. On a leader, schedules the follow-up
+    /// work: the next step, invitations, and the report to group 0.
     pub(crate) fn on_members_changed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(mut leader) = self.as_leader() else {
             return;
@@ -96,7 +108,8 @@ impl Group {
             .hurry(id, context.alarms.tick() + CHANGE_HURRY_TICKS);
     }
 
-    /// A node with these members is connected again. A passive one may have to be created there.
+    /// Called when the node of `members` is connected again. If one of them is a passive (permanently non-voting)
+    /// member, the leader lets invitations be sent again, because that replica may still have to be created.
     pub(crate) fn on_members_reconnected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -111,7 +124,9 @@ impl Group {
         }
     }
 
-    /// A step of group 0 has reached this leader. Before it has committed in its term, it cannot tell what is actual.
+    /// Handles a message from group 0, which may carry a request, and responds with a report. The leader ignores the
+    /// message until it has committed an entry of its term, because it does not know before which configuration is
+    /// committed.
     pub(crate) fn on_step<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -133,7 +148,8 @@ impl Group {
         }
     }
 
-    /// Group 0 has this configuration.
+    /// Called when group 0 acknowledges the report of the configuration `actual`. Stops the reports if that is still
+    /// the current configuration.
     pub(crate) fn on_report_acknowledged(&mut self, actual: &Revision) {
         if let Some(leader) = self.as_leader()
             && *actual == leader.actual()
@@ -144,8 +160,8 @@ impl Group {
         }
     }
 
-    /// Called in each tick for a short time, so that a small group moves in a few round trips. Returns whether it is
-    /// still needed.
+    /// Continues the membership change. Called at every tick for a short time after a new request or configuration, so
+    /// that a small group moves within a few round trips. Returns whether further calls are needed.
     pub(crate) fn hurry_change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let state = self.leader_state();
         let Some(change) = state.and_then(|it| it.reconfiguration.0.as_deref()) else {
@@ -167,7 +183,8 @@ impl Group {
         has_request || is_unreported
     }
 
-    /// Takes the next step if the last one is committed. Reports if somebody has asked, or there is news.
+    /// Takes the next step if the previous step is committed. Then sends a report if there is a `requester`, if the
+    /// request has just been fulfilled, or if a report is due.
     fn advance_change<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -187,7 +204,7 @@ impl Group {
                 outcome.hold = hold;
                 leader.invite_if_due(context);
             }
-            // If the change cannot begin now, the next visit tries again.
+            // If the change cannot begin now, the next periodic visit tries again.
             Some(NextStep::Change(target)) => drop(self.change_members_to(context, target)),
             Some(NextStep::HandOver(fit)) => self.hand_over_to_any(context, |it| fit.contains(&it)),
         }
@@ -202,7 +219,8 @@ impl Group {
         }
     }
 
-    /// Lets one of these lead. If the machine here has stopped, any of them leads as well as this replica does.
+    /// Transfers leadership to a voter that satisfies `is_fit` and whose state machine is running. If the local machine
+    /// has stopped, a voter with a stopped machine is accepted too, because it is no worse as a leader.
     pub(super) fn hand_over_to_any<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -221,7 +239,8 @@ impl Group {
         if self.is_holding(context) {
             return Err(ChangeError::TooEarly);
         }
-        // A full node needs this to get rid of its replicas, so it may use the reserve.
+        // A node with a full disk needs membership changes to get rid of its replicas, so the entries may use the log's
+        // reserved space.
         let (log, bytes) = (&mut context.log, 2 * CONFIGURATION_BYTES_MAX);
         if !log.make_space(bytes) && !log.make_space_using_reserve(bytes) {
             return Err(ChangeError::TooEarly);
@@ -235,7 +254,8 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// The state of the change, which has the group visited from now on.
+    /// Returns the state of the membership change, and creates it if necessary. Also registers the group for periodic
+    /// visits.
     fn change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> &mut MembershipChange {
         context.housekeeping.add(self.id());
         self.state.reconfiguration.0.get_or_insert_default()
@@ -250,7 +270,8 @@ impl Leader<'_> {
         Revision::new(history, self.replica.committed_configuration_index())
     }
 
-    /// Is the configuration in force committed, and the end of its change?
+    /// Returns whether a step may begin: the leader has committed an entry of its term, and the current configuration
+    /// is committed and not joint.
     fn is_between_steps(&self) -> bool {
         self.replica.has_committed_in_term()
             && self.replica.configuration_index() <= self.replica.commit_index()
@@ -267,13 +288,16 @@ impl Leader<'_> {
         let taken = self.change_request().map_or(written, |it| &it.wanted_at);
         let own = context.nodes.revision().history.number();
         let is_current = match self.id() {
-            // Whoever else believes that it leads group 0 is wrong.
+            // This replica is itself the leader of group 0, so a request from another node comes from a deposed leader.
             GroupId::SYSTEM => from == context.node,
-            // A node obeys only its own history of group 0, or a descendant.
+            // A forced recovery of group 0 begins a new history of that group. Accept only requests from the history
+            // that this node knows, or from a continuation of it.
             _ if request.wanted_at.history.recoveries_since(own).is_none() => false,
             _ => match request.wanted_at.partial_cmp(taken) {
                 Some(order) => order.is_ge(),
-                // Forks of group 0 have no order, and the one that wished before may be gone for good.
+                // The two requests come from forked histories of group 0, so their versions cannot be compared, and the
+                // earlier sender may be gone forever. Accept the request if it was made for the committed
+                // configuration.
                 None => request.expected == self.actual(),
             },
         };
@@ -285,7 +309,7 @@ impl Leader<'_> {
         let is_repeated = request.wanted_at == *taken && request.expected.history == actual.history;
         let (id, tick) = (self.id(), context.alarms.tick());
         let change = self.change(context);
-        // What was wanted before is not wanted any more, whatever becomes of these.
+        // The previous request is obsolete, even if the new request is refused below.
         let before = change.request.take();
         if !are_valid(&request) {
             return Err(Hold::Invalid);
@@ -303,7 +327,8 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// `None` while the last step is under way.
+    /// Plans the next step, and sends the pending proofs of removal. Returns `None` while the previous step is in
+    /// progress, or while the node's disk format does not allow the request yet.
     fn next_step<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Option<NextStep> {
         let mut request = self.change_request().cloned();
         let is_allowed = request.is_none() || context.format.request(Rules::MEMBERS);
@@ -317,7 +342,9 @@ impl Leader<'_> {
         former.dedup();
         former.iter().for_each(|it| self.send_proof(context, *it));
         let configuration = self.replica.configuration();
-        // No step for group 0 is late, and an entry of its own would make the next wishes newer still.
+        // Group 0 does not store the version of requests about itself. They come from this node, so they cannot arrive
+        // late. Storing the version would also append an entry to group 0, which would give the next request a newer
+        // version again.
         if let Some(request) = request.as_mut().filter(|_| self.id() == GroupId::SYSTEM) {
             request.wanted_at = configuration.plan().wanted_at.clone();
         }
@@ -338,13 +365,15 @@ impl Leader<'_> {
         Some(planner.next_step(request.as_ref()))
     }
 
-    /// Only answers of the last `since_ticks` make a member up to date.
+    /// Assesses the member `number`. It counts as up to date only if it has responded within the last `since_ticks`.
     fn fitness_of(&self, number: ReplicaNumber, since_ticks: u64) -> Fitness {
         let Some(member) = self.replica.progress().find(|it| it.number == number) else {
             return Fitness::UpToDate;
         };
         let configuration = self.replica.configuration();
-        // A voter that cannot run the machine could never lead.
+        // Do not promote a learner whose state machine is not running, because it could not serve as a leader. The
+        // exceptions are that the leader's own machine has stopped too, or that the learner replaces the voter on its
+        // node.
         let runs = member.applies
             || self.machine.has_stopped()
             || configuration.intent_of(number).is_none();
@@ -363,7 +392,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Asks nodes to create the learners that do not answer.
+    /// Invites the nodes of unresponsive learners to create these replicas, unless invitations were sent recently.
     fn invite_if_due<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now_ns = context.now_ns;
         let invited_ns = self.change(context).invited_ns;
@@ -405,7 +434,7 @@ impl Leader<'_> {
         self.state.reconfiguration.0.as_deref().is_some_and(is_due) && self.is_between_steps()
     }
 
-    /// Reports to the node that has asked, or else to the leader of group 0.
+    /// Sends a report of the committed configuration to the node `to`, or to the leader of group 0 if `to` is `None`.
     fn report<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -455,7 +484,7 @@ impl Leader<'_> {
         };
         let mut filling = Filling::default();
         (filling.replica, filling.node) = (member.number, member.node);
-        // Entries bring a replica no nearer while it cannot apply them.
+        // Received entries do not count as progress while the learner's machine cannot apply them.
         let runs = known.is_some_and(|it| it.applies) || self.machine.has_stopped();
         filling.done_bytes = match has >= floor && runs {
             true => bytes_up_to(has),

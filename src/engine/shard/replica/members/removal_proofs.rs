@@ -1,4 +1,7 @@
-//! What shows a member that it was removed from its group.
+//! Builds the proofs with which a leader tells a node that its replica was removed from the group.
+//!
+//! A removed replica gets no more entries, so it may never see its removal committed. But it must not delete its data
+//! on a mere suspicion. So it stays until a leader confirms that the committed configuration has no member on its node.
 
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -7,7 +10,9 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::peer::{Proof, RemovalWord, write_removal_word};
 
 impl Leader<'_> {
-    /// The proof that the group has no member on a node, if that is so.
+    /// Returns a proof that the group has no member on `node`. Returns `None` if the committed or the current
+    /// configuration has one, or if this leader has not committed an entry of its term. Group 0, the metadata group,
+    /// issues no proofs.
     pub(crate) fn proof_for(&self, node: NodeId) -> Option<Proof> {
         let committed = self.replica.committed_configuration();
         let mut members = committed
@@ -26,7 +31,7 @@ impl Leader<'_> {
         })
     }
 
-    /// Tells a node if it has no member any more. If that is lost, the node asks.
+    /// Sends `node` a proof if it no longer has a member. If the message is lost, the node asks for the proof itself.
     pub(super) fn send_proof<S: Environment>(&self, context: &mut ShardContext<S>, node: NodeId) {
         if let Some(proof) = self.proof_for(node) {
             let peer = context.peers.peer_of(node, self.id());
@@ -36,8 +41,11 @@ impl Leader<'_> {
 }
 
 impl Group {
-    /// Has this replica, which is no member any more, committed entries of its own? An only voter cannot have missed
-    /// its removal, so its disk went back, whatever the lineages still show.
+    /// Returns whether this removed replica has committed entries that the rest of its group does not have.
+    ///
+    /// That is the case if its lineage (the terms of its committed entries) contradicts the lineage in `proof`. It is
+    /// also assumed if the replica leads as the only voter. An only voter cannot have missed its own removal, so its
+    /// disk must have been rolled back, even if the lineages agree.
     pub(crate) fn has_committed_separately(&self, proof: &Proof) -> bool {
         let lineage = Lineage::decode(&proof.lineage).unwrap_or_default();
         let own = self.replica.committed_lineage();

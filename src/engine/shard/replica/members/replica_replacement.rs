@@ -1,17 +1,22 @@
-//! Replaces a replica that is damaged, has stopped or is lost by a new one on the same node.
+//! Replaces a damaged, stopped or lost replica by a new replica on the same node.
 //!
-//! ```text
-//!   operator ─> leader: the new one is a learner ── invitation ─> its node: the old one ends, the new one is created
-//!                         ├─ sends it the log, or the state and the log from there ─> stores, acknowledges
-//!                         └─ once it has everything: one joint step. The new one votes, and the old one does not.
-//! ```
+//! A replica that has lost data must not vote again under its old identity. So the node gets a new replica with the
+//! next unused replica number:
 //!
-//! The configuration itself says what is wanted: a learner on the node of a voter takes the place of that voter. So any
-//! leader continues where the last one ended, whether or not the operator still waits. Otherwise a group could stay
-//! with a dead voter because somebody closed a terminal.
+//! 1. On the request of an operator or of the node, the leader adds the new replica as a learner (a member without a
+//!    vote).
+//! 2. When that entry is committed, the leader sends the node an *invitation*. The node then shuts down the old
+//!    replica, and creates the new replica.
+//! 3. The leader sends the log, or a checkpoint and the log after it.
+//! 4. Once the new replica has caught up, one step of joint consensus moves the vote from the old replica to the new
+//!    replica.
 //!
-//! A new replica gets the next number of the configuration. No node creates a replica before the entry that names it
-//! is committed. A learner is replaced at once, and its successor has its intent.
+//! The configuration itself records that a replacement is in progress. Other learners have an *intent* (to vote later,
+//! or to stay passive), but a learner without an intent replaces the voter on its node. So any leader continues the
+//! replacement, whether or not the operator is still waiting. Otherwise a group could be left with a dead voter because
+//! an operator closed a terminal.
+//!
+//! If the old replica is itself a learner, it is replaced in a single step, and the new learner inherits its intent.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::parts::Environment;
@@ -31,17 +36,18 @@ const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };
 
-/// A new replica, and the voter on the same node whose place it takes.
+/// A replacement in progress: the new replica, and the old replica on the same node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Exchange {
-    /// `None` if an operator let the group continue without it.
+    /// The replica that is being replaced. It is `None` if a forced recovery has removed it, that is, if an operator
+    /// let the group continue without its quorum.
     old: Option<Member>,
     new: Member,
 }
 
 impl Exchange {
-    /// The exchanges that a configuration contains. There is only one at a time, unless a second voter was lost
-    /// meanwhile, or an operator let the group continue with one replica.
+    /// Returns the replacements that are in progress in `configuration`. There is only one at a time, unless a second
+    /// voter was lost meanwhile, or a forced recovery has reduced the group to one replica.
     fn all_of(configuration: &Configuration) -> Vec<Self> {
         let (from, to) = if configuration.is_joint() {
             (&configuration.outgoing_voters, &configuration.voters)
@@ -57,7 +63,7 @@ impl Exchange {
         exchanges.collect()
     }
 
-    /// The one that concerns a node.
+    /// Returns the replacement that is in progress on `node`, if any.
     fn at(configuration: &Configuration, node: NodeId) -> Option<Self> {
         let all = Self::all_of(configuration);
         all.into_iter().find(|exchange| exchange.new.node == node)
@@ -68,21 +74,23 @@ impl Exchange {
     }
 }
 
-/// Must this learner wait for a newer one before it may end the voter on its node?
+/// Returns whether `learner` is to replace a voter, but a newer replacement is in progress too. The newer replacement
+/// goes first, so the voter on the learner's node must not be shut down yet.
 pub(crate) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber) -> bool {
     let all = Exchange::all_of(configuration);
     let is_it = |it: &Exchange| it.new.number == learner && it.old.is_some();
     all.iter().any(is_it) && all.iter().any(|it| it.new.number > learner)
 }
 
-/// What a leader makes of a request to replace a replica.
+/// The leader's decision on a request to replace a replica: either just respond, or begin a replacement.
 enum Plan {
     Answer(Replacement),
     Begin(Exchange),
 }
 
 impl Group {
-    /// An operator wants the replica on a node replaced, or asks how far that is.
+    /// Handles an operator's request to replace the replica on a node. A repeated request returns the progress of the
+    /// replacement.
     pub(crate) fn replace_replica<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -94,8 +102,9 @@ impl Group {
         }
     }
 
-    /// A node says that its replica of this group is damaged. If this replica leads and does not hear from that one, it
-    /// begins to replace it. Refusals do not matter: the node asks again.
+    /// Handles a node's report that its replica of this group is damaged. If this replica is the leader, and the member
+    /// on that node has been silent for an election timeout, begins to replace it. Refusals are ignored, because the
+    /// node repeats its report.
     pub(crate) fn replace_damaged<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -106,7 +115,9 @@ impl Group {
             .as_leader()
             .is_some_and(|leader| leader.is_silent_at(node))
         {
-            // The number in a damaged log may be out of date. Only a learner keeps its number as long as it exists.
+            // The replica number from a damaged log may be out of date, and only a learner is sure to keep its number
+            // for as long as it exists. So use the number only if it names a current learner. Otherwise the request
+            // applies to the node's current replica.
             let learners = &self.replica.configuration().learners;
             let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
             let request = ReplicaReplace {
@@ -156,7 +167,8 @@ impl Leader<'_> {
     ) -> Result<Plan, Refusal> {
         let configuration = self.replica.configuration();
         let exchange = Exchange::at(configuration, request.node);
-        // The new one may need to be replaced, too.
+        // If a replacement is in progress on that node, just report its progress, unless the new replica has to be
+        // replaced in turn.
         let is_requested = |exchange: &Exchange| match request.replica {
             Some(replica) => replica < exchange.new.number,
             None => !self.must_go_first(exchange),
@@ -199,7 +211,9 @@ impl Leader<'_> {
         Ok(Plan::Begin(Exchange { old, new }))
     }
 
-    /// Does it wait for a newer one, although its own voter is lost by now? Then it needs the newest number.
+    /// Returns whether `exchange` waits for a newer replacement, although its own old voter has failed by now and its
+    /// new replica does not respond yet. It must then start again with the highest replica number, so that it goes
+    /// first.
     fn must_go_first(&self, exchange: &Exchange) -> bool {
         let is_lost = |old: Member| !self.counts_for_quorum(&old, Index::ZERO);
         is_overtaken(self.replica.configuration(), exchange.new.number)
@@ -214,7 +228,8 @@ impl Leader<'_> {
         })
     }
 
-    /// Checks that the group can do without the voter on this node until a new one has its place.
+    /// Checks that the group can do without the voter on `node` until its replacement votes. The inner error is the
+    /// reason why it cannot. The outer error tells the requester to retry, because the leader cannot decide yet.
     fn check_replaceable<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -224,7 +239,8 @@ impl Leader<'_> {
         if context.versions.rules() < Rules::HEALING {
             return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
         }
-        // A voter that still answers cannot be replaced while another one is lost. So the lost one goes first.
+        // A voter that still responds cannot be replaced while another voter is lost. So the replacement of a
+        // responsive voter may be postponed in favour of a silent replica on `node`.
         let can_wait = |learner: &Member| {
             let mut voters = configuration.voters.iter();
             self.is_silent_at(node)
@@ -241,7 +257,7 @@ impl Leader<'_> {
         if !others.all(can_wait) || configuration.is_joint() {
             return Ok(Err(ReplaceRefusal::ChangeUnderWay));
         }
-        // A leader that has just been elected does not know yet who answers.
+        // A leader that has just been elected does not know yet which members respond.
         let is_unheard = |member: MemberProgress| {
             member.sticky_ticks.is_none()
                 && member.silent < self.replica.election_timeout()
@@ -257,7 +273,8 @@ impl Leader<'_> {
         if others >= needed {
             return Ok(Ok(()));
         }
-        // A voter that answers is behind only for a while, for example during a slow write.
+        // A voter that responds is only temporarily behind, for example during a slow write. If such voters would
+        // complete the quorum, let the requester retry.
         let voters = configuration.voters.iter().filter(|it| it.node != node);
         let heard = voters.filter(|voter| {
             let mut progress = self.replica.progress();
@@ -275,7 +292,8 @@ impl Leader<'_> {
         voters.iter().any(|voter| voter.node == node)
     }
 
-    /// Does this voter answer, is it up to date, and has it the entry at `index`?
+    /// Returns whether a quorum can rely on `voter`. It must be this leader, or else be up to date, have the entry at
+    /// `index`, and not be fenced (excluded from quorums after a disk rollback).
     fn counts_for_quorum(&self, voter: &Member, index: Index) -> bool {
         let mut progress = self.replica.progress();
         let found = progress.find(|it| it.number == voter.number && !it.is_fenced);
@@ -283,7 +301,7 @@ impl Leader<'_> {
             || found.is_some_and(|it| it.match_index >= index && self.is_up_to_date(&it))
     }
 
-    /// The number of such voters without the one on this node, and the number that the group needs.
+    /// Returns the number of voters outside `node` that satisfy `counts_for_quorum`, and the size of a quorum.
     fn voters_without(&self, node: NodeId, index: Index) -> (u16, u16) {
         let voters = &self.replica.configuration().voters;
         let others = voters.iter().filter(|voter| voter.node != node);
@@ -298,7 +316,8 @@ impl Leader<'_> {
         )
     }
 
-    /// Does this member answer, and has it everything but the newest entries?
+    /// Returns whether `member` has responded recently, is being replicated to normally, and lacks at most recently
+    /// committed entries.
     pub(super) fn is_up_to_date(&self, member: &MemberProgress) -> bool {
         member.sticky_ticks.is_some()
             && member.silent < self.replica.election_timeout()
@@ -318,7 +337,7 @@ impl Leader<'_> {
         }
     }
 
-    /// How far a replacement is, if there is one.
+    /// Describes the progress of a replacement for the health report. Returns `None` if no replacement is in progress.
     pub(crate) fn describe_replacement(&self) -> Option<String> {
         let all = Exchange::all_of(self.replica.configuration());
         let exchange = *all.first()?;
@@ -356,7 +375,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Asks nodes to create the learners that do not answer. Returns whether there are any.
+    /// Invites the nodes of unresponsive learners to create these replicas. Returns whether any learner needs an
+    /// invitation.
     pub(super) fn invite_all<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_missing = |new: &&Member| {
@@ -366,7 +386,7 @@ impl Leader<'_> {
             };
             self.step_of(exchange) == ReplaceStep::Birth
                 && configuration.intent_of(new.number) != Some(Purpose::Demoted)
-                // Only one voter ends at a time.
+                // Shut down only one voter at a time.
                 && !is_overtaken(configuration, new.number)
         };
         let missing = configuration.learners.iter().filter(is_missing);
@@ -375,10 +395,12 @@ impl Leader<'_> {
         !missing.is_empty()
     }
 
-    /// Asks the node to create the new replica. If that ends a voter, the others must be a quorum.
+    /// Invites the node of `new` to create that replica. If the node would shut down a voter for it, the invitation is
+    /// sent only if the other voters form a quorum.
     fn invite<S: Environment>(&self, context: &mut ShardContext<S>, new: Member) {
         let node = new.node;
-        // The old one may have helped to commit the change, just after another voter died.
+        // Check the quorum again, and require the configuration entry. Another voter may have failed since the first
+        // check, and the old replica may have helped to commit that entry.
         let (others, needed) = self.voters_without(node, self.replica.configuration_index());
         if others < needed && self.has_voter_at(node) {
             return;

@@ -1,12 +1,20 @@
-//! Two histories of group 0 may have given the same number to different groups. So peers tell each other the stamps of
-//! the groups that they share, before any other message about them, and a replica never takes a message that is meant
-//! for another group with the same number. A group that was recovered tells its history with its stamp, and takes
-//! messages only from the same history: see `forced_recovery`.
+//! Makes sure that a replica only accepts messages from peers that mean the same group by its group id.
+//!
+//! Group 0, which has the cluster's metadata, assigns the ids. In a *forced recovery*, an operator lets a group
+//! continue without its quorum, which may lose entries. After such a recovery, group 0 may assign an id again, so two
+//! different groups can have the same id. Each group therefore also has a *stamp*, which distinguishes them. Peers
+//! exchange the stamps of their common groups before any other message about these groups:
 //!
 //! ```text
-//!   connected   stamps of all common groups ──>        <── stamps of all common groups
-//!   created        stamp, asks ──>                        <── stamp, if the peer has the group already
+//!   a connection is established   both sides send the stamps of all common groups
+//!   a replica starts              it sends its stamp, and asks the peers for theirs; those that have the group respond
 //! ```
+//!
+//! A group that was itself recovered also sends its *history*, the list of its forced recoveries. Its replicas accept
+//! messages only from the same history; see `forced_recovery`.
+//!
+//! Groups that were created before stamps existed have the stamp 0. The *rules* are the version that the whole cluster
+//! supports.
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
 use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
@@ -21,22 +29,23 @@ use margay_wire::peer::{
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// What the other nodes say about the group of this replica.
+/// The stamp and history of a replica's group, and which other nodes have reported the same.
 #[derive(Debug)]
 pub(crate) struct PeerStamps {
     own: Stamp,
-    /// The number of the history of this replica.
+    /// The number that identifies this replica's history. It is 0 if no forced recovery is recorded.
     history: u32,
-    /// The nodes that have the same group by this number, in the same history.
+    /// The nodes that have reported the same stamp and the same history.
     same: SmallVec<[NodeId; 4]>,
-    /// The nodes that have another group by this number, or another history of it, with the stamp.
+    /// The nodes that have reported a different stamp or a different history, each with its stamp.
     others: Vec<(NodeId, Stamp)>,
-    /// Whether group 0 knows no such group. The replica then takes part in nothing.
+    /// Whether the replica is set aside (quarantined) because group 0 does not know its group. It then exchanges no
+    /// Raft messages.
     is_aside: bool,
 }
 
 impl PeerStamps {
-    /// Nobody has told anything yet.
+    /// Creates the state for a replica that has not heard from any node yet.
     pub(crate) fn of(identity: &Identity) -> Self {
         let history = History::number_of(identity.created().recovery_number);
         Self {
@@ -55,13 +64,14 @@ impl PeerStamps {
         }
     }
 
-    /// The stamp of this replica's group.
+    /// Returns the stamp of this replica's group.
     pub(crate) fn stamp(&self) -> Stamp {
         self.own
     }
 
-    /// Whether messages of a node are for this group. The node must have told its stamp first, unless the group is
-    /// older than stamps and was never recovered.
+    /// Returns whether messages from `node` are meant for this group. The node must have reported a matching stamp and
+    /// history. As an exception, a group with the stamp 0 that was never recovered trusts each node that has not
+    /// reported a mismatch.
     pub(crate) fn is_same(&self, node: NodeId) -> bool {
         if mutant::is(Mutant::StampsIgnored) {
             return true;
@@ -74,19 +84,21 @@ impl PeerStamps {
             }
     }
 
-    /// Whether a node has yet to tell the stamp of its group.
+    /// Returns whether `node` has to report its stamp before its messages can be accepted, and has not done so yet.
     fn is_unreported(&self, node: NodeId) -> bool {
         !self.is_same(node) && self.others.iter().all(|(other, _)| *other != node)
     }
 
-    /// This replica has taken over. All others belong to another history.
+    /// Called when the group has been recovered from this replica, which begins a new history. Forgets all reports,
+    /// because the other nodes still belong to the old history.
     pub(crate) fn on_recovered(&mut self, history: u32) {
         self.history = history;
         self.same.clear();
         self.others.clear();
     }
 
-    /// A node told the stamp and the history of its group. Returns whether they differ, and that was not known.
+    /// Records the stamp and history that `node` has reported. Returns whether they differ from this replica's, and
+    /// this mismatch was not known before.
     fn on_reported(&mut self, node: NodeId, stamp: Stamp, history: u32) -> bool {
         let known = self
             .others
@@ -102,43 +114,48 @@ impl PeerStamps {
         known != Some((node, stamp))
     }
 
-    /// A node may come back with another disk.
+    /// Forgets what `node` has reported. This is necessary after a reconnection, because the node may have come back
+    /// with a different disk.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.same.retain(|known| *known != node);
         self.others.retain(|(known, _)| *known != node);
     }
 
-    /// The nodes that have another group by this number, with its stamp.
+    /// Returns the nodes that have a different group with this id, each with that group's stamp.
     pub(crate) fn others(&self) -> impl Iterator<Item = &(NodeId, Stamp)> {
         self.others.iter().filter(|(_, stamp)| *stamp != self.own)
     }
 
-    /// Group 0 knows no group with this number and stamp.
+    /// Quarantines the replica, because group 0 knows no group with this id and stamp.
     pub(crate) fn set_aside(&mut self) {
         self.is_aside = true;
     }
 
-    /// Whether group 0 knows no group with this number and stamp.
+    /// Returns whether the replica is quarantined, because group 0 knows no group with this id and stamp.
     pub(crate) fn is_aside(&self) -> bool {
         self.is_aside
     }
 }
 
 impl Group {
-    /// Does group 0 know no such group? The replica then takes part in nothing.
+    /// Returns whether the replica is set aside (quarantined), because group 0 does not know its group.
     pub(crate) fn is_set_aside(&self) -> bool {
         self.stamps.is_aside
     }
 
-    /// Must a node whose message was not accepted be asked what it has? If it knows the number of this replica, it may
-    /// have another replica than when it told that.
+    /// Returns whether `node`, whose message was not accepted, must be asked for its stamp. That is the case if it has
+    /// not reported a stamp yet.
+    ///
+    /// A replica of a recovered group also asks again after a mismatch, if the message is addressed to its own replica
+    /// number. A node that knows this number may have got a new replica since its last report.
     pub(crate) fn must_ask(&self, envelope: &Envelope, node: NodeId) -> bool {
         let stamps = &self.stamps;
         let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
         stamps.is_unreported(node) || is_for_this && !stamps.is_same(node)
     }
 
-    /// The replica tells peers its own stamp and history, and has one opinion of each peer.
+    /// Asserts that the replica reports its own stamp and history, and that no node is listed as both matching and
+    /// different.
     pub(crate) fn check_stamps(&self) {
         let (group, stamps) = (self.id(), &self.stamps);
         assert!(
@@ -159,7 +176,8 @@ impl Group {
     }
 }
 
-/// A peer is connected: tells it the stamps of the groups that this shard shares with it.
+/// Sends `peer` the stamps of the groups that this shard shares with it. Called when the peer connects, and by
+/// `send_all_stamps`.
 pub(crate) fn send_stamps_to<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -168,10 +186,12 @@ pub(crate) fn send_stamps_to<S: Environment>(
 ) {
     let is_known = context.rules() >= Rules::HEALING;
     let shared = groups.iter().filter(|(id, group)| {
-        // Groups without a stamp are compared only if the peer may know a group that has one.
+        // A group with the stamp 0 is compared only once the rules support stamps, because the peer may then have a
+        // stamped group with the same id.
         let is_compared =
             *id != GroupId::SYSTEM && (is_known || group.stamps.stamp() != Stamp::new(0));
-        // Any node may have a replica of an earlier history.
+        // A recovered group is announced even to nodes without a member, because any node may still have a replica from
+        // an earlier history.
         (is_compared && has_member_at(group, peer.node) || group.stamps.history != 0)
             && context.peers.peer_of(peer.node, *id) == peer
     });
@@ -179,7 +199,7 @@ pub(crate) fn send_stamps_to<S: Environment>(
     send_stamps(groups, context, damaged, peer, &shared, false);
 }
 
-/// The rules by which stamps are compared are in force.
+/// Sends the stamps to all connected peers, if the rules support stamps. Called when the rules have been raised.
 pub(crate) fn send_all_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -192,7 +212,8 @@ pub(crate) fn send_all_stamps<S: Environment>(
     }
 }
 
-/// Replicas were created: tells the peers of their groups the stamps, and asks for theirs.
+/// Called when the replicas in `ids` have been created or started. Sends their stamps to the nodes of their members,
+/// and asks for the stamps of those nodes.
 pub(crate) fn ask_for_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -217,7 +238,8 @@ pub(crate) fn ask_for_stamps<S: Environment>(
     }
 }
 
-/// Asks one peer. A new replica knows only the first members, and its leader may be none of them.
+/// Sends the stamp of `group` to one peer, and asks for the peer's stamp. `ask_for_stamps` is not always enough: a new
+/// replica knows only the group's first members, and its leader may not be among them.
 pub(crate) fn ask_for_stamp<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -246,7 +268,8 @@ fn send_stamps<S: Environment>(
                 let _ = write_history(&mut frames, &history_message(group, asks));
             }
             Some(group) => stamps.push((*id, group.stamps.stamp())),
-            // A damaged replica asks for the history of a leader that would replace it.
+            // The group has no running replica here. A damaged replica still sends its stamp, in order to learn the
+            // history of a leader that would replace it.
             None => {
                 let origin = damaged
                     .iter()
@@ -267,7 +290,8 @@ fn send_stamps<S: Environment>(
     }
 }
 
-/// A peer told the stamps of groups that it has, and that were never recovered.
+/// Handles the stamps that a peer has sent for groups that were never recovered. Responds with the local stamps where
+/// the peer asks for them, or where a new mismatch is found.
 pub(crate) fn on_peer_stamps<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -282,8 +306,9 @@ pub(crate) fn on_peer_stamps<S: Environment>(
     send_stamps(groups, context, damaged, peer, &answered, false);
 }
 
-/// A peer told the stamp and the history of a group that was recovered. Returns its word if it means the same
-/// group as this shard, so that the histories can be compared.
+/// Handles the stamp and history that a peer has sent for a recovered group. Returns the message so that the caller can
+/// compare the histories. Returns `None` if the message is malformed, came on the wrong connection, or is about a
+/// different group with the same id.
 pub(crate) fn on_peer_history<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -313,7 +338,8 @@ pub(crate) fn on_peer_history<S: Environment>(
     (is_right_connection && own.is_none_or(|own| own == stamp)).then_some(reported)
 }
 
-/// Returns whether the peer gets an answer.
+/// Records one stamp that a peer has reported, and logs a newly found conflict of stamps. Returns whether the peer must
+/// be sent the local stamp in response.
 fn on_stamp<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -1,7 +1,13 @@
-//! The sessions of a group that listen at this replica, and the commands that wait for their receipts.
+//! Tracks the sessions that listen for events at this replica, and the commands that wait until their events are
+//! received.
 //!
-//! Nothing here is replicated: after a restart or a change of leader, clients say again what they have received, and
-//! repeat the commands that wait.
+//! A state machine can publish events to sessions. A client chooses the connection and the replica through which its
+//! session gets them. This choice is a *binding*. The client numbers its bindings, and a higher number supersedes a
+//! lower number. The client acknowledges events with *receipts*. The response to a `Linearizable` command is held back
+//! until the command's events are acknowledged, or until a timeout.
+//!
+//! None of this state is replicated. After a restart or a change of leader, clients report again what they have
+//! received, and retry the commands that were waiting.
 
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Group, ShardContext, Task};
@@ -10,64 +16,70 @@ use margay_types::{Index, LogTime, NodeId, SequenceNumber, SessionId};
 use margay_wire::client::{Attachment, Listen};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where a session gets its events.
+/// The replica from which a session gets its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EventRoute {
-    /// Here, as long as this replica leads.
+    /// This replica sends the events, as long as it is the leader.
     Leader,
-    /// Here, as long as this replica keeps up.
+    /// This replica sends the events in any role, as long as it keeps up with the leader.
     Reader,
-    /// At this other node. This replica leads, and only gets the receipts.
+    /// The replica on the given node sends the events. This replica is the leader, and only gets the receipts.
     Elsewhere(NodeId),
 }
 
-/// How the events of one session leave, and what has arrived.
+/// The current binding of one session, and how far its events have been sent and acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Listener {
-    /// The request that began the binding. It is refused when the binding ends.
+    /// The request that created the binding. To tell the client that the binding has ended, this request is refused.
     pub(super) to: Requester,
     pub(super) route: EventRoute,
     pub(super) attachment: Attachment,
     binding: u32,
-    /// The last event that was sent this way, or need not be.
+    /// The number of the last event that was sent through this binding, or that the client already had when the binding
+    /// began.
     pub(super) sent: u64,
-    /// The last event that the client has acknowledged.
+    /// The number of the last event that the client has acknowledged.
     pub(super) received: u64,
-    /// About the size of the events between these two.
+    /// The approximate size of the events that were sent but not acknowledged.
     pub(super) in_flight_bytes: u64,
-    /// The client was told of lost events that may be of entries up to this one. It acknowledges them like others.
+    /// The highest log index whose events the client may have lost. A client acknowledges lost events like delivered
+    /// events, so `received` alone does not prove delivery.
     pub(super) lost: Index,
 }
 
-/// A command of level `Linearizable` that is applied. It waits for one receiver after the other.
+/// An applied `Linearizable` command whose response waits for receipts. The command waits for one receiving session
+/// after the other.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReceiptWait {
     pub(super) to: Requester,
     pub(super) command: (SessionId, SequenceNumber),
-    /// The number of its receivers that it is done with.
+    /// The number of receiving sessions that the command no longer waits for.
     pub(super) passed: usize,
-    /// Whether one of these did not receive its events in time.
+    /// Whether one of the receiving sessions has lost its events, or did not acknowledge them in time.
     pub(super) is_unreceived: bool,
 }
 
-/// The listeners of one replica. There is at most one for each open session.
+/// The listeners of one replica, at most one for each open session, and the commands that wait for receipts.
 ///
-/// Each apply looks at the last field, which lies beside the tail of the group.
+/// `readers` is the last field because it is read whenever entries are applied. In this position, it is adjacent in
+/// memory to `Group::tail`, which is needed then too.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(crate) struct Listeners {
     pub(super) sessions: BTreeMap<SessionId, Listener>,
-    /// Sessions whose connections had no room for their next event.
+    /// The sessions for which sending must be retried, usually because their connection's send buffer was full.
     pub(super) blocked: BTreeSet<SessionId>,
-    /// By the receiver and the event that they wait for, and a count; each with the time at which it gives that up.
+    /// The waiting commands, each with its deadline. The key consists of the receiving session, the number of the
+    /// awaited event, and a value of `wait_count` that makes the key unique.
     waits: BTreeMap<(SessionId, u64, u64), (ReceiptWait, LogTime)>,
     wait_count: u64,
-    /// The number of sessions for each way but the usual one, at the leader.
+    /// The number of sessions on each route other than `EventRoute::Leader`. Routes without sessions have no entry.
     readers: BTreeMap<EventRoute, usize>,
 }
 
 impl Listeners {
-    /// A client says where it listens, and what it has received. The later of two bindings wins.
+    /// Records a client's binding and the last event that it has received. The binding replaces the known binding only
+    /// if its number is higher.
     pub(crate) fn on_listen(
         &mut self,
         to: Requester,
@@ -107,7 +119,7 @@ impl Listeners {
         known.in_flight_bytes = known.in_flight_bytes.saturating_mul(left) / before.max(1);
     }
 
-    /// The session has ended, or listens here no more.
+    /// Removes the listener of a session that has ended, or that no longer listens here.
     pub(crate) fn forget(&mut self, session: SessionId) {
         if let Some(Listener { route, .. }) = self.sessions.remove(&session)
             && let Some(count) = self.readers.remove(&route)
@@ -117,7 +129,7 @@ impl Listeners {
         }
     }
 
-    /// Forgets a session whose client has begun a later binding elsewhere.
+    /// Removes the listener of a session if its binding is older than `binding`, which the client has begun elsewhere.
     pub(super) fn forget_before(&mut self, session: SessionId, binding: u32) {
         let known = self.sessions.get(&session);
         if known.is_some_and(|known| known.binding < binding) {
@@ -125,24 +137,26 @@ impl Listeners {
         }
     }
 
-    /// A client says that it has lost events of entries up to this one.
+    /// Records a client's report that it may have lost events of entries up to the index `lost`.
     pub(super) fn on_lost(&mut self, session: SessionId, lost: Index) {
         if let Some(known) = self.sessions.get_mut(&session) {
             known.lost = known.lost.max(lost);
         }
     }
 
-    /// Does any session listen at a replica because its client chose that one?
+    /// Returns whether any session has the route `Reader` or `Elsewhere`, which means that its client has chosen a
+    /// particular replica.
     pub(crate) fn has_readers(&self) -> bool {
         !self.readers.is_empty()
     }
 
-    /// Does any session listen at this other node?
+    /// Returns whether any session listens at the replica on `node`, which is another node.
     pub(crate) fn has_any_at(&self, node: NodeId) -> bool {
         self.readers.contains_key(&EventRoute::Elsewhere(node))
     }
 
-    /// The last event that a session has acknowledged here.
+    /// Returns the number of the last event that `session` has acknowledged to this replica, or 0 if it has no listener
+    /// here.
     pub(crate) fn received_by(&self, session: SessionId) -> u64 {
         if mutant::is(Mutant::SentCountsAsReceived) {
             return self.sessions.get(&session).map_or(0, |it| it.sent);
@@ -150,19 +164,20 @@ impl Listeners {
         self.sessions.get(&session).map_or(0, |it| it.received)
     }
 
-    /// The last entry of which a session may have lost events here.
+    /// Returns the highest log index whose events `session` may have lost, as far as this replica knows.
     pub(crate) fn lost_by(&self, session: SessionId) -> Index {
         self.sessions
             .get(&session)
             .map_or(Index::ZERO, |it| it.lost)
     }
 
-    /// The number of commands that wait.
+    /// Returns the number of commands that wait for receipts.
     pub(crate) fn waiting_count(&self) -> usize {
         self.waits.len()
     }
 
-    /// Lets a command wait until a session has received an event.
+    /// Registers a command that waits until `session` has acknowledged the event `number`, or until the deadline
+    /// `until`.
     pub(crate) fn wait(
         &mut self,
         (session, number): (SessionId, u64),
@@ -174,21 +189,21 @@ impl Listeners {
             .insert((session, number, self.wait_count), (wait, until));
     }
 
-    /// Takes the commands that wait for events of a session up to this one.
+    /// Removes and returns the commands that wait for an event of `session` with a number up to `number`.
     pub(crate) fn take_waits_for(&mut self, session: SessionId, number: u64) -> Vec<ReceiptWait> {
         let range = (session, 0, 0)..=(session, number, u64::MAX);
         let over = self.waits.extract_if(range, |_, _| true);
         over.map(|(_, (wait, _))| wait).collect()
     }
 
-    /// Takes the commands that have waited long enough for their present receiver.
+    /// Removes and returns the commands whose deadline for their current receiver has passed.
     pub(crate) fn take_late_waits(&mut self, now: LogTime) -> Vec<ReceiptWait> {
         let late = self.waits.extract_if(.., |_, (_, until)| *until <= now);
         late.map(|(_, (wait, _))| wait).collect()
     }
 }
 
-/// Events go on where a connection was full, and commands give up the receivers that take too long.
+/// Periodically resumes sending to connections that were full, and ends waits for receipts that have timed out.
 impl Task for Listeners {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.listeners.waiting_count() > 0 || !group.listeners.blocked.is_empty()

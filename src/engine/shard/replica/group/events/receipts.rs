@@ -1,5 +1,9 @@
-//! What a leader does when sessions have received events: it answers the commands of level `Linearizable` that waited
-//! for that, and lets the log know.
+//! Handles *receipts* on the leader. With a receipt, a client acknowledges the events that its session has received.
+//!
+//! A receipt has two effects. First, the response to a `Linearizable` command is held back until the events that the
+//! command published are received or a timeout passes, so a receipt may release such responses. Second, all replicas
+//! keep a session's events, up to a limit, until they learn from the log that the events were received. So the leader
+//! records receipts in its next *refresh entry*, the entry in which it also logs keep-alives.
 
 use crate::limits::WAITERS_MAX;
 use crate::shard::parts::{Environment, Requester};
@@ -12,7 +16,8 @@ use margay_wire::client::{ResponseHead, write_unreceived};
 use margay_wire::refusal::Refusal;
 
 impl Group {
-    /// A session has received its events up to this one.
+    /// Handles a client's report that `session` has received all events up to the number `received`. Does nothing on a
+    /// follower.
     pub(super) fn on_received<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -32,7 +37,8 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Keeps a receipt for the next refresh entry, which is written at once if the session is near its bound.
+    /// Saves a receipt for the next refresh entry. If the session is near its limit of pending events, tries to append
+    /// that entry at once.
     fn note_receipt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -44,14 +50,16 @@ impl Leader<'_> {
             self.state
                 .keep_alives
                 .on_received(&self.machine.host, session, received, now);
-        // One such entry is under way at a time. What arrives meanwhile goes into the next one.
+        // Append an early refresh entry only if the previous refresh entry is applied. Receipts that arrive meanwhile
+        // go into the next entry.
         let is_free = self.state.refresh <= self.machine.host.applied_index();
         if is_urgent && is_free && self.machine.state.is_running() {
             self.try_refresh(context, now);
         }
     }
 
-    /// Answers a command that is applied: at once, or when the events that it waits for are received.
+    /// Answers an applied command. If the command must wait for events to be received, the response is sent when they
+    /// are, or when the wait times out.
     pub(crate) fn answer_when_received<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -69,7 +77,8 @@ impl Leader<'_> {
         );
     }
 
-    /// No command waits any more for the events of a session up to this one.
+    /// Ends the waits for events of `session` up to `number`. Each affected command is answered, or waits for its next
+    /// receiving session.
     pub(crate) fn end_waits_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -81,7 +90,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Commands give up the receivers for which they have waited long enough.
+    /// Ends the waits that have timed out. Each affected command is answered, or waits for its next receiving session.
     pub(crate) fn end_late_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for wait in self
             .listeners
@@ -91,7 +100,8 @@ impl Leader<'_> {
         }
     }
 
-    /// This replica serves no more. The clients repeat their commands, which then wait at the next leader.
+    /// Refuses all commands that wait for receipts, because this replica stops serving. The clients retry these
+    /// commands, which then wait at the next leader.
     pub(crate) fn refuse_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let refusal = Refusal::LeadershipLost {
             leader: self.routing().leader_node(),
@@ -102,7 +112,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Waits for the next receiver that lacks its events. Answers if there is none.
+    /// Makes the command wait for the next receiving session that has not acknowledged its events and has not timed
+    /// out. Answers the command if there is no such session.
     fn wait_or_answer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -117,7 +128,8 @@ impl Leader<'_> {
         };
         let now = self.state.clock.now(context.observed);
         for &(receiver, number) in &awaited.receivers[wait.passed..] {
-            // The client of a revoked session may not know it yet, and go by what it has heard.
+            // Wait for a session even if an operator has revoked it. Its client may not know that yet, and may still
+            // act on the events that it has seen.
             let view = self.machine.host.listed_session(receiver).map(|it| it.view);
             let received = self.listeners.received_by(receiver);
             if let Some(view) = view.filter(|view| received.max(view.events_received) < number) {
@@ -143,7 +155,7 @@ impl Leader<'_> {
         until: LogTime,
     ) {
         if self.listeners.waiting_count() >= WAITERS_MAX {
-            // This refusal does not deny that the command was applied.
+            // The command has been applied, so use a refusal that does not claim otherwise.
             return self.refuse_not_ready(context, wait.to);
         }
         self.listeners.wait(event, wait, until);
@@ -159,7 +171,8 @@ impl Leader<'_> {
             output,
         } = self.machine.host.outcome(session, sequence)
         else {
-            // The session has ended meanwhile. A refusal that says so would also say that nothing was applied.
+            // The output is gone, for example because the session has ended meanwhile. Do not report an ended session,
+            // because that refusal would imply that the command was not applied.
             return context.refuse(to, self.head(), &Refusal::OutputGone);
         };
         let head = ResponseHead {

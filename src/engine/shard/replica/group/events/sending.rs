@@ -1,6 +1,11 @@
-//! Sends events to the sessions that listen here. That can be at any replica.
+//! Sends the state machine's events to the sessions that listen at this replica, which may be a leader or a follower.
 //!
-//! Events leave right after their entry. If a connection is full they stay in the host, whose bounds then decide.
+//! Events are sent right after the entry that published them is applied. If the client's connection is full, they stay
+//! pending in the `Host` that runs the machine. The host limits the pending events of each session, and drops the
+//! oldest beyond that limit. Depending on how the session was opened, such a gap is either reported to the client or
+//! ends the session.
+//!
+//! A *binding* is a client's choice of the connection and the replica through which its session gets events.
 
 use crate::shard::parts::{Environment, Outbox, Requester};
 use crate::shard::replica::group::events::listeners::EventRoute;
@@ -12,17 +17,19 @@ use margay_wire::client::{Event, Listen, OUTPUT_BYTES_MAX, Receipt};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeSet;
 
-/// Room that an event leaves in its connection, so that answers still fit. A query waits until the largest would.
+/// The free space that must remain in a connection's send buffer after an event, so that responses still fit. A query
+/// is not answered until the largest possible output would fit.
 const SPARE_BYTES: usize = OUTPUT_BYTES_MAX + (64 << 10);
 
-/// Events that a session has not acknowledged. Only this holds events back if another shard has the connection.
+/// The limit on the bytes of events that were sent to a session but not acknowledged. If another shard owns the
+/// connection, this limit is the only backpressure.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
 
-/// How sending has ended.
+/// The result of `try_send_events`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SendOutcome {
     Done,
-    /// The next event is gone, and the session wants to end rather than lose one.
+    /// The next event has been dropped, and the session is configured to end rather than lose an event.
     FatalGap,
 }
 
@@ -31,7 +38,8 @@ fn ends_at_gap(host: &Host, session: SessionId) -> bool {
 }
 
 impl Group {
-    /// A client says where it listens, and what it has received.
+    /// Handles a client's request to listen for events at this replica. The request also acknowledges the events that
+    /// the client has received.
     pub(crate) fn on_listen<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -50,7 +58,8 @@ impl Group {
         Ok(())
     }
 
-    /// A client says at which node it listens, and what it has received and lost.
+    /// Handles a receipt, in which a client reports to the leader at which node it listens, and which events it has
+    /// received or lost.
     pub(crate) fn on_receipt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -78,7 +87,7 @@ impl Group {
         Ok(())
     }
 
-    /// Ends the bindings of some ways. Their clients are told, and listen elsewhere.
+    /// Ends all bindings whose route satisfies `is_selected`. Their clients get `refusal`, and then listen elsewhere.
     pub(crate) fn evict_listeners<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -106,20 +115,24 @@ impl Group {
         self.listeners.forget(session);
     }
 
-    /// Sends a session the events that it lacks, as far as its connection has room.
+    /// Sends a session its unsent events, as far as its connection has capacity.
     pub(crate) fn send_events<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
     ) {
         if self.try_send_events(context, session) == SendOutcome::FatalGap {
-            // Its client attaches again, and says what it really has.
+            // Make the client attach again. It then reports which events it really has, and `has_fatal_gap` decides
+            // whether the session can continue.
             self.end_binding(context, session, &Refusal::UnknownAttachment);
         }
     }
 
-    /// Whether a session that must not lose events lacks some that are gone. No replica serves it any more, so it
-    /// expires, and its client is told that now. The log cannot decide this: it learns of receipts too late.
+    /// Returns whether the session must not lose events, but events after the number `received` have already been
+    /// dropped.
+    ///
+    /// No replica serves such a session any more, so it will expire, and its client can be told so at once. This cannot
+    /// be decided when entries are applied, because acknowledgements reach the log too late.
     pub(crate) fn has_fatal_gap(&self, session: SessionId, received: u64) -> bool {
         let next = self.machine.host.events_after(session, received).next();
         next.is_some_and(|(number, _)| number - 1 > received)
@@ -138,7 +151,7 @@ impl Group {
         if matches!(listener.route, EventRoute::Elsewhere(_)) {
             return SendOutcome::Done;
         }
-        // A host that stopped within an entry has events of that entry, which may never count.
+        // A machine that stopped in the middle of an entry may have published events that will never become valid.
         if !self.machine.state.is_running() || !context.attachments.is_open(listener.to.connection)
         {
             return SendOutcome::Done;
@@ -183,14 +196,16 @@ impl Group {
         SendOutcome::Done
     }
 
-    /// Goes on with the sessions whose connections were full. Their own receipts usually do that sooner.
+    /// Retries sending to the sessions whose connections were full. Usually a session's next acknowledgement has
+    /// already triggered the retry.
     pub(crate) fn resume_blocked_events<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for session in std::mem::take(&mut self.listeners.blocked) {
             self.send_events(context, session);
         }
     }
 
-    /// The host was replaced, and may hold events of entries that were never applied here.
+    /// Called after the host was replaced. Ends the bindings of sessions that the new host does not have. Marks all
+    /// other sessions for sending, because the new host may hold events of entries that were never applied here.
     pub(crate) fn recheck_listeners<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let sessions = self.listeners.sessions.keys().copied();
         let (open, gone): (BTreeSet<SessionId>, _) =

@@ -1,27 +1,33 @@
-//! The stable codes of messages and the exit codes: an interface, like the wire.
+//! Defines the stable codes of Margay's messages (such as `M101`) and the exit codes of its processes.
 //!
-//! A code names one situation, permanently. Scripts and runbooks can rely on the codes in messages and logs: a number
-//! is never used again for something else. `margay explain` prints the [`Explanation`] of a code. Codes are grouped by
-//! number:
+//! Scripts and runbooks need to recognise a message whatever its wording. So each code names one situation permanently,
+//! and a number is never reused for another situation. `margay explain` prints the [`Explanation`] of a code. Codes are
+//! grouped by number:
 //!
 //! | codes | about |
 //! | --- | --- |
-//! | M100..M109 | starting and stopping on this machine |
+//! | M100..M109 | starting and stopping on this host |
 //! | M110..M119 | the data directory |
 //! | M120..M129 | the configuration |
-//! | M130..M139 | nodes that come and go, and their hosts |
+//! | M130..M139 | nodes that join and leave, and their hosts |
 //! | M140..M149 | reaching another node |
-//! | M150..M159 | what a cluster refuses |
-//! | M160..M169 | the nodes that `dev` starts |
+//! | M150..M159 | requests that a cluster refuses |
+//! | M160..M169 | the nodes that `margay dev` starts |
+//! | M170..M179 | commands that run under `margay lock` or `margay queue work` |
 //! | M180..M189 | backups |
 //! | M190..M199 | a node as a service |
-//! | M200..M219 | the log of a running node |
-//! | M260..M266 | the door for the clients of etcd |
+//! | M200..M259 | the log, the replicas and the memory of a running node, and events in the cluster |
+//! | M260..M266 | mostly the door (Margay's etcd proxy) and the gateway (its JSON proxy) |
 //! | M270..M279 | certificates and roles |
 //! | M300..M379 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
 //!
-//! The numbers are the interface, and the type [`Code`] is not: no program meets it, so a new code is a new row here.
+//! Only the numbers are a stable interface. Applications do not handle the type [`Code`], so a new code can be added as
+//! a new row in this file.
+//!
+//! In the descriptions, a *machine* is a state machine, a *shard* is the thread and log of one core, and a *keyspace*
+//! is a named set of Raft groups. *Group 0* is the Raft group that stores the cluster's metadata. A *blank* node does
+//! not belong to a cluster yet.
 
 mod exit;
 mod explanation;
@@ -39,7 +45,7 @@ macro_rules! codes {
         $(#[$documentation:meta])*
         $name:ident = $number:literal, $exit:ident, $title:literal;
     )*) => {
-        /// A situation that `margay explain` describes.
+        /// A message code. Each code names one situation, which `margay explain` describes.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum Code {
@@ -50,7 +56,7 @@ macro_rules! codes {
             /// All codes, in the order of their numbers.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The situation in a few words.
+            /// Returns a description of the situation in a few words.
             #[must_use]
             pub const fn title(self) -> &'static str {
                 match self {
@@ -58,7 +64,8 @@ macro_rules! codes {
                 }
             }
 
-            /// The exit code of a process that stops because of it; `Done` if it is only reported.
+            /// Returns the exit code of a process that stops because of this code, or `Done` if the code is only
+            /// reported.
             #[must_use]
             pub const fn exit(self) -> Exit {
                 match self {
@@ -70,371 +77,378 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The kernel, a sysctl or a seccomp profile keeps io_uring from this process.
+    /// The kernel, a sysctl or a seccomp profile prevents this process from using io_uring.
     IoUringUnavailable = 101, IoUringUnavailable, "io_uring is not available";
     /// The file system of the data directory does not support direct I/O.
     DirectIoUnavailable = 102, Configuration, "the file system has no direct I/O";
-    /// Another process listens on the address, or this machine does not have it.
+    /// Another process listens on the node's address, or this host does not have that address.
     ListenRefused = 103, Configuration, "the address cannot be listened on";
     /// The limit of open files is too low for a server.
     LimitTooLow = 104, Configuration, "a limit of this process is too low";
-    /// The kernel refused a thread, a ring or a file descriptor.
+    /// The kernel refused to create a thread, an io_uring instance or a file descriptor.
     KernelRefused = 105, Configuration, "the kernel refuses what a server needs";
     /// A shard panicked, because of a bug in Margay.
     ShardPanicked = 106, Bug, "a shard panicked";
     /// A shard did not start because the first shard did not.
     ShardFailed = 107, Bug, "a shard failed";
-    /// A node of an earlier release could not register buffers. Writes are correct.
+    /// A node of an earlier release could not register its I/O buffers with the kernel. Its writes are still correct.
     BuffersNotRegistered = 108, Done, "buffers are not registered";
-    /// A shard was not ready to stop in time, and was dropped.
+    /// A shard did not finish its shutdown in time, and the node stopped waiting for it.
     StopTooLong = 109, Done, "a shard did not stop in time";
 
-    /// Another process uses the directory.
+    /// Another process uses the data directory.
     DirectoryLocked = 110, DirectoryLocked, "the data directory is locked";
-    /// The directory contains no node.
+    /// The data directory has not been formatted, so it contains no node.
     NotFormatted = 111, Configuration, "the data directory is not formatted";
-    /// The data directory contains a file that Margay did not create. A start is refused only if the directory is the
-    /// folder of a single log.
+    /// The data directory contains a file that Margay did not create. The node refuses to start only if the configured
+    /// path is the folder of a single log, rather than the data directory above it.
     ForeignFile = 112, DirectoryLocked, "a foreign file lies in the data directory";
-    /// A later version of Margay wrote the directory.
+    /// A later version of Margay wrote the data directory.
     NewerFormat = 113, Configuration, "the data directory has a newer format";
     /// The data directory belongs to another cluster.
     OtherCluster = 114, DirectoryLocked, "the data directory belongs to another cluster";
-    /// `format` was given a directory that is not empty.
+    /// `margay format` was given a directory that is not empty.
     DirectoryNotEmpty = 115, Configuration, "the directory is not empty";
     /// This user may not use the directory or the port.
     PermissionDenied = 116, Configuration, "permission denied";
-    /// The file system is read-only.
+    /// The file system of the data directory is read-only.
     ReadOnly = 117, Configuration, "the file system is read-only";
-    /// Both copies of the node's manifest are damaged.
+    /// Both copies of the node's manifest (the file that stores its identity) are damaged.
     IdentityDamaged = 118, IdentityDamaged, "the identity of the node is damaged";
-    /// The directory cannot be used for a reason that has no code of its own.
+    /// The data directory cannot be used, for a reason that has no code of its own.
     DirectoryFailed = 119, Configuration, "the data directory cannot be used";
 
-    /// The configuration file, or one that an option names, cannot be read.
+    /// The configuration file, or a file that an option names, cannot be read.
     FileUnreadable = 120, Configuration, "the file cannot be read";
     /// The configuration file is not valid TOML.
     FileMalformed = 121, Configuration, "the file is malformed";
-    /// There is no setting with that name.
+    /// The configuration names a setting that does not exist.
     UnknownSetting = 122, Configuration, "unknown setting";
     /// A value is not valid for its setting or option.
     ValueRefused = 123, Configuration, "the value is refused";
-    /// There is no profile with that name.
+    /// The configuration names a profile that does not exist.
     UnknownProfile = 124, Configuration, "unknown profile";
     /// A setting without a default is not set.
     ValueMissing = 125, Configuration, "a setting is missing";
-    /// The binary does not have the machine.
+    /// This binary does not contain the requested machine.
     UnknownMachine = 126, Configuration, "unknown machine";
-    /// The data directory was made for another number of shards.
+    /// The data directory was created for a different number of shards.
     OtherShardCount = 127, Configuration, "another number of shards";
     /// The result could not be written to standard output.
     ResultLost = 128, Configuration, "the result cannot be printed";
-    /// The command line has an unknown word, lacks one, or has options that exclude each other.
+    /// The command line has an unknown argument, lacks a required argument, or has options that exclude each other.
     Misused = 129, Usage, "the command line is not valid";
 
-    /// The cluster has ended this data directory, so the node does not run.
+    /// The node has left its cluster, or was removed, replaced or given up as lost. It no longer runs with this data
+    /// directory.
     NodeGone = 130, DirectoryLocked, "the node belongs to its cluster no more";
-    /// The node has handed over everything, and its process ends.
+    /// The node has handed over all its replicas and left the cluster, so its process exits.
     NodeLeft = 131, Done, "the node has left its cluster";
-    /// A node has not finished what a verb asked of it in time. It goes on.
+    /// A subcommand timed out while it waited for a node to hand over its leaderships or replicas. The node continues
+    /// to do so.
     NodeNotDone = 132, ConditionFalse, "the node is not done yet";
-    /// A shard of the node still reads its log, so the node is not ready.
+    /// A shard of the node is still reading its log, so the node is not ready.
     NodeRecovering = 133, Done, "the node still reads its log";
     /// The node is joining, draining or leaving, so it is not ready.
     NodeNotActive = 134, Done, "the node is not active";
-    /// The address in `http.listen` is in use, or this machine does not have it.
+    /// The address in `http.listen` is in use, or this host does not have it.
     HttpRefused = 135, Configuration, "the HTTP port cannot be opened";
-    /// A node that starts waits for its address or its data directory.
+    /// A starting node is waiting for its network address or its data directory to appear.
     StartWaits = 136, Done, "the start waits for an address or a disk";
-    /// The data directory is on tmpfs, or on a disk that is made of memory.
+    /// The data directory is on tmpfs or on a RAM disk.
     DataInMemory = 137, Done, "the data directory is in memory";
-    /// The file system of the data directory is mounted with `nobarrier`, or the like.
+    /// The file system of the data directory is mounted with `nobarrier` or a similar option that disables flushes.
     NoFlushes = 138, Done, "the file system sends no flushes";
-    /// Root uses a data directory that belongs to another user.
+    /// The process runs as root, but the data directory belongs to another user.
     OtherOwner = 139, Done, "the data directory belongs to another user";
 
-    /// The host name has no address.
+    /// The host name of a node does not resolve to an address.
     NameNotResolved = 140, NotReached, "the name does not resolve";
-    /// No connection to the address can be made.
+    /// No connection can be made to the address of a node.
     Unreachable = 141, NotReached, "the node cannot be reached";
-    /// There was no answer in time, and nothing was changed.
+    /// A request timed out, and changed nothing.
     TimedOut = 142, NotReached, "no answer in time";
     /// This binary and the other side have no protocol version in common.
     OtherProtocol = 143, Configuration, "no protocol version in common";
-    /// Another program than Margay answers at the address.
+    /// A program other than Margay answers at the address.
     NotMargay = 144, NotReached, "the other side is not Margay";
-    /// A request was sent but not answered. It may have been carried out or not.
+    /// A request was sent but not answered. It may or may not have been carried out.
     OutcomeUnknown = 145, OutcomeUnknown, "the outcome is unknown";
-    /// A node listens on another address than the one that its cluster has for it.
+    /// A node listens on an address that differs from the address recorded in its cluster.
     OtherAddress = 146, Done, "a node listens on another address";
     /// No endpoint belongs to the cluster that the user has named.
     WrongCluster = 147, Refused, "this is another cluster";
-    /// The nodes are asked through forwarded ports, and none of them leads to this node.
+    /// The command reaches the nodes through forwarded ports, and none of those ports leads to this node.
     OutOfReach = 148, Done, "a node cannot be asked from here";
 
-    /// A node for a new cluster already belongs to a cluster.
+    /// A node that was listed for a new cluster already belongs to a cluster.
     NodeNotBlank = 150, Refused, "the node is not blank";
-    /// The list of a bootstrap names a node twice.
+    /// The node list of a bootstrap names a node twice.
     DuplicateNode = 151, Usage, "a node is named twice";
     /// The cluster refused the request and gave a reason.
     Refused = 152, Refused, "the cluster refused";
-    /// The cluster is formed, but group 0 had no leader in time.
+    /// The cluster is formed, but group 0 did not elect a leader before the timeout.
     NoLeader = 153, OutcomeUnknown, "the cluster has no leader yet";
     /// The node belongs to no cluster.
     NotFormed = 154, Refused, "the node belongs to no cluster";
     /// A command that cannot be undone was not confirmed with `--yes`.
     Unconfirmed = 155, Usage, "this cannot be taken back, and was not confirmed";
-    /// A token is not whole, or stands for something that this cluster does not have.
+    /// A read token (`--at-least`) is truncated, or refers to a state that this cluster does not have.
     TokenRefused = 156, Refused, "the token is refused";
-    /// The node at which the user wants to read has no replica of the group.
+    /// The node from which the user wants to read has no replica of the group.
     NoReplica = 157, Refused, "the node has no replica of the group";
 
-    /// A node that `dev` started has ended unexpectedly.
+    /// A node that `margay dev` started has exited unexpectedly.
     NodeEnded = 160, NotReached, "a node has ended";
-    /// A node that `dev` started did not stop in time and was killed.
+    /// A node that `margay dev` started did not stop in time and was killed.
     NodeKilled = 161, NotReached, "a node had to be killed";
-    /// The program that started this process had already ended.
+    /// The program that started this process had already exited.
     ParentEnded = 162, NotReached, "whoever started this process has ended";
 
-    /// `margay lock` cannot be sure of its lock any more.
+    /// `margay lock` can no longer be sure that it holds its lock.
     LockLost = 170, OutcomeUnknown, "the lock is lost";
-    /// The command of `margay lock` or `margay queue work` is not there, or cannot be run.
+    /// The command given to `margay lock` or `margay queue work` was not found, or cannot be run.
     NotStarted = 171, Usage, "the command cannot be started";
 
-    /// The directory of a new backup exists, is full, or cannot be written.
+    /// The directory for a new backup already exists or cannot be written, or its disk is full.
     BackupNotWritten = 180, Configuration, "the backup cannot be written";
-    /// A file of a backup is missing, cut short or changed.
+    /// A file of a backup is missing, truncated or modified.
     BackupDamaged = 181, ConditionFalse, "the backup is damaged";
-    /// A backup is of a newer format, lacks groups, or needs a machine that the cluster lacks.
+    /// A backup has a newer format, lacks groups, or needs a machine that the cluster lacks.
     BackupUnfit = 182, Refused, "the backup cannot be used here";
-    /// A group could not be saved, or the command was interrupted.
+    /// No backup was made, because a group could not be saved or the command was interrupted.
     BackupNotTaken = 183, NotReached, "no backup was made";
-    /// A restore has created a keyspace, and has not opened it.
+    /// A restore created a keyspace, but ended before it opened the keyspace to clients.
     RestoreUnfinished = 184, OutcomeUnknown, "the restore is not finished";
-    /// A group waits for `margay restore`.
+    /// A group is waiting for `margay restore` to finish.
     BeingRestored = 185, Done, "a keyspace is being restored";
-    /// The groups could not be saved at one moment.
+    /// The groups of a backup could not be saved at a single point in time.
     NotOneMoment = 187, NotReached, "the backup is not of one moment";
 
-    /// A variable gives a setting another value than the configuration file does.
+    /// An environment variable overrides a setting of the configuration file with a different value.
     FileOverridden = 190, Done, "a variable overrides the file";
     /// The shards have less processor time than they need, or helper threads are confined to their cores.
     CoresCrowded = 191, Done, "the cores are crowded";
-    /// The messages to the service manager cannot be sent.
+    /// Notifications cannot be sent to the service manager.
     ManagerNotNotified = 192, Done, "the service manager cannot be told";
-    /// Each write to the log needs new room, so a full disk ends the node.
+    /// The file system allocates new blocks for each write to the log, so a full disk stops the node.
     CopyOnWrite = 193, Done, "the room of the log is not reserved";
-    /// The page cache writes more than a batch, including batches that were acknowledged.
+    /// The pages of the page cache are larger than the log's blocks, so a write may rewrite acknowledged data.
     LargePages = 194, Done, "buffered files have large pages";
-    /// The disk has no room for the empty logs of all shards.
+    /// The disk does not have enough free space for the empty logs of all shards.
     DiskTooSmall = 195, LogDeviceFailed, "the disk is too small for the logs";
-    /// The disk or the limit of open files carries fewer shards than the cores would.
+    /// The node runs fewer shards than it has cores, because disk space or the limit of open files is too low for more.
     FewerShards = 196, Done, "the node takes fewer shards than cores";
-    /// A setting is valid, but is easily taken to mean something else.
+    /// The value of a setting is valid, but is often written with a different meaning in mind.
     DoubtfulValue = 197, Done, "a value may not mean what it seems to";
-    /// `shards.poll_us` is set, and the shards have no cores of their own.
+    /// `shards.poll_us` is set, but polling is off because the shards have no dedicated cores.
     PollingOff = 198, Done, "the shards do not poll";
-    /// A blank node with `cluster.nodes` cannot found its cluster yet.
+    /// A blank node that has the setting `cluster.nodes` cannot form its cluster yet.
     FoundingWaits = 199, Done, "the cluster is not founded yet";
 
-    /// A durable write failed. Nothing in it was acknowledged.
+    /// A durable write to the log failed. Nothing in that write was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";
-    /// A replica computed another result than most others.
+    /// A replica computed a different result from the same entries than most other replicas.
     ReplicaDiverged = 202, ReplicaDiverged, "a replica diverged";
     /// The data directory was deleted, moved or unmounted while the node ran.
     DirectoryGone = 203, LogDeviceFailed, "the data directory is gone";
-    /// A replica has forgotten what it acknowledged: an older copy of its disk was put back, or a tail of its log is
-    /// lost.
+    /// A replica has forgotten votes or entries that it acknowledged: an older copy of its disk was restored, or the
+    /// tail of its log was lost.
     ReplicaForgot = 204, Done, "a replica forgot what it acknowledged";
     /// Two replicas of a group have different committed entries at one index. The group stops.
     GroupSplit = 205, Done, "a group has two histories";
-    /// An operator let a group continue with one replica.
+    /// An operator forced a group to continue from a single replica.
     GroupRecovered = 206, Done, "a group continues with one replica";
-    /// A check found damaged data in a log. The replicas still have it in memory, and write it again.
+    /// A background check found damaged data in a log. The replicas still have the data in memory, and write it again.
     DamageFound = 207, Done, "data on the disk was damaged";
-    /// The machine of a replica had stopped, and got the state of the others. No operator has acknowledged that yet.
+    /// The machine of a replica had stopped, and its state was replaced by that of another replica. No operator has
+    /// acknowledged this yet.
     StateReplaced = 208, Done, "a stopped replica was refilled";
-    /// A replica deleted entries that may have been committed with the help of a member that forgot them.
+    /// A replica deleted entries that may have been committed with an acknowledgement that another member has
+    /// forgotten.
     CommandsMayBeLost = 209, Done, "answered commands may be lost";
-    /// A replica has damaged records, or this binary cannot run it. It does not take part in its group.
+    /// A replica has damaged records, or this binary cannot run it. The replica does not take part in its group.
     DamagedReplica = 210, Done, "a replica is damaged";
     /// The machine of a group cannot apply an entry. The replica applies no more entries.
     StoppedMachine = 211, Done, "the machine of a group stopped";
-    /// The disk of the log is almost full, or the log cannot free its oldest segment.
+    /// The disk of the log is almost full, or the log cannot free its oldest segment file.
     LittleSpace = 212, NotReached, "little space for the log";
-    /// Group 0 has a replica on this node that none of its logs contains.
+    /// According to group 0, this node has a replica that none of the node's logs contains.
     LostReplica = 213, Done, "a replica is lost";
-    /// This binary cannot run a new group. Start one that has its machine.
+    /// This binary cannot run a group, for example because it lacks the group's machine.
     UnfitBinary = 214, Done, "this binary cannot run a group";
-    /// A shard does not answer the others: it hangs or is still recovering.
+    /// A shard does not answer the other shards of its node: it hangs or is still recovering.
     ShardSilent = 215, Done, "a shard does not answer";
-    /// A machine took so long for one command that it delayed all groups of the core.
+    /// A machine took so long to apply a command that it delayed all groups of its shard.
     SlowMachine = 216, Done, "a machine is slow";
     /// A node answers but lacks entries that were committed seconds ago.
     MemberBehind = 217, Done, "a member is behind";
-    /// A node is stopping. Other members take over its groups.
+    /// A node is stopping. Other members take over the leadership of its groups.
     NodeStopping = 218, Done, "a node is stopping";
-    /// A node gets a new replica of a group, which does not vote yet.
+    /// A node is receiving a new replica of a group. The replica does not vote yet.
     ReplicaReplaced = 219, Done, "a replica is being replaced";
 
-    /// Two nodes have different groups by the same number, because group 0 lost entries.
+    /// Two nodes have different groups with the same id, because group 0 lost entries.
     OtherGroup = 220, Done, "two groups have the same number";
-    /// Group 0 does not know the group of a replica. It takes part in nothing.
+    /// Group 0 does not know the group of a replica. The replica stays on disk, but is inactive.
     UnknownReplica = 221, Done, "a replica is set aside";
-    /// Group 0 lost entries that this node had carried out. The node creates no groups.
+    /// Group 0 lost entries that this node had already carried out. The node does not create new groups.
     OtherHistory = 222, Done, "group 0 has another history";
-    /// A keyspace was deleted, and its replicas on this node are gone.
+    /// A keyspace was deleted, and its replicas on this node were removed.
     GroupsDeleted = 223, Done, "groups were deleted";
-    /// A group was recovered with a log that lacks entries of this replica. It is kept until an operator drops it.
+    /// A group was recovered by force from a log that lacks entries of this replica. The replica is kept until an
+    /// operator drops it.
     EntriesSetAside = 224, Done, "a replica has entries that its group lost";
-    /// Two survivors of a group were each recovered, and know nothing of each other.
+    /// Two replicas of a group were recovered by force independently of each other, so the group has forked.
     GroupForked = 225, Done, "a group was recovered twice";
-    /// A replica on a disk that went back in time could not be fenced.
+    /// The node's disk was rolled back, but a replica on it keeps voting, because its group has no quorum without it.
     OlderDiskInUse = 226, Done, "a group goes on with an older disk";
-    /// The states of a shard are almost as large as the free space of its disk.
+    /// The machine states of a shard are almost as large as the free disk space, so their next checkpoints (snapshots)
+    /// may not fit.
     LittleHeadroom = 227, Done, "the next checkpoints may not fit on the disk";
-    /// A group has a leader, and its entries wait in vain for a quorum.
+    /// A group has a leader, but commits nothing, because no quorum stores its entries.
     CommitsNothing = 228, Done, "a group commits nothing";
-    /// Groups go on without their replicas on this node, and these are gone.
+    /// Replicas on this node were deleted, because they are no longer members of their groups.
     ReplicasLeft = 235, Done, "replicas have left their groups";
 
-    /// The disk of a log has finished no write for seconds.
+    /// The disk of a log has not completed any write for seconds.
     DiskHangs = 240, Done, "the disk does not answer";
     /// A group has fewer working replicas than it should have, although their nodes are up.
     TooFewReplicas = 241, Done, "a group lacks a replica";
-    /// A replica cannot read entries that its machine keeps, and no member has sent them.
+    /// A replica cannot read log entries that its machine keeps as part of its state, and no member has sent them.
     KeptEntriesLost = 242, Done, "kept entries are lost";
-    /// A write to the log has ended after half a second or more.
+    /// A write to the log took half a second or more to complete.
     SlowWrite = 243, Done, "a write was slow";
     /// Groups have elected a leader.
     LeaderChanged = 244, Done, "the leader has changed";
     /// Replicas of this node have known no leader for seconds.
     LeaderMissing = 245, Done, "no leader is known here";
-    /// They know one again.
+    /// Replicas of this node that had no leader know a leader again.
     LeaderAgain = 246, Done, "a leader is known again";
-    /// Groups have other voters or learners.
+    /// The voters or learners of groups have changed.
     MembersChanged = 247, Done, "the members have changed";
-    /// Groups have put newer rules or a newer version of their machine in force.
+    /// Groups have activated newer rules (the cluster version), or a newer version of their machine.
     VersionsRaised = 248, Done, "newer versions are in force";
     /// A bootstrap has made this node part of a cluster.
     ClusterFormed = 249, Done, "the cluster is formed";
-    /// A node has come or gone, or has another state or address.
+    /// A node has joined or left the cluster, or its state or address has changed.
     NodeChanged = 250, Done, "a node has changed";
-    /// An operator has asked for a change.
+    /// An operator has requested a change.
     OperatorCommand = 251, Done, "an operator gave a command";
-    /// Lines were not written, because there were too many, or they repeated the one before.
+    /// Lines were omitted from the node's text log, because there were too many or they repeated the previous line.
     LinesLeftOut = 252, Done, "lines of the log were left out";
-    /// The state of a machine is at its limit, or nearly.
+    /// The state of a machine is at or near its size limit.
     KeyspaceFull = 253, Done, "a keyspace is nearly full, or full";
     /// A node uses most of its memory.
     LittleMemory = 254, Done, "memory is getting short";
-    /// A node refuses to grow, because its memory is at the limit.
+    /// A node refuses commands that grow the state, because its memory is nearly used up.
     MemoryFull = 255, Done, "the memory is full";
-    /// A replica has no machine, because its node lacks the memory.
+    /// The machine of a replica is not loaded, because the node lacks the memory for its state.
     StateDoesNotFit = 256, Done, "a state does not fit into memory";
-    /// The encoding cannot carry a type of a machine.
+    /// A machine uses a type that Margay's encoding cannot represent.
     TypeFlawed = 257, Refused, "a type of the machine cannot be encoded";
-    /// The types of a binary would read stored data as something else.
+    /// The types of a machine in this binary have changed, so that they would misread stored data.
     TypesChanged = 258, Refused, "the types of the machine have changed";
     /// The code of a query has panicked.
     QueryPanicked = 259, Done, "a query panicked";
 
-    /// A door would be open to other machines, and nobody has agreed to that.
+    /// A door or gateway would be open to other hosts without authentication, and `--insecure` was not given.
     DoorExposed = 260, Configuration, "the door would be open to the network";
-    /// The address of a door is in use, or is not of this machine.
+    /// The address of a door or gateway is in use, or this host does not have it.
     DoorNotListening = 261, Configuration, "the door cannot listen on its address";
-    /// The keyspace of a door is of another kind, or the cluster lacks its machine.
+    /// The keyspace of a door is missing or of the wrong kind, or the cluster lacks the machine that the door needs.
     DoorWithoutStore = 262, Refused, "the door has no keyspace that it can serve";
-    /// The budget of the disk, or the device, holds up the writes of a log.
+    /// The configured disk limits, or the device itself, delay the writes of a log.
     WritesDelayed = 263, Done, "writes are delayed";
-    /// The door or the gateway that a node runs has ended, or cannot start.
+    /// The door or the gateway that a node runs has exited, or cannot start.
     DoorDown = 264, Done, "the node's door or gateway is down";
     /// The doors that the nodes of a cluster run are configured for different keyspaces.
     DoorsDisagree = 265, Done, "the doors serve different stores";
-    /// A node is healthy, but its settings or the endpoints of a command do not fit its cluster.
+    /// A node is healthy, but its settings or the endpoints of a command do not match its cluster.
     ClusterMismatch = 266, Done, "a setting or an endpoint does not fit the cluster";
 
-    /// A file of TLS cannot be read, or does not fit the others.
+    /// A TLS file (certificate, key or authorities) cannot be read, or does not match the other files.
     CertificateUnfit = 270, Configuration, "a certificate or its key cannot be used";
-    /// The certificate of a node ends soon, or has ended.
+    /// The certificate of a node expires soon, or has expired.
     CertificateExpires = 271, Done, "a certificate expires";
-    /// The certificate of a node is not for its address.
+    /// The certificate of a node does not name the host in the node's address.
     CertificateLacksHost = 272, Done, "a certificate lacks the host of its node";
-    /// Changed files are not fit, so the old ones stay in use.
+    /// The TLS files have changed, but the new files are unusable, so the old certificates stay in use.
     CertificatesKept = 273, Done, "new certificates are not in use";
-    /// Changed files are in use.
+    /// The TLS files were read again, and are in use.
     CertificatesRead = 274, Done, "certificates were read again";
-    /// `certs` would replace a file, or cannot write one.
+    /// `margay certs` would overwrite a file, or cannot write a file.
     CertificateNotMade = 275, Configuration, "no certificate was made";
-    /// Other machines can connect without TLS.
+    /// Other hosts can connect to a node without TLS.
     Unprotected = 276, Done, "a node is open to the network";
-    /// A principal lacks a role.
+    /// A principal (the name in a certificate) lacks the role that its request needs.
     AccessDenied = 277, Refused, "access is denied";
-    /// One side refuses the certificate of the other, or only one has TLS.
+    /// One side of a connection refuses the certificate of the other side, or only one side uses TLS.
     TlsRefused = 278, Refused, "TLS was refused";
-    /// The unit in the certificates of the nodes names another cluster.
+    /// The organisational unit (`OU`) in the certificates of the nodes names another cluster.
     CertificateOfOtherCluster = 279, Done, "the certificates are for another cluster";
 
-    /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
-    /// each other.
+    /// A group has no leader, although a quorum of its voters answers. Either an election is in progress, or the voters
+    /// cannot reach each other.
     GroupNotLed = 304, Done, "a group has no leader";
     /// Too few voters of a group answer, so its commands wait.
     NoQuorum = 305, Done, "a group has no quorum";
-    /// A group cannot get the members that the cluster wants it to have.
+    /// A membership change of a group is stuck, so the group cannot get the members that group 0 has assigned to it.
     ChangeStuck = 306, Done, "a change cannot go on";
-    /// A command has stopped waiting for a change, which the cluster goes on with.
+    /// A subcommand has stopped waiting for a membership change. The cluster continues with the change.
     ChangeUnfinished = 307, NotReached, "the change has not finished";
-    /// A zone has too many voters of some groups.
+    /// The loss of one zone would leave some groups without a quorum, because too many of their voters are in that
+    /// zone.
     ZoneStopsGroups = 370, Done, "the loss of one zone would stop groups";
-    /// A node runs, and is still drained.
+    /// A node is running but still drained, perhaps because an operator forgot to undrain it.
     DrainForgotten = 371, Done, "a node is drained";
-    /// A verb would give up what may be the only copy of acknowledged writes.
+    /// A subcommand would give up a data directory that may hold the only copy of acknowledged writes.
     WouldLoseWrites = 372, Refused, "this could lose acknowledged writes";
-    /// A verb would bring more state to a node than it has room for.
+    /// A subcommand would put more state on a node than fits into the node's memory or disk.
     WouldNotFit = 373, Refused, "there is no room for that";
-    /// Groups have fewer than three voters, although the cluster has the nodes for more.
+    /// Groups have fewer than three voters, although the cluster has enough nodes for more.
     NodeStopsGroups = 374, Done, "the loss of one node would stop groups";
 
-    /// Something connected that does not speak Margay's protocol.
+    /// A program connected that does not speak Margay's protocol.
     StrangerConnected = 401, Done, "a stranger connected";
-    /// A hello was refused, by this node or by the other side.
+    /// This node or the other side refused a hello (the first message on a connection).
     HelloRefused = 402, Done, "a hello was refused";
-    /// A connection was made, but no hello came in time.
+    /// A connection was made, but its first message (the hello) did not arrive in time.
     HelloLate = 403, Done, "no hello came in time";
     /// A connection carried invalid data, or a frame that is too long.
     FramesBroken = 404, Done, "the frames of a connection broke";
     /// A client sends requests but does not read the answers.
     ClientDoesNotRead = 405, Done, "a client does not read";
-    /// There is no place for another connection.
+    /// The node has reached its limit of connections.
     TooManyConnections = 406, Done, "there are too many connections";
     /// A peer cannot be reached.
     PeerUnreachable = 407, Done, "a peer cannot be reached";
-    /// The kernel accepts no connections for this process.
+    /// The kernel fails to accept connections for this process.
     AcceptFailed = 408, Done, "connections cannot be accepted";
     /// The other side of a connection disappeared without closing it.
     ConnectionVanished = 409, Done, "the other side of a connection vanished";
-    /// The host name of a peer does not resolve on this machine.
+    /// The host name of a peer does not resolve on this host.
     NameUnresolved = 410, Done, "the name of a peer does not resolve";
     /// A connection was meant for a shard that hangs, is still recovering, or is stopping.
     ShardTakesNoConnections = 411, Done, "a shard takes no connections";
-    /// A client did not finish a request.
+    /// A client began to send a request, but did not finish it.
     FrameUnfinished = 412, Done, "a frame did not end";
-    /// A peer reads nothing, although its machine answers.
+    /// A peer does not read from its connection, although its host still responds.
     PeerDoesNotRead = 413, Done, "a peer does not read";
-    /// Another process with the data directory of a peer is not let in.
+    /// A second process that runs on a copy of a peer's data directory was refused.
     TwinRefused = 414, Done, "a copy of a node is refused";
-    /// This process runs on a copy of a data directory, or on one that was moved away from.
+    /// This process runs on a copy of a node's data directory, or on the old directory of a node that was moved.
     NodeIsTwin = 415, DirectoryLocked, "another process is this node";
 }
 
 impl Code {
-    /// The number after the `M`.
+    /// Returns the number of the code, for example 101 for `M101`.
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The code with this number.
+    /// Returns the code with this number, or `None` if there is no such code.
     #[must_use]
     pub fn from_number(number: u16) -> Option<Self> {
         let mut all = Self::ALL.iter().copied();

@@ -1,20 +1,31 @@
-//! The server's limits that are not settings, with the relations that must hold between them.
+//! Defines the server's fixed limits, and asserts the relations that must hold between them.
 //!
-//! Every queue, batch, window, table and cache that outlives a turn has a limit. The comment of a constant says what
-//! happens at the limit, and names the test that shows it. Names such as `Overloaded` are refusals of `margay_wire`.
+//! Every queue, batch, window, table and cache that outlives a turn has a limit, so that overload cannot exhaust a
+//! node. The comment of such a limit says what happens when it is reached, and names the test that shows it. Names such
+//! as `Overloaded` are the refusals (error responses) of `margay_wire`.
 //!
-//! Limits that belong to one subject are elsewhere:
+//! The comments use these terms:
 //!
-//! * `runtime::limits` — sockets, mailboxes and threads.
+//! * A *shard* is the thread of one core. It has one log on disk, which all its Raft groups share. A *turn* is one
+//!   iteration of its event loop, and a *tick* is 10 ms.
+//! * A log consists of *segment* files. A segment holds *batches* of records, and each batch is one durable write.
+//!   *Spares* are empty segments that are prepared in advance.
+//! * A *machine* is a state machine, and a *checkpoint* is a snapshot of its state.
+//! * *Group 0* is the Raft group that stores the cluster's metadata. A *keyspace* is a named set of other groups.
+//!
+//! Limits that concern only one component are defined there:
+//!
+//! * `margay_node::runtime::limits` — sockets, mailboxes and threads.
 //! * `margay_machine::Limits` — sessions and their outputs; each group has its own.
 //! * `margay_raft` and `margay_wire` — members and nodes, next to their formats.
 //! * `admin::system` — the names and options of all keyspaces.
 //!
-//! Two things have no limit: the state of an application's own machine, which must limit itself as `map` does; and the
-//! queries and sessions that one thread opens with the driver `epoll` of the client.
+//! Two things have no limit. An application's own machine must limit its state itself, as the built-in `map` does. And
+//! with the client's `epoll` driver, one thread can open any number of queries and sessions.
 //!
-//! Numbers that affect files (`*_BYTES_MAX` of batches, directories and records) are frozen: a smaller number would
-//! refuse data that an earlier version wrote. The others may be tuned, within the assertions.
+//! Numbers that affect the file format (`*_BYTES_MAX` of batches, directories and records) must not change: a smaller
+//! number would reject data that an earlier version wrote. The other numbers may be tuned, as long as the assertions
+//! hold.
 
 mod access;
 mod backup;
@@ -35,15 +46,16 @@ const MIB: usize = 1 << 20;
 
 // Commands and frames.
 
-/// Direct writes start and end at multiples of this, even if the device allows a smaller unit.
+/// The alignment of direct writes. They start and end at multiples of this, even if the device allows a smaller unit.
 pub const WRITE_UNIT_BYTES: usize = 4 * KIB;
-/// Largest command of a client, with its operation and payload. A larger one is refused: `CommandTooLarge`.
+/// Maximum size of a client's command, including its operation and payload. A larger command is refused with
+/// `CommandTooLarge`.
 /// Test: `a_command_that_is_too_large_is_refused_and_the_session_goes_on`.
 pub const COMMAND_BYTES_MAX: usize = MIB;
-/// Largest frame between processes. A larger one ends the connection before any part of it is stored.
+/// Maximum size of a network frame. A larger frame closes the connection before any part of it is stored.
 /// Test: `a_length_above_the_limit_is_refused_before_anything_is_kept`.
 pub const FRAME_BYTES_MAX: usize = MIB + 4 * KIB;
-/// Largest payload of a record. The largest frame can carry it.
+/// Maximum payload size of a log record. It equals the maximum size of a frame.
 pub const RECORD_BYTES_MAX: usize = FRAME_BYTES_MAX;
 const _: () = assert!(
     COMMAND_BYTES_MAX + 4 * KIB <= FRAME_BYTES_MAX,
@@ -52,23 +64,28 @@ const _: () = assert!(
 
 // Batches: one durable write carries one batch.
 
-/// Largest batch, including all its parts. A full batch is written, and the next one begins.
+/// Maximum size of a batch, including its header and metadata. When a batch is full, it is written and the next batch
+/// begins.
 /// Test: `full_batches_carry_heads_too`.
 pub const BATCH_BYTES_MAX: usize = 2 * MIB;
-/// Largest directory of a batch. A full directory closes its batch.
+/// Maximum size of a batch's directory (the list of its records). A batch is closed when its directory is full.
 pub const DIRECTORY_BYTES_MAX: usize = 32 * KIB;
-/// Most head records in one batch. The rest goes into the next batch.
+/// Number of head records that are added to one batch; the remaining heads go into later batches. A log with very many
+/// groups adds more per batch. A *head record* repeats the term, vote and log position of one group in each segment.
 pub const HEADS_PER_BATCH: usize = 64;
-/// Most batches that one witness can report as durable: the maximum of writes in flight, and an idle witness. Recovery
-/// assumes that a crash can affect this many batches, whatever is configured.
+/// Maximum number of batches that one witness can report. A *witness* is a record that lists earlier batches as
+/// durable.
+///
+/// The number allows for the maximum of writes in flight, plus one batch that holds only a witness. Recovery assumes
+/// that a crash can affect this many batches, whatever is configured.
 pub const WITNESSED_BATCHES_MAX: usize = WRITES_IN_FLIGHT_MAX + 1;
-/// Idle time after an acknowledged batch before a batch with only its witness is written.
+/// Idle time after an acknowledged batch, after which the log writes a batch that only records that batch as durable.
 pub const WITNESS_IDLE_MS: u64 = 5;
-/// Default number of durable writes in flight. One costs the least processor time, because batches grow while they
-/// wait.
+/// Default number of durable writes in flight. A single write in flight costs the least processor time, because batches
+/// grow while they wait.
 /// Test: `full_batches_wait_for_their_slot_and_keep_their_places`.
 pub const WRITES_IN_FLIGHT: usize = 1;
-/// Most durable writes in flight that may be configured.
+/// Maximum number of durable writes in flight that can be configured.
 pub const WRITES_IN_FLIGHT_MAX: usize = 4;
 const _: () = assert!(WRITES_IN_FLIGHT >= 1 && WRITES_IN_FLIGHT <= WRITES_IN_FLIGHT_MAX);
 const _: () = assert!(
@@ -79,97 +96,110 @@ const _: () = assert!(
 
 // Memory for batches.
 
-/// Memory for batches, per shard. When it is used up, commands are refused (`Overloaded`), and followers drop appends.
+/// Size of a shard's memory pool for batches. When the pool is used up, commands are refused with `Overloaded`, and
+/// followers drop appends.
 /// Tests: `memory_is_bounded_when_writes_do_not_return`, `a_follower_without_memory_refuses_entries_and_goes_on`.
 pub const BATCH_POOL_BYTES: usize = 64 * MIB;
-/// Memory that written batches may keep, so that followers and machines need no read from disk. At the limit the oldest
-/// batch is dropped, and read from disk if it is needed again.
+/// Size of the cache of written batches, from which entries are sent to followers and applied without a disk read. At
+/// the limit, the oldest batch is evicted. It is read from disk if it is needed again.
 /// Test: `a_node_that_was_away_catches_up_from_the_disks_of_the_others`.
 pub const BATCH_RETAINED_BYTES: usize = 32 * MIB;
 const _: () = assert!(
     BATCH_RETAINED_BYTES + (WITNESSED_BATCHES_MAX + 2) * BATCH_BYTES_MAX <= BATCH_POOL_BYTES,
     "writes in flight, a waiting batch and an open one need memory beside what is kept"
 );
-/// Small records per group for which memory is reserved, because they are written without asking for room. Several
-/// elections in a row write a hard state each, and the last one also a truncation and a no-op.
+/// Number of small records per group for which batch memory is reserved, because elections write records without
+/// checking for free memory. Each of several consecutive elections writes a hard state (term and vote), and the last
+/// election also writes a truncation and a no-op entry.
 /// Test: `memory_for_elections_of_all_groups_is_kept_back`.
 pub const RESERVED_RECORDS_PER_GROUP: usize = 8;
 
 // Segments: the files of a log.
 
-/// Size of a segment's header: one write unit, so that it is written together with the first batch.
+/// Size of a segment's header. It is one write unit, so that it can be written together with the first batch.
 pub const SEGMENT_HEADER_BYTES: usize = WRITE_UNIT_BYTES;
 /// Default size of a segment.
 pub const SEGMENT_BYTES: u64 = 64 * MIB as u64;
-/// Smallest size of a segment. Tests and simulations use it to switch segments often.
+/// Minimum size of a segment. Tests and simulations use it to switch segments often.
 pub const SEGMENT_BYTES_MIN: u64 = 64 * KIB as u64;
-/// Largest size of a segment: offsets in a segment have 32 bits.
+/// Maximum size of a segment, because offsets in a segment have 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 31;
 const _: () = assert!(
     (SEGMENT_HEADER_BYTES + BATCH_BYTES_MAX) as u64 <= SEGMENT_BYTES,
     "the largest batch must fit into a fresh segment"
 );
-/// Most segments of one log. Its manifest has room for all of them from the start. At the limit the log behaves as on a
-/// full disk.
+/// Maximum number of segments in one log. The log's manifest (the file that lists its segments) is allocated for this
+/// number from the start. At the limit, the log behaves as on a full disk.
 /// Tests: `a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go`,
-/// `commands_are_refused_while_no_quorum_has_room`, `a_node_on_a_full_disk_restarts_and_makes_room_by_itself`.
+/// `commands_are_refused_while_no_quorum_has_room`,
+/// `a_node_on_a_full_disk_restarts_and_makes_room_by_itself`.
 pub const SEGMENTS_MAX: usize = 4096;
-/// Spare segments that are kept ready in addition to the reserve.
+/// Default number of spare segments that a log keeps ready, in addition to `RESERVE_SEGMENTS`.
 pub const SPARE_SEGMENTS: usize = 2;
-/// Spare segments that only hard states, heads, checkpoints and restarts may use. The checkpoints of all groups that
-/// hold the oldest segment must fit into the reserve and the rest of the segment before it. Otherwise the node waits
-/// for room.
+/// Number of spare segments that are held in reserve for a full disk. The reserve is for hard states, head records,
+/// restarts, and records that free space, such as checkpoints.
+///
+/// To free the oldest segment, every group with data in it must write a checkpoint. These checkpoints must fit into the
+/// reserve and the rest of the current segment. Otherwise the node waits for free space.
 /// Test: `the_reserve_is_for_upkeep_even_while_it_is_written_to`.
 pub const RESERVE_SEGMENTS: usize = 1;
-/// The head records of all groups may take at most this fraction of a segment: 1 in this many. At the limit no more
-/// groups are created.
+/// The head records of all groups may take at most `1 / HEAD_SHARE` of a segment. This limits the number of groups in a
+/// log: at the limit, no more groups are created.
 /// Test: `groups_that_the_log_cannot_take_are_refused`.
 pub const HEAD_SHARE: u64 = 16;
-/// Checkpoints leave this fraction of the very last segment free: 1 in this many. Hard states and restarts continue
-/// there, while the checkpoint waits for room.
+/// On a full disk, checkpoints leave `1 / LAST_SEGMENT_RESERVE_SHARE` of the last available segment free. Hard states
+/// and restarts can still be written there while the checkpoint waits for space.
 /// Test: `a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises`.
 pub const LAST_SEGMENT_RESERVE_SHARE: u64 = 8;
-/// Most items in the index of a log. There is one for each batch and each group with entries in it. An item takes 16
-/// bytes of memory, and as much again during a start: a log at its limit starts with less than 2 GiB. At the limit the
-/// log behaves as on a full disk.
+/// Maximum number of items in the in-memory index of a log. At the limit, the log behaves as on a full disk.
+///
+/// Each batch has one item for each group that has entries in it. An item takes 16 bytes, and twice that during
+/// startup, so a log at this limit starts with less than 2 GiB.
 /// Test: `a_full_index_passes_the_marks_as_a_full_disk_does`.
 pub const INDEX_ITEMS_MAX: usize = 48 * MIB;
-/// While the index is in the last part before its limit, 1 in this many, leaders accept no ordinary commands.
+/// Leaders refuse ordinary commands while `1 / INDEX_SOFT_SHARE` or less of the log's index is free.
 pub const INDEX_SOFT_SHARE: usize = 16;
-/// Most logs that the manifest of a node can list: those of its shards, and of earlier placements.
+/// Maximum number of logs that the manifest (identity file) of a node can list. These are the logs of its shards, and
+/// logs from earlier placements of shards.
 pub const LOGS_MAX: usize = 256;
-/// Most shards of a node. Its genesis says how many it has.
+/// Maximum number of shards of a node. The cluster's initial configuration records how many shards a node has.
 pub const SHARDS_MAX: u16 = 256;
 const _: () = assert!(SHARDS_MAX as usize <= LOGS_MAX, "every shard has a log");
-/// Longest name of a cluster.
+/// Maximum length of a cluster's name.
 pub const CLUSTER_NAME_BYTES_MAX: usize = 64;
 
-// Filling and removing segments, in the background.
+// Filling and removing segments, in the background. A segment is filled with zeros before its first use, because the
+// first write to each part of a file costs an extra write in the file system.
 
-/// If a filled segment is ready, a log switches to it after writing this fraction of a segment that was never filled: 1
-/// in this many.
+/// A log that is writing to an unfilled segment switches to a filled segment, if there is any, once it has used
+/// `1 / UNFILLED_SHARE` of the unfilled segment.
 pub const UNFILLED_SHARE: u64 = 16;
-/// A log that has outrun the filling takes this many more segments before filling is tried again.
+/// When a log needs segments faster than they can be filled, filling stops until the log has taken this many more
+/// segments.
 /// Test: `filling_stops_while_the_log_outruns_it`.
 pub const OUTRUN_SEGMENTS: usize = 8;
 
-/// Size of one unsynced write when a spare is filled. Larger ones would slow down the next durable write.
+/// Size of one unsynced write while a spare is filled with zeros. Larger writes would slow down the next durable write.
 pub const FILL_BYTES: usize = 128 * KIB;
-/// After this many new segments, spares that were not needed in that time are removed. The period covers several
-/// checkpoints of a busy group, because the number of segments in use rises and falls between them.
+/// Each time the log has taken this many segments, it removes the spares that it did not need during that period. The
+/// period covers several checkpoints of a busy group, because the number of segments in use rises and falls between
+/// checkpoints.
 /// Tests: `spares_that_nobody_needed_for_long_are_removed_piece_by_piece`,
 /// `segments_that_come_and_go_are_neither_removed_nor_filled`.
 pub const SPARES_REVIEW_SEGMENTS: usize = 8;
-/// Bytes that are freed at a time when a segment is removed. With the mount option `discard` the file system passes
-/// freed space on to the device, and the device does nothing else meanwhile: freeing a whole segment at once would
-/// delay durable writes.
+/// Number of bytes that are freed at a time when a segment is removed. With the mount option `discard`, the file system
+/// passes freed space on to the device, which does nothing else meanwhile. Freeing a whole segment at once would
+/// therefore delay durable writes.
 pub const REMOVE_BYTES: u64 = 256 * KIB as u64;
-/// A removal waits this many times [`FILL_PAUSE_MS`] after each piece: 11 MB/s. In a hurry, the pause is divided by
-/// this number instead: 170 MB/s. Test: `spares_are_removed_slowly_unless_their_room_is_missed`.
+/// The factor by which the pause between two pieces of a segment removal differs from [`FILL_PAUSE_MS`]. Normally the
+/// pause is multiplied by it, which frees 11 MB/s. When the space is needed urgently, the pause is divided by it, which
+/// frees 170 MB/s.
+/// Test: `spares_are_removed_slowly_unless_their_room_is_missed`.
 pub const REMOVE_PAUSES: u32 = 4;
-/// A removal hurries while the surplus spares take more than this fraction of the free space: 1 in this many.
+/// Surplus spares are removed at the urgent rate while they take more than `1 / SURPLUS_SHARE` of the free disk space.
 pub const SURPLUS_SHARE: u64 = 16;
-/// The pause between two pieces, when a segment is filled: 20 MB/s leave the foreground alone.
+/// Pause between two writes while a segment is filled with zeros. The resulting 20 MB/s do not disturb foreground
+/// writes.
 pub const FILL_PAUSE_MS: u64 = 6;
 const _: () = assert!(
     FILL_BYTES as u64 * 1000 / FILL_PAUSE_MS <= 24_000_000,
@@ -178,148 +208,164 @@ const _: () = assert!(
 
 // Checkpoints.
 
-/// A state above this share of a segment is read after the start, so that other groups need not wait for it.
+/// At startup, a checkpoint larger than `1 / DEFERRED_BUILD_SHARE` of a segment is loaded in the background, so that
+/// other groups need not wait for it.
 /// Test: `a_small_group_answers_while_the_machine_of_a_large_one_is_built`.
 pub const DEFERRED_BUILD_SHARE: u64 = 32;
-/// Size of one chunk of a checkpoint's stream.
+/// Size of the chunks in which a checkpoint is written and sent.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 256 * KIB;
 const _: () = assert!(CHECKPOINT_CHUNK_BYTES + 4 * KIB <= RECORD_BYTES_MAX);
-/// A checkpoint is due when this much was appended since the last one, and at least [`CHECKPOINT_TRIGGER_FACTOR`] times
-/// its size.
+/// A checkpoint is due when a group has appended this many bytes since its last checkpoint, and also at least
+/// [`CHECKPOINT_TRIGGER_FACTOR`] times the size of that checkpoint.
 pub const CHECKPOINT_TRIGGER_BYTES: u64 = 64 * MIB as u64;
-/// See [`CHECKPOINT_TRIGGER_BYTES`]. The larger a state is, the less often it is written.
+/// A checkpoint is not due until a group has appended this multiple of the size of its last checkpoint, so larger
+/// states are written less often. See also [`CHECKPOINT_TRIGGER_BYTES`].
 pub const CHECKPOINT_TRIGGER_FACTOR: u64 = 2;
-/// The trigger is also at least this much for each session, because sessions are small but slow to encode.
-/// [`SEGMENTS_BEFORE_CHECKPOINT`] still limits the log. Test: `many_sessions_make_checkpoints_rarer`.
+/// A checkpoint is not due until a group has appended this many bytes per client session, because sessions are small
+/// but slow to encode. [`SEGMENTS_BEFORE_CHECKPOINT`] still limits the size of the log.
+/// Test: `many_sessions_make_checkpoints_rarer`.
 pub const CHECKPOINT_TRIGGER_BYTES_PER_SESSION: u64 = 4 * KIB as u64;
-/// A checkpoint that would only free room waits at most this long for a backlog of timers.
+/// Maximum time for which a checkpoint that would only free disk space is postponed while the machine has overdue
+/// timers.
 /// Test: `a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers`.
 pub const CHECKPOINT_DELAY_NS_MAX: u64 = 10_000_000_000;
-/// It does not wait if the log has more bytes of entries than this. So the waits of several groups do not add up.
+/// A checkpoint is not postponed for overdue timers once the log holds this many bytes of entries. This keeps the
+/// delays of several groups from adding up.
 pub const CHECKPOINT_DELAY_BYTES_MAX: u64 = 1_024 * MIB as u64;
-/// With more segments than this in use, the groups that hold the oldest one are asked for a checkpoint. So an idle
-/// group does not hold it for ever.
+/// When more segments than this are in use, the groups with data in the oldest segment are asked for a checkpoint.
+/// Otherwise an idle group would keep that segment from being freed forever.
 /// Test: `an_idle_group_does_not_hold_the_oldest_segment_for_ever`.
 pub const SEGMENTS_BEFORE_CHECKPOINT: usize = 3;
-/// The same limit when no segment can be made and few are left. It spares only the segment that is being written,
-/// however small the disk is.
+/// The limit that replaces `SEGMENTS_BEFORE_CHECKPOINT` when the log is short of space. It exempts only the segment
+/// that is being written, so it works however small the disk is.
 /// Tests: `a_follower_on_a_full_disk_makes_room_once_nobody_needs_what_it_holds`,
 /// `a_follower_that_starts_on_a_full_disk_makes_room_once_nobody_needs_what_it_holds`.
 pub const SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT: usize = 1;
 
-/// A quiet shard compares its states with its free space this often.
+/// Interval at which a shard that writes little checks whether its next checkpoints fit into the free disk space.
 pub const HEADROOM_POLL_TICKS: u64 = 100;
 
 // Groups.
 
-/// Most replicas of one node. A keyspace that needs more is refused: `BadGroupCount`.
+/// Maximum number of replicas on one node. A keyspace that needs more is refused with `BadGroupCount`.
 /// Test: `a_keyspace_takes_so_many_groups_and_all_together_as_many_as_a_node_may_have`.
 pub const GROUPS_PER_NODE_MAX: usize = 16_384;
-/// Most groups of one keyspace, because one answer lists them all. More are refused: `BadGroupCount`.
+/// Maximum number of groups in one keyspace, because a single response lists them all. More are refused with
+/// `BadGroupCount`.
 /// Test: `a_keyspace_takes_so_many_groups_and_all_together_as_many_as_a_node_may_have`.
 pub const GROUPS_PER_KEYSPACE_MAX: u32 = 2_048;
-/// Replicas of each group if the creator of the keyspace does not name a number. In a smaller cluster the groups begin
-/// with fewer, and grow as nodes join.
+/// Number of replicas of each group if the creator of the keyspace does not specify it. In a smaller cluster, the
+/// groups begin with fewer replicas, and gain more as nodes join.
 pub const REPLICAS_DEFAULT: u16 = 3;
 
 // Time.
 
-/// Length of a tick of the shard's clock. The core counts its timeouts in ticks.
+/// Length of a tick of the shard's clock. The Raft core counts its timeouts in ticks.
 pub const TICK_NS: u64 = 10_000_000;
 /// Heartbeat interval of a leader with the default election timeout: 6 ticks.
 pub const HEARTBEAT_NS: u64 = 6 * TICK_NS;
-/// A lease lasts this share of what followers promise. The rest allows for a leader's clock that is slower than theirs.
+/// Length of a leader's read lease, as a percentage of the time for which its followers promise not to elect another
+/// leader. The margin allows for a leader whose clock runs slower than theirs.
 pub const LEASE_PERCENT: u64 = 90;
-/// Ticks between two visits to the groups with regular work, such as reads that wait.
+/// Interval, in ticks, of a shard's periodic work, such as timing out reads that have waited too long.
 pub const HOUSEKEEPING_TICKS: u64 = 10;
 const _: () = assert!(
     HOUSEKEEPING_TICKS * TICK_NS / 1_000_000 < WAITING_READ_MS,
     "a read that waits too long must be found in time"
 );
-/// A group may rest when nothing was appended for this many ticks. Its leader then sends no heartbeats.
+/// A group may become quiescent when nothing was appended for this many ticks. Its leader then sends no heartbeats.
 pub const QUIESCE_AFTER_TICKS: u64 = 100;
 
-// What a leader accepts from clients.
+// Limits on the requests that a leader accepts from clients.
 
-/// Most commands of one group that are appended but not applied. More are refused: `Overloaded`.
+/// Maximum number of commands of one group that are appended but not yet applied. More are refused with `Overloaded`.
 /// Test: `closing_without_end_does_not_bring_a_shard_down`.
 pub const PROPOSALS_MAX: usize = 16_384;
-/// Most bytes of these commands. More are refused: `Overloaded`.
+/// Maximum total size of a group's commands that are appended but not yet applied. More are refused with `Overloaded`.
 /// Test: `what_is_under_way_has_a_bound_in_bytes`.
 pub const PROPOSAL_BYTES_MAX: usize = 64 * MIB;
 
-/// Greatest age of the oldest of these commands. Beyond it new commands are refused (`Overloaded`), because their
-/// clients would give up before the answer. This holds however slow the disk is.
+/// Maximum age of a group's oldest command that is appended but not yet applied. Beyond it, new commands are refused
+/// with `Overloaded`, because their clients would give up before the response. This bounds the queueing delay however
+/// slow the disk is. A longer election timeout extends the limit.
 /// Test: `a_leader_that_is_behind_takes_nothing_that_would_wait_too_long`.
 pub const PROPOSAL_MS_MAX: u64 = 500;
-/// Most requests of one group that wait for an entry under way, attached duplicates included. More are refused:
-/// `Overloaded`.
+/// Maximum number of requests of one group that wait for an entry to be applied, including retries that wait for the
+/// same entry as their original. More are refused with `Overloaded`.
 /// Test: `repeating_without_end_finds_an_end`.
 pub const WAITERS_MAX: usize = 2 * PROPOSALS_MAX;
-/// Most sessions attached to one connection. More are refused: `TooManySessions`.
+/// Maximum number of sessions attached to one connection. More are refused with `TooManySessions`.
 /// Test: `a_connection_carries_so_many_sessions_and_no_more`.
 pub const SESSIONS_PER_CONNECTION_MAX: usize = 65_536;
-/// Most sessions attached to all connections of a shard. A session that is attached to two connections counts twice.
-/// More are refused: `TooManySessions`.
+/// Maximum number of sessions attached to all connections of a shard. A session that is attached to two connections
+/// counts twice. More are refused with `TooManySessions`.
 /// Test: `all_connections_of_a_shard_carry_so_many_sessions_and_no_more`.
 pub const ATTACHMENTS_MAX: usize = 1 << 20;
 const _: () = assert!(SESSIONS_PER_CONNECTION_MAX <= ATTACHMENTS_MAX);
-/// Most waiting reads of one group. More are refused: `Overloaded`.
+/// Maximum number of waiting reads of one group. More are refused with `Overloaded`.
 /// Test: `reads_that_wait_are_bounded`.
 pub const WAITING_READS_MAX: usize = 16_384;
-/// Most bytes in the payloads of these reads. More are refused: `Overloaded`.
+/// Maximum total payload size of the waiting reads of one group. More are refused with `Overloaded`.
 /// Test: `what_waiting_reads_ask_is_bounded_in_bytes`.
 pub const WAITING_READ_BYTES_MAX: usize = 64 * MIB;
 const _: () = assert!(
     FRAME_BYTES_MAX <= WAITING_READ_BYTES_MAX,
     "any read can wait alone"
 );
-/// How long a read may wait. Then its client is asked to try again: `NotReady`.
+/// Time for which a read may wait with the default election timeout. The read is then refused with `NotReady`, so that
+/// its client retries.
 /// Test: `a_read_waits_so_long_and_no_longer`.
 pub const WAITING_READ_MS: u64 = 1_000;
-/// How long a query may wait for a later entry. Then it is answered at the next visit of its group, before its client
-/// begins to doubt the node. Test: `a_query_can_wait_for_the_next_entry`.
+/// Time for which a long-polling query waits for a newer entry. The query is then answered during the group's next
+/// periodic work, before its client suspects that the node has failed.
+/// Test: `a_query_can_wait_for_the_next_entry`.
 pub const LATER_QUERY_MS: u64 = 100;
-/// Most committed entries that a follower may lack or not have applied. Beyond that it sends its readers away.
+/// Maximum number of committed entries that a follower may lack or not have applied while it serves reads. A follower
+/// that is further behind refuses its readers.
 /// Test: `a_follower_that_falls_far_behind_sends_its_readers_away`.
 pub const READER_LAG_ENTRIES_MAX: u64 = 65_536;
-/// Most renewals of one session that wait for an entry. A further one takes the place of the newest.
+/// Maximum number of waiting renewals of one session. A *renewal* is a keep-alive that is confirmed through the log. At
+/// the limit, a further renewal replaces the newest waiting renewal.
 /// Test: `renewals_that_wait_are_bounded`.
 pub const WAITING_RENEWALS_MAX: usize = 4;
-/// How long a node waits for group 0 to confirm the map. Then it answers with the map that it has.
+/// Time for which a node waits for group 0 to confirm that the cluster map (the locations of the groups) is current.
+/// The node then answers the client with the map that it has.
 pub const MAP_CONFIRMATION_MS: u64 = 300;
-/// A longer election timeout adds to that, up to this time. Soon after it, a client asks another node.
+/// Upper bound on the wait for a confirmation of the cluster map, which grows with a longer election timeout. Soon
+/// after this time, a client asks another node.
 pub const MAP_CONFIRMATION_MS_MAX: u64 = 600;
 
-// When a refused client should retry.
+// Retry delays for refused clients.
 
 /// Retry delay at a leader that cannot answer yet.
 pub const NOT_READY_RETRY_MS: u32 = 20;
-/// Retry delay at an overloaded leader while it refuses few commands. The delay grows with the share of refused ones.
+/// Retry delay at an overloaded leader while it refuses few commands. The delay grows with the share of refused
+/// commands.
 pub const OVERLOADED_RETRY_MS: u32 = 10;
-/// Longest retry delay, however many clients are refused.
+/// Maximum retry delay at an overloaded leader, however many clients are refused.
 /// Test: `nobody_is_asked_to_stay_away_longer_than_the_limit`.
 pub const OVERLOADED_RETRY_MS_MAX: u32 = 500;
-/// Accepted and refused commands are counted over periods of at least this length.
+/// Minimum period over which a leader counts accepted and refused commands to adjust the retry delay.
 pub const REFUSAL_WINDOW_NS: u64 = 100_000_000;
 /// While more than one command is refused for every four accepted, the retry delay keeps growing.
 pub const ACCEPTED_PER_REFUSAL: u64 = 4;
-/// Retry delay at a leader whose disks are full.
+/// Retry delay after a `NoSpace` refusal, which means that disks or memory are full.
 pub const NO_SPACE_RETRY_MS: u32 = 500;
-/// `node stop-check` does not count on a log for this long after it was full.
+/// `margay node stop-check` still treats a log as full for this long after it has free space again.
 /// Test: `a_log_that_has_room_again_counts_as_full_for_a_while`.
 pub const RECENTLY_FULL_NS: u64 = 10_000_000_000;
 
-// What a shard applies in one turn.
+// Limits on the entries that a shard applies in one turn.
 
-/// When this many groups wait for the end of a turn, to send or to apply, they are served at once.
+/// Groups normally send and apply their entries at the end of a turn. When this many groups are waiting to do so, they
+/// are served immediately.
 pub const GROUPS_AT_ONCE: usize = 32;
-/// Bytes of entries that one group applies in one turn, so that other groups get their share. The rest is applied in
-/// the next turn.
+/// Maximum bytes of entries that one group applies in one turn, so that other groups get their share. The rest is
+/// applied in later turns.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const APPLY_BYTES_PER_TURN: usize = MIB / 2;
-/// Bytes of entries that all groups of a shard apply in one turn. Then input is handled and heartbeats are sent. Groups
-/// that had no share come first in the next turn.
+/// Bytes of entries that all groups of a shard together apply in one turn, before the shard handles input and sends
+/// heartbeats again. Groups that were not served come first in the next turn.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const SHARD_APPLY_BYTES_PER_TURN: usize = MIB;
 const _: () = assert!(
@@ -329,169 +375,187 @@ const _: () = assert!(
 
 // Data in flight to followers.
 
-/// Most bytes of entries that are read from disk, or sent, at a time.
+/// Maximum bytes of entries that are read from disk or sent for one append.
 pub const APPEND_BYTES_MAX: usize = MIB;
 const _: () = assert!(
     APPEND_BYTES_MAX + 4 * KIB <= FRAME_BYTES_MAX,
     "an append fits in a frame"
 );
-/// Most unacknowledged bytes to one follower, over all groups of a pair of cores. Further entries wait.
+/// Maximum bytes in the send queue to one peer (a shard of another node), over all groups that use the connection.
+/// Further entries wait.
 /// Test: `what_waits_for_a_peer_that_takes_nothing_is_bounded`.
 pub const FOLLOWER_WINDOW_BYTES: usize = 8 * MIB;
-/// Most unanswered messages to one follower, over all groups of a pair of cores. Further messages wait for answers.
+/// Maximum number of unanswered appends to one follower of one group. Further appends wait for responses.
 /// Test: `a_full_window_closes_and_a_proof_opens_it`.
 pub const FOLLOWER_WINDOW_MESSAGES: usize = 256;
-/// Most unanswered bytes to one follower of one group. Further entries wait for answers.
+/// Maximum bytes of unacknowledged entries in flight to one follower of one group. Further entries wait for responses.
 /// Test: `a_window_closes_on_bytes_too`.
 pub const GROUP_WINDOW_BYTES: usize = MIB;
 const _: () = assert!(GROUP_WINDOW_BYTES <= FOLLOWER_WINDOW_BYTES);
-/// Most bytes that may wait to leave for a peer. Beyond it small messages to that peer are dropped, as a network may
-/// do. It is larger than the window for appends, so that appends never crowd out votes and heartbeats.
+/// Size of the send queue to a peer at which even small messages are dropped, as a network may drop them. It is larger
+/// than `FOLLOWER_WINDOW_BYTES`, so that appends never crowd out votes and heartbeats.
 /// Test: `what_waits_for_a_peer_that_takes_nothing_is_bounded`.
 pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * FOLLOWER_WINDOW_BYTES as u64;
 
 // Reads of entries from disk.
 
-/// Most reads of entries under way, over all groups of a shard. Each takes [`APPEND_BYTES_MAX`] of memory, and
-/// [`LOAD_SPAN_BYTES_MAX`] more while it runs. Further reads wait for a place.
+/// Maximum number of concurrent disk reads of entries, over all groups of a shard. Further reads wait for a free slot.
+/// Each read takes up to [`APPEND_BYTES_MAX`] of memory for its result, and [`LOAD_SPAN_BYTES_MAX`] more while it runs.
 /// Tests: `a_read_without_a_place_waits_for_the_end_of_another`,
 /// `groups_that_wait_to_read_what_they_must_apply_all_have_their_turn`.
 pub const LOADS_MAX: usize = 32;
-/// Most of these reads that may be for followers. The other places are reserved for the machines of this shard, which
-/// apply committed entries.
+/// Maximum number of the `LOADS_MAX` read slots that reads for followers may take. The other slots are reserved for
+/// reading committed entries that the machines of this shard must apply.
 /// Test: `the_followers_of_many_groups_all_have_their_turn`.
 pub const LOADS_FOR_FOLLOWERS_MAX: usize = LOADS_MAX / 4 * 3;
 const _: () = assert!(LOADS_FOR_FOLLOWERS_MAX < LOADS_MAX);
-/// Most bytes that one read takes from a segment, unless a single batch is larger. The rest needs another read. Durable
-/// writes wait in the device's queue until a read is done, so reads must be short.
+/// Maximum size of one disk read from a segment, unless a single batch is larger. The rest needs another read. Reads
+/// must be short, because durable writes wait in the device's queue until a read is done.
 /// Test: `neighbouring_batches_are_read_at_once`.
 pub const LOAD_SPAN_BYTES_MAX: usize = 128 * KIB;
-/// Largest gap between two batches that one read includes. Skipping it with a second read would take longer.
+/// Largest gap between two batches that are still fetched with a single read. Skipping a smaller gap with a second read
+/// would take longer than reading it.
 pub const LOAD_GAP_BYTES_MAX: usize = 64 * KIB;
 
-// Feeds: they send old entries to a follower that is far behind.
+// Catch-ups: the paced sending of old entries to a follower that is far behind.
 
-/// Size of one piece that is read from disk for a follower. A larger one would delay the commands of others on its way
-/// from disk to disk.
+/// Size of the pieces in which a catch-up reads and sends entries. Reading, sending and storing a larger piece would
+/// delay the commands of clients.
 pub const CATCH_UP_PIECE_BYTES: usize = 64 * KIB;
-/// Most pieces under way to one follower of one group. Further pieces wait for answers.
+/// Maximum number of catch-up pieces in flight to one follower of one group. Further pieces wait for responses.
 /// Test: `a_catch_up_waits_when_enough_is_under_way`.
 pub const CATCH_UP_PIECES_MAX: usize = GROUP_WINDOW_BYTES / CATCH_UP_PIECE_BYTES;
 const _: () = assert!(
     CATCH_UP_PIECES_MAX > 1,
     "one is read while another is stored"
 );
-/// Lowest common speed of all feeds of a node. No device is noticeably slowed down by it.
+/// Minimum combined rate of all catch-ups of a node. This rate does not noticeably slow down any device.
 /// Tests: `catch_ups_keep_to_the_pace_however_late_turns_come`, `two_entries_leave_for_each_new_one`.
 pub const CATCH_UP_BYTES_PER_SECOND_MIN: u64 = 20_000_000;
-/// Highest common speed of all feeds of a shard, even if nothing else is slowed down.
+/// Maximum combined rate of the paced catch-ups of a shard, even if they slow down nothing else.
 pub const CATCH_UP_BYTES_PER_SECOND_MAX: u64 = 1_000_000_000;
-/// A feed may make up for this much lost time, because pauses end late and turns come late.
+/// A catch-up may send a burst to make up for this much lost time, because timers fire late and turns start late.
 pub const CATCH_UP_BURST_NS: u64 = 10_000_000;
-/// If a group commits nothing for this long, its commits are assumed to wait for the follower. If the log writes
-/// nothing for this long, there is no foreground work to protect. Either way the follower is fed at full speed.
+/// Idle time after which a catch-up runs at full speed. If a group has committed nothing for this long, its commits are
+/// assumed to wait for the follower. If the log has written nothing for this long, there is no foreground work to
+/// protect.
 /// Test: `a_follower_without_which_nothing_is_committed_is_not_kept_waiting`.
 pub const CATCH_UP_IDLE_TIMEOUT_NS: u64 = 100_000_000;
-/// A follower that lacks more committed entries than this is fed, even with entries that are still in memory.
+/// A catch-up starts for a follower that lacks more committed entries than this, even if those entries are still in
+/// memory.
 pub const CATCH_UP_START_ENTRIES: u64 = 16 * 1024;
-/// A feed ends when the follower lacks no more than this many entries. It then gets them like all others.
+/// A catch-up ends when the follower lacks no more than this many entries. Normal replication then takes over.
 pub const CATCH_UP_END_ENTRIES: u64 = 1024;
 
-/// The pause between two looks for the files of the segments. Test: `a_deleted_segment_is_written_again_from_memory`.
+/// Interval between two checks that the files of all segments still exist.
+/// Test: `a_deleted_segment_is_written_again_from_memory`.
 pub const SEGMENT_FILES_POLL_NS: u64 = 1_000_000_000;
-/// Every segment of a log is read again within this time: a week.
+/// Period within which every segment of a log is read again to detect damage: a week.
 pub const SCRUB_PERIOD_NS: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 
-/// Most damaged replicas of a shard for which new ones are asked at a time. The others have their turn after these.
+/// Maximum number of damaged replicas for which a shard requests replacements at a time. The others follow in later
+/// rounds.
 pub const REPLACEMENT_REQUESTS_MAX: usize = 256;
 
-/// Most damaged replicas of a shard for which missing entries are asked at a time. The others have their turn after
-/// these.
+/// Maximum number of damaged replicas for which a shard requests missing entries at a time. The others follow in later
+/// rounds.
 pub const REPAIRS_MAX: usize = 16;
-/// If nobody has sent missing entries after this many questions, a second apart, a new replica is asked for as well.
+/// Number of requests for missing entries, sent a second apart, after which a damaged replica also asks to be replaced.
 /// Test: `a_replica_whose_entries_nobody_has_is_replaced`.
 pub const REPAIR_TRIES: u32 = 2;
-/// Bytes of missing entries in one answer, but at least one entry.
+/// Maximum bytes of entries in one response to a damaged replica. A response always has at least one entry.
 pub const MISSING_BYTES_MAX: usize = 256 << 10;
-/// Most answers that a shard reads at a time. Further questions are not answered. They come again. There is room
-/// for the questions of two members: one that is not answered asks for a new replica.
+/// Maximum number of concurrent disk reads with which a shard answers requests for missing entries. Further requests
+/// are ignored, and their senders repeat them.
+///
+/// The limit covers the requests of two members, because a member that gets no response asks to be replaced.
 /// Test: `many_damaged_replicas_are_repaired_at_once`.
 pub const REPAIR_READS_MAX: usize = 2 * REPAIRS_MAX;
 
-// Streams: they send the state to a member that needs released entries.
+// Streams: the transfer of a checkpoint to a member that needs entries that the log has dropped (InstallSnapshot).
 
-/// Entries that a checkpoint replaces stay for members that lack them while they hold no more segments than this, and
-/// [`LAG_CHECKPOINT_FACTOR`] times the size of the checkpoint. A member that needs them later gets the state.
+/// Base number of segments that a log retains for members that are behind. Entries that a checkpoint covers are
+/// retained while they take no more than this many segments, plus [`LAG_CHECKPOINT_FACTOR`] times the size of the
+/// checkpoint. A member that needs them later receives the checkpoint instead.
 /// Test: `a_member_that_was_away_for_long_gets_the_state`.
 pub const LAG_SEGMENTS_MIN: usize = 2;
-/// See [`LAG_SEGMENTS_MIN`]. To send the state takes as long as to send as many bytes of entries.
+/// Multiple of a checkpoint's size that the log retains for members that are behind, in addition to
+/// [`LAG_SEGMENTS_MIN`]. The allowance grows with the checkpoint, because sending a checkpoint takes as long as sending
+/// the same number of bytes of entries.
 pub const LAG_CHECKPOINT_FACTOR: u64 = 2;
-/// For a member that has just got the state, more is kept, because otherwise it needs it again. It loses that if the
-/// log holds this many times as much, and grows faster than the member receives it.
+/// The log retains more entries than usual for a member that has just received a checkpoint, so that the member does
+/// not need another checkpoint. The leader gives up on that member if the retained log exceeds the usual allowance by
+/// this factor, and grows faster than the member receives it.
 /// Tests: `the_log_behind_a_state_stays_until_the_member_has_it`,
 /// `a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others`.
 pub const LAG_STREAMED_FACTOR: usize = 3;
-/// How often is seen whether it comes nearer.
+/// Interval at which a leader checks whether a member that has received a checkpoint is catching up with the log.
 pub const LAG_SAMPLE_NS: u64 = 1_000_000_000;
-/// Most chunks of a checkpoint under way to one member.
+/// Maximum number of checkpoint chunks in flight to one member.
 /// Test: `a_state_of_many_chunks_arrives_whole`.
 pub const STREAM_CHUNKS_MAX: u32 = 4;
-/// When nothing of a stream has arrived for this long, the member asks again.
+/// A member that is receiving a checkpoint repeats its request when nothing has arrived for this long.
 pub const STREAM_REPEAT_NS: u64 = 500_000_000;
-/// A stream that finds no room for this long is dropped, and begins again after as long.
+/// A member drops an incoming checkpoint when its log has had no space for this long. It waits equally long before it
+/// accepts a checkpoint again.
 /// Test: `a_full_disk_delays_a_stream_and_keeps_its_reserve`.
 pub const STREAM_NO_SPACE_TIMEOUT_NS: u64 = 1_000_000_000;
-/// A state that this binary cannot read is not received again before this time has passed.
+/// After receiving a checkpoint that this binary cannot read, a member waits this long before it accepts a checkpoint
+/// again.
 pub const STREAM_UNREADABLE_RETRY_NS: u64 = 60_000_000_000;
-/// A checkpoint, and the log behind it, are kept for a member that makes no progress for this long.
+/// A leader keeps a checkpoint, and the entries that follow it, for this long for a receiver that makes no progress.
 /// Test: `nobody_keeps_a_checkpoint_for_a_member_that_is_gone_again`.
 pub const STREAM_TIMEOUT_NS: u64 = 10_000_000_000;
-/// A state is offered when most voters have had the same results. If they do not say so for this long, it is offered
-/// all the same: they may be away. Test: `a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right`.
+/// Before a leader offers its checkpoint, it waits for most voters to confirm that applying the log gave them the same
+/// results. After this long it offers the checkpoint anyway, because those voters may be down.
+/// Test: `a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right`.
 pub const STATE_CONFIRMATION_TIMEOUT_NS: u64 = 1_000_000_000;
-/// A member that got the state, and then falls so far behind that it needs another one, waits for that: first this
-/// long, and each time twice as long.
+/// Initial backoff for a member that received a checkpoint, and then fell so far behind that it needs another
+/// checkpoint. The backoff doubles each time.
 /// Test: `a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others`.
 pub const STREAM_BACKOFF_NS_MIN: u64 = 1_000_000_000;
-/// See [`STREAM_BACKOFF_NS_MIN`].
+/// Maximum backoff before a member receives another checkpoint. See [`STREAM_BACKOFF_NS_MIN`].
 pub const STREAM_BACKOFF_NS_MAX: u64 = 64_000_000_000;
-/// A state up to this size is dropped where it ends. That of a larger one takes a thread.
+/// A machine state below this size is deallocated on the shard's thread. A larger state is deallocated on a background
+/// thread.
 pub const INLINE_DROP_BYTES_MAX: u64 = 1 << 20;
 
-// Handing over leadership.
+// Returning leadership to the preferred leader of each group, so that leaders are spread evenly.
 
-/// Ticks that a leader away from its group's home keeps leading before it hands over: half a minute.
+/// Ticks for which a replica that is not its group's preferred leader keeps leading before it hands over: half a
+/// minute.
 pub const REBALANCE_DELAY_TICKS: u64 = 3_000;
-/// When leadership returns soon after it was handed over, the wait doubles, but at most this many times: up to a
-/// quarter of an hour.
+/// Maximum number of times that `REBALANCE_DELAY_TICKS` is doubled, which gives a quarter of an hour. The delay doubles
+/// when leadership comes back soon after it was handed over.
 pub const REBALANCE_DOUBLINGS_MAX: u32 = 5;
-/// Ticks between two groups that a shard sends home: four per second.
+/// Ticks between two handovers to preferred leaders on one shard: four per second.
 pub const REBALANCE_PAUSE_TICKS: u64 = 25;
-/// Most groups that a shard checks each time to find one to send home.
+/// Maximum number of groups that a shard examines in each search for a group to hand over to its preferred leader.
 pub const REBALANCE_SCAN_GROUPS_MAX: usize = 64;
-/// The pause between two invitations of a new replica that does not answer. Each may be as large as the options of its
-/// machine.
+/// Pause between two invitations (a leader's requests to create a replica) to a node that does not answer. An
+/// invitation may be as large as the options of the group's machine.
 /// Test: `a_node_that_is_away_is_invited_when_it_is_back`.
 pub const INVITATION_PAUSE_NS: u64 = 1_000_000_000;
 
-// Requests that arrive at a shard of the node that does not have their group.
+// Forwarding of requests that arrive at one shard, but whose group is on another shard of the node.
 
-/// Most bytes of frames that hopped to another shard of the node and were not taken there yet. Further requests for
-/// that shard are refused: `Overloaded`.
+/// Maximum bytes of frames that were forwarded to another shard of the node, and that it has not handled yet. Further
+/// requests for that shard are refused with `Overloaded`.
 /// Test: `what_is_not_taken_leaves_no_room_for_more_to_that_shard`.
 pub const FORWARDED_BYTES_MAX: usize = 8 * MIB;
 const _: () = assert!(FRAME_BYTES_MAX <= FORWARDED_BYTES_MAX, "any frame can hop");
-/// An answer up to this size is always sent. Answers that a client cannot ask for again are smaller: refusals, new
-/// sessions, and results for operators who change something.
+/// A response up to this size is never postponed under backpressure. The responses that a client cannot request again
+/// are all smaller: refusals, new sessions, and the results of an operator's changes.
 pub const ANSWER_AT_ONCE_BYTES_MAX: usize = KIB;
-/// Most bytes of answers that wait for clients of another shard of the node and were not taken there yet. At the limit,
-/// a client that should get another answer loses its connection, like a client that does not read.
+/// Maximum bytes of responses that were passed to another shard for its clients, and that it has not handled yet. At
+/// the limit, a client that is due another response is disconnected, like a client that does not read.
 /// Test: `a_sibling_that_takes_no_answers_is_given_so_many_and_no_more`.
 pub const FORWARDED_ANSWER_BYTES_MAX: usize = 64 * MIB;
-/// The part of [`FORWARDED_ANSWER_BYTES_MAX`] that is reserved for answers that cannot be postponed. When the rest is
-/// used up, clients must ask again for larger answers.
+/// The part of [`FORWARDED_ANSWER_BYTES_MAX`] that is reserved for responses that cannot be postponed. When the rest is
+/// used up, a larger response is replaced by a refusal that tells the client to retry.
 pub const FORWARDED_ANSWER_BYTES_RESERVED: usize = 8 * MIB;
-/// A shard reports the answers that it took when they add up to this size. Each report wakes the other shard.
+/// A shard acknowledges the responses that it received from another shard once they add up to this size. They are
+/// acknowledged in bulk because each acknowledgement wakes the other shard.
 pub const FORWARDED_ANSWER_ACK_BYTES: usize = FORWARDED_ANSWER_BYTES_MAX / 8;
 const _: () = assert!(
     FORWARDED_ANSWER_ACK_BYTES + FRAME_BYTES_MAX + FORWARDED_ANSWER_BYTES_RESERVED
@@ -499,6 +563,7 @@ const _: () = assert!(
     "any answer finds room when all others are taken"
 );
 
-/// Most stamps in one frame to a peer. More go into further frames.
+/// Maximum number of stamps in one frame to a peer. More go into further frames. A *stamp* distinguishes groups that
+/// were given the same id.
 /// Test: `many_stamps_go_in_several_frames`.
 pub const STAMPS_PER_FRAME_MAX: usize = 4_096;

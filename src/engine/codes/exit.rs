@@ -1,8 +1,8 @@
-//! Exit codes. Scripts, service managers and other programs rely on them.
+//! Defines the exit codes of Margay's processes. Scripts, service managers and other programs rely on them.
 
 use std::process::ExitCode;
 
-/// Why a process ended. The numbers never change.
+/// The exit code of a process, which says why the process ended. The numbers never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Exit {
@@ -18,24 +18,25 @@ pub enum Exit {
     NotReached = 4,
     /// The cluster refused the request. The reason is printed.
     Refused = 5,
-    /// The request may have been carried out or not.
+    /// The request may or may not have been carried out.
     OutcomeUnknown = 6,
     /// The condition that the command checked is false.
     ConditionFalse = 10,
-    /// Server: the data directory is in use, or belongs to another cluster, or to its own no more.
+    /// Server: the data directory is in use, belongs to another cluster, or is no longer a member of its own cluster.
     DirectoryLocked = 20,
-    /// Server: both copies of the node's manifest are damaged.
+    /// Server: both copies of the node's manifest (the file that stores its identity) are damaged.
     IdentityDamaged = 21,
     /// Server: a durable write failed.
     LogDeviceFailed = 22,
     /// Server: io_uring is not available.
     IoUringUnavailable = 23,
-    /// Server: the replica of group 0 computed another result than most others.
+    /// Server: the node's replica of group 0 (the cluster's metadata) computed a different result than most other
+    /// replicas.
     ReplicaDiverged = 24,
 }
 
 impl Exit {
-    /// The number that the process exits with.
+    /// Returns the number that the process exits with.
     #[must_use]
     pub const fn number(self) -> u8 {
         self as u8

@@ -1,7 +1,9 @@
-//! The texts of `margay explain`, written for somebody who was woken up by the code.
+//! Holds the texts that `margay explain` prints for each message code. They are written for an operator who is on call
+//! and has just been alerted.
 //!
-//! Each group of codes has a file. The texts describe this version; a commit that makes one untrue corrects it. A test
-//! checks that the settings, options, verbs and codes in them exist.
+//! Each group of related codes has its own file. The texts describe this version of Margay, so a commit that makes a
+//! text untrue must also correct it. A test checks that the settings, options, subcommands and codes that the texts
+//! mention exist.
 
 mod backup;
 mod cluster;
@@ -31,16 +33,16 @@ mod twins;
 use super::Code;
 use serde::Serialize;
 
-/// The explanation of a code. Each part is one paragraph.
+/// The explanation of a message code, as `margay explain` prints it. Each text field is one paragraph.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Explanation {
     /// What happened, and the usual causes.
     pub meaning: &'static str,
-    /// What can happen if nobody does anything.
+    /// The consequences if the operator takes no action.
     pub danger: &'static str,
-    /// What Margay has already done.
+    /// The steps that Margay has already taken.
     pub done: &'static str,
-    /// What to do.
+    /// The steps that the operator should take.
     pub remedy: &'static str,
     /// Mistakes to avoid.
     pub avoid: &'static str,
@@ -49,7 +51,7 @@ pub struct Explanation {
 }
 
 impl Code {
-    /// Its explanation.
+    /// Returns the explanation of this code.
     #[must_use]
     #[expect(clippy::too_many_lines, reason = "a table: one line for each code")]
     pub const fn explanation(self) -> &'static Explanation {

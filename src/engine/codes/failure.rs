@@ -1,4 +1,5 @@
-//! Error messages: what went wrong, the facts, what to do, and the code.
+//! Defines the error message of a failed command. Every message has the same parts: a code with its title, the facts,
+//! the remedies, and the command that explains the code.
 //!
 //! ```text
 //! margay: M114 the data directory belongs to another cluster
@@ -12,14 +13,15 @@ use super::{Code, Exit, program};
 use std::error::Error;
 use std::fmt;
 
-/// An error with its code, its facts and what to do. It is printed once, when the command gives up.
+/// An error for the user, with a message code, facts (key-value pairs) and remedies. It is printed once, when the
+/// command gives up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     code: Code,
     facts: Vec<(&'static str, String)>,
 }
 
-/// The key for what to do.
+/// The key under which remedies are stored among the facts, and printed.
 const REMEDY: &str = "do";
 
 /// The key for the command that explains the code.
@@ -29,7 +31,7 @@ const MORE: &str = "more";
 const REASON: &str = "reason";
 
 impl Failure {
-    /// An error without facts. [`Self::with`] adds them.
+    /// Creates an error without facts. [`Self::with`] adds them.
     #[must_use]
     pub const fn new(code: Code) -> Self {
         Self {
@@ -45,14 +47,15 @@ impl Failure {
         self
     }
 
-    /// Adds what to do. Each remedy is printed on its own line. Write commands as `margay ...`: they are printed with
-    /// the name that this program was started with.
+    /// Adds a remedy, which tells the user what to do. Each remedy is printed on its own line.
+    ///
+    /// Write commands as `margay ...`. They are printed with the name that this program was started with.
     #[must_use]
     pub fn remedy(self, remedy: impl fmt::Display) -> Self {
         self.with(REMEDY, program::commands(&remedy.to_string()))
     }
 
-    /// The title and the reasons on one line, for lists.
+    /// Returns the title of the code and the facts with the key `reason` on one line, for use in lists.
     #[must_use]
     pub fn summary(&self) -> String {
         let reasons = self.facts.iter().filter(|(key, _)| *key == REASON);
@@ -63,7 +66,7 @@ impl Failure {
         summary
     }
 
-    /// All facts on one line, without what to do.
+    /// Returns all facts on one line, without the remedies.
     #[must_use]
     pub fn facts_line(&self) -> String {
         let known = self.facts();
@@ -71,31 +74,31 @@ impl Failure {
         known.collect::<Vec<_>>().join(", ")
     }
 
-    /// The first remedy.
+    /// Returns the first remedy, if there is any.
     #[must_use]
     pub fn advice(&self) -> Option<&str> {
         self.remedies().next()
     }
 
-    /// The facts with their names, without what to do.
+    /// Returns the facts as key-value pairs, without the remedies.
     pub fn facts(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let facts = self.facts.iter().filter(|(key, _)| *key != REMEDY);
         facts.map(|(key, value)| (*key, value.as_str()))
     }
 
-    /// What to do.
+    /// Returns the remedies, in the order in which they were added.
     pub fn remedies(&self) -> impl Iterator<Item = &str> {
         let remedies = self.facts.iter().filter(|(key, _)| *key == REMEDY);
         remedies.map(|(_, remedy)| remedy.as_str())
     }
 
-    /// The code.
+    /// Returns the message code of this error.
     #[must_use]
     pub const fn code(&self) -> Code {
         self.code
     }
 
-    /// The exit code of the process.
+    /// Returns the exit code with which the process ends after this error.
     #[must_use]
     pub const fn exit(&self) -> Exit {
         self.code.exit()

@@ -1,5 +1,6 @@
-//! Puts the name of this program into the commands that messages tell people to type. A server with machines of its own
-//! is not called `margay`.
+//! Puts the name of this program into the commands that messages suggest to the user.
+//!
+//! The texts are written with `margay`, but a server that is built with its own state machines has a different name.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -8,12 +9,12 @@ use std::sync::OnceLock;
 /// The name of the program in the texts of this crate.
 const DEFAULT_NAME: &str = "margay";
 
-/// The name that the program was started with. Until it is known, texts stay unchanged.
+/// The name that the program was started with (`argv[0]`). Until it is set, texts stay unchanged.
 static STARTED_AS: OnceLock<String> = OnceLock::new();
 
-/// Stores the name that the program was started with.
+/// Stores the name that the program was started with (`argv[0]`). Only the first call has an effect.
 pub fn remember(name: &OsStr) {
-    // The command line is read once.
+    // A process has one command line, so a second call can be ignored.
     let _ = STARTED_AS.set(name.to_string_lossy().into_owned());
 }
 
@@ -26,12 +27,12 @@ pub fn commands(text: &str) -> String {
     renamed(text, started_as())
 }
 
-/// Like [`commands`], but without the folder of the program, as in usage lines.
+/// Replaces `margay` like [`commands`], but omits the directory of the program, as usage lines do.
 pub fn short_commands(text: &str) -> String {
     renamed(text, name())
 }
 
-/// The name of the program, without its folder.
+/// Returns the file name of the program, without its directory.
 pub fn name() -> &'static str {
     let name = Path::new(started_as()).file_name().and_then(OsStr::to_str);
     name.unwrap_or(DEFAULT_NAME)
@@ -42,7 +43,7 @@ fn renamed(text: &str, name: &str) -> String {
     let mut rest = text;
     while let Some((before, behind)) = rest.split_once(DEFAULT_NAME) {
         renamed += before;
-        // Names of folders and files may contain the word, too, and must stay.
+        // A path may also contain the word `margay`, and must stay unchanged.
         let last = renamed.chars().next_back();
         let begins = last.is_none_or(|last| last.is_whitespace() || last == '`');
         let is_command = begins && behind.starts_with(' ');

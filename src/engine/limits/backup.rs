@@ -1,27 +1,33 @@
-//! Limits of backups.
+//! Defines the limits and timeouts of backups.
+//!
+//! For a backup, the leader of each group *pins* a checkpoint (snapshot): it keeps the checkpoint until the backup has
+//! fetched it. The timeouts ensure that a backup that has died does not hold up a group.
 
-/// Most checkpoints that a shard keeps for backups. A further one waits, and a backup that needs more is not of one
-/// moment.
+/// Maximum number of checkpoints that a shard pins for backups. A further pin waits, so a backup that needs more pins
+/// cannot save all groups at a single point in time.
 /// Test: `pins_are_limited_and_end_by_themselves`.
 pub const BACKUP_PINS_MAX: usize = 2_048;
 
-/// A checkpoint is kept for this long after its backup last asked for it.
+/// A checkpoint stays pinned for this long after the last request of its backup.
 /// Test: `pins_are_limited_and_end_by_themselves`.
 pub const BACKUP_PIN_TIMEOUT_NS: u64 = 30_000_000_000;
 
-/// The longest time for which a leader appends nothing behind the checkpoint of a backup.
+/// Maximum time for which a leader stops appending entries, so that a backup can save all groups at a single point in
+/// time.
 /// Test: `a_hold_ends_by_itself`.
 pub const BACKUP_HOLD_NS: u64 = 500_000_000;
 
-/// A leader begins no checkpoint of its own for this long after a backup has asked it to prepare.
+/// After a backup has asked a leader to prepare, the leader begins no checkpoint of its own for this long.
 /// Test: `a_leader_that_prepares_puts_its_own_checkpoints_off_for_a_while`.
 pub const BACKUP_QUIET_NS: u64 = 5_000_000_000;
 
-/// How long a piece of a backup waits for a member to send a kept entry that cannot be read here.
+/// Time for which a backup waits for another member to send a kept entry that is unreadable on this node. A *kept
+/// entry* is a log entry that the state machine retains as part of its state.
 /// Test: `a_backup_ends_if_no_member_has_a_damaged_entry`.
 pub const BACKUP_REPAIR_TIMEOUT_NS: u64 = 2 * super::KEPT_REPAIR_TIMEOUT_NS;
 
-/// The lowest rate of a backup, in bytes per second. Its largest piece must not take as long as a pin lasts.
+/// The lowest rate limit that a backup accepts, in bytes per second. At this rate, the largest piece must still be
+/// transferred before the pin times out.
 pub const BACKUP_RATE_MIN: u64 = 64 << 10;
 const _: () = assert!(
     super::RECORD_BYTES_MAX as u64 / BACKUP_RATE_MIN < BACKUP_PIN_TIMEOUT_NS / 1_000_000_000

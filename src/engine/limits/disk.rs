@@ -1,20 +1,25 @@
-//! How a node keeps to `disk.iops` and `disk.bandwidth`.
+//! Defines the constants with which a node stays within its *disk budget*: the settings `disk.iops` and
+//! `disk.bandwidth`.
 
-/// A node uses this much of each limit. The file system writes, too, and the device has its own clock.
+/// Percentage of the configured IOPS and bandwidth that a node uses. The margin allows for the file system's own
+/// writes, and for a device whose clock differs from the node's.
 pub const DISK_BUDGET_PERCENT: u64 = 90;
-/// Volumes count a larger operation as several.
+/// Largest I/O that counts as a single operation. Storage volumes count a larger I/O as several operations.
 pub const DISK_OPERATION_BYTES: u64 = 256 << 10;
-/// The bytes of this time may be written at once, so that a chunk of a checkpoint does not delay the next batch.
+/// Burst allowance: the bandwidth budget of this period may be spent at once, so that a chunk of a checkpoint
+/// (snapshot) does not delay the next write of the log.
 pub const DISK_BURST_NS: u64 = 10_000_000;
-/// What a node has used beyond its budget is made up for during at most this time.
+/// A node that has exceeded its disk budget slows down to compensate for at most this long.
 /// Test: `what_was_overdrawn_is_forgotten_soon`.
 pub const DISK_DEBT_NS_MAX: u64 = 1_000_000_000;
-/// No batch is held back for longer, nor for more than a third of the election timeout. Beyond that, commands are
-/// refused: `Overloaded`. Test: `a_budget_that_is_far_too_low_refuses_load_and_causes_no_election`.
+/// Maximum time for which a write of the log is held back to stay within the budget. A third of the election timeout
+/// applies instead if that is shorter. If the budget requires a longer wait, commands are refused with `Overloaded`.
+/// Test: `a_budget_that_is_far_too_low_refuses_load_and_causes_no_election`.
 pub const WRITE_HOLD_NS_MAX: u64 = 100_000_000;
-/// A write that waits or takes this long counts as delayed.
+/// A write counts as delayed if it waits this long for the budget, or takes this long on the device.
 pub const WRITE_DELAYED_NS: u64 = 15_000_000;
-/// A shard with a budget tells of such delays if they took a fifth of this time.
+/// Period over which a shard with a disk budget sums up its write delays. It logs a warning if one cause (the budget or
+/// the device) accounts for a fifth of the period.
 pub const WRITE_DELAYS_WINDOW_NS: u64 = 5_000_000_000;
-/// It repeats the same cause only after this time.
+/// Minimum time before a shard repeats a warning about write delays with the same cause.
 pub const WRITE_DELAYS_REPEAT_NS: u64 = 300_000_000_000;

@@ -1,17 +1,22 @@
-//! Limits of what a node tells operators about its history and its sessions.
+//! Defines the limits of the journal, and of the session lists that operators request.
+//!
+//! The *journal* consists of the lines in a node's text log about leaders, members, versions and operator commands.
 
-/// Most lines of a shard's journal with one code in [`JOURNAL_WINDOW_NS`]. Further ones are only counted.
+/// Maximum number of journal lines with the same message code that a shard writes in [`JOURNAL_WINDOW_NS`]. Further
+/// lines are only counted.
 /// Test: `a_flood_of_commands_is_cut_short_and_counted`.
 pub const JOURNAL_LINES_MAX: u32 = 100;
-/// The time for which that limit holds.
+/// The period to which the journal's limit of lines applies.
 pub const JOURNAL_WINDOW_NS: u64 = 10_000_000_000;
-/// Most different things that are summed up at a time. Further ones count as lines that were left out.
+/// Maximum number of pending summaries. A summary combines the same event in several groups into one journal line.
+/// Further events are counted as omitted lines.
 pub const JOURNAL_SUMMARIES_MAX: usize = 128;
-/// Most commands whose outcome the journal waits for. Then it writes down the oldest one without.
+/// Maximum number of operator commands whose outcome the journal waits for. At the limit, the oldest command is logged
+/// without its outcome.
 /// Test: `a_command_without_an_answer_is_told_all_the_same`.
 pub const JOURNAL_COMMANDS_MAX: usize = 256;
-/// How long it waits for an outcome.
+/// Time after which the journal logs an operator command without its outcome.
 pub const JOURNAL_OUTCOME_TIMEOUT_NS: u64 = 10_000_000_000;
-/// Most sessions in one answer to an operator, who asks again for the others.
+/// Maximum number of sessions in one page of a session list. The operator requests further pages for the rest.
 /// Test: `sessions_are_listed_page_by_page`.
 pub const SESSIONS_PER_PAGE_MAX: usize = 256;

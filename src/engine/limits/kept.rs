@@ -1,46 +1,60 @@
-//! Limits of the work on entries that machines keep.
+//! Defines the limits of the background work on kept entries.
+//!
+//! A *kept entry* is a log entry that a state machine retains as part of its state, instead of copying its data into a
+//! checkpoint (snapshot). Kept entries cause three kinds of work, which run in bounded steps:
+//!
+//! * A *rebuild* passes the kept entries back to a machine that was restored from a checkpoint.
+//! * A *sweep* makes the log forget the entries that are no longer kept.
+//! * *Relocation* copies kept entries out of a segment (log file), so that the segment can be freed.
 
 use super::{KIB, RECORD_BYTES_MAX};
 
-/// Bytes of kept entries that are read, sent or copied at a time, but at least one entry.
+/// Maximum bytes of kept entries that are read, sent or copied as one piece. A piece always has at least one entry.
 pub const KEPT_PIECE_BYTES: usize = 256 * KIB;
 const _: () = assert!(KEPT_PIECE_BYTES <= RECORD_BYTES_MAX);
-/// Most entries in one piece or question, and most that a replica names as lost. The others have their turn then.
+/// Maximum number of kept entries in one piece or request, and in a replica's list of lost entries. The other entries
+/// follow later.
 /// Test: `members_are_asked_for_all_entries_however_many_are_lost`.
 pub const KEPT_IDS_MAX: usize = 4_096;
-/// Largest gap between two kept entries that one read includes.
+/// Largest gap between two kept entries that are still fetched with a single disk read.
 pub const KEPT_GAP_BYTES_MAX: usize = 16 * KIB;
-/// Most pieces under way for one rebuild, for one incoming state, and from one shard to all members.
+/// Maximum number of pieces of kept entries in flight. The limit applies separately to each rebuild, to each incoming
+/// checkpoint, and to all reads that a shard does for other members.
 pub const KEPT_READS_MAX: usize = 4;
-/// Most questions of members that wait for their read. Further ones are not answered, and come again.
+/// Maximum number of requests from other members that wait for kept entries to be read. Further requests are ignored,
+/// and their senders repeat them.
 pub const KEPT_REQUESTS_WAITING_MAX: usize = 64;
-/// Most machines of a shard that are rebuilt at a time. The others wait.
+/// Maximum number of machines that a shard rebuilds at a time. The other machines wait.
 /// Test: `many_groups_are_rebuilt_in_turn`.
 pub const REBUILDS_MAX: usize = 4;
-/// A rebuild that lacks an entry reads it again after this time.
+/// Time after which a rebuild tries again to read an entry that was missing.
 pub const REBUILD_RETRY_NS: u64 = 1_000_000_000;
-/// A kept entry that no member has sent for this long counts as lost. The replica goes on asking.
+/// An unreadable kept entry counts as lost when no member has sent it for this long. The replica continues to request
+/// it.
 /// Test: `an_entry_that_is_damaged_everywhere_is_named`.
 pub const KEPT_REPAIR_TIMEOUT_NS: u64 = 2_000_000_000;
-/// Entries of a state that did not arrive whole stay for this long, so that the next stream need not bring them again.
+/// Time for which the kept entries from an interrupted checkpoint transfer stay in the log, so that the next transfer
+/// need not send them again.
 pub const STREAM_RESUME_NS: u64 = 30_000_000_000;
-/// The log that stays for a member that is behind grows by this fraction of the kept entries: 1 in this many.
+/// The amount of log that is retained for a member that is behind grows by `1 / LAG_KEPT_SHARE` of the size of the
+/// group's kept entries.
 pub const LAG_KEPT_SHARE: u64 = 4;
-/// Segments that kept entries may hold beyond twice their size, before any is copied.
+/// Relocation normally starts only when kept entries tie up more than twice their size, plus this many segments.
 /// Test: `one_old_entry_holds_no_other_segment`.
 pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;
-/// The pause between two pieces of copies, unless garbage grows faster: 25 MB/s.
+/// Pause between two pieces of a relocation, which gives 25 MB/s. An urgent relocation does not pause.
 pub const RELOCATION_PAUSE_NS: u64 = 10_000_000;
-/// A segment that could not be emptied is tried again after this time.
+/// Time after which relocation retries a segment that it could not empty.
 pub const RELOCATION_RETRY_NS: u64 = 2_000_000_000;
-/// Copying waits this long for checkpoints that would save some of it, and asks for them at most once in
+/// Time for which relocation waits for the checkpoints that it has requested. A checkpoint lets the log forget released
+/// entries, which then need not be copied. Such checkpoints are requested at most once in
 /// [`RELOCATION_CHECKPOINT_PAUSE_NS`].
 pub const RELOCATION_CHECKPOINT_WAIT_NS: u64 = 300_000_000;
-/// See [`RELOCATION_CHECKPOINT_WAIT_NS`].
+/// Minimum time between two requests for checkpoints by relocation. See [`RELOCATION_CHECKPOINT_WAIT_NS`].
 pub const RELOCATION_CHECKPOINT_PAUSE_NS: u64 = 5_000_000_000;
-/// Pages of 512 places that one step of a sweep looks at.
+/// Number of pages that one step of a sweep examines. A page holds the disk addresses of up to 512 kept entries.
 pub const SWEEP_PAGES_PER_STEP: usize = 16;
-/// Places that one step of copying looks at.
+/// Number of disk addresses of kept entries that one step of a relocation examines.
 pub const RELOCATION_SLOTS_PER_STEP: usize = 65_536;
-/// Values of a machine that was thrown away which one step drops.
+/// Number of values that one step deallocates when the state of a discarded machine is freed incrementally.
 pub const DROPPED_VALUES_PER_STEP: usize = 4_096;

@@ -1,80 +1,103 @@
-//! The marks of memory, in percent of a node's limit, and what a node does about them.
+//! Defines the watermarks of a node's memory use, and the timing of the node's reactions to them.
+//!
+//! The kernel would kill a node that exceeds its memory limit, so the node reacts in stages before that. Each *mark* is
+//! a percentage of the limit. Two of the reactions concern the states of the node's state machines:
+//!
+//! * To *repack* a state is to allocate it afresh, which removes fragmentation.
+//! * To *unload* a state is to drop it from memory until there is enough memory to load it again.
+//!
+//! A tick is 10 ms.
 
-/// From here on a node repacks its states if its memory has many holes.
+/// Memory use from which a node repacks its states if its memory is fragmented.
 /// Test: `replicas_with_the_same_holes_repack_one_at_a_time_and_the_leader_last`.
 pub const MEMORY_REPACK_PERCENT: u64 = 75;
-/// So much of the limit is worth that.
+/// Repacking is worthwhile when fragmentation wastes this percentage of the memory limit.
 pub const FRAGMENTATION_PERCENT: u64 = 10;
-/// A state is left out if nothing has gone on for it for this long. Test: `the_only_holder_of_a_state_gets_advice`.
+/// Repacking skips a state when the attempt to repack it has made no progress for this long.
+/// Test: `the_only_holder_of_a_state_gets_advice`.
 pub const REPACK_TIMEOUT_NS: u64 = 5_000_000_000;
-/// The pause between two passes through the states. It grows up to the second value while they free nothing.
+/// Minimum pause between two repacking passes over the states. The pause grows with each pass, up to
+/// `REPACK_PAUSE_NS_MAX`, and is reset when fragmentation has grown again.
 pub const REPACK_PAUSE_NS_MIN: u64 = 30_000_000_000;
-/// See [`REPACK_PAUSE_NS_MIN`].
+/// Maximum pause between two repacking passes. See [`REPACK_PAUSE_NS_MIN`].
 pub const REPACK_PAUSE_NS_MAX: u64 = 86_400_000_000_000;
-/// A group whose checkpoint has taken all the memory that it may takes commands that grow the state at this pace. More
-/// are refused: `Overloaded`. Test: `a_checkpoint_that_takes_much_memory_slows_only_its_own_group`.
+/// Rate at which a group accepts commands that grow its state, once the checkpoint (snapshot) that it is writing has
+/// used up its memory allowance. Commands beyond this rate are refused with `Overloaded`.
+/// Test: `a_checkpoint_that_takes_much_memory_slows_only_its_own_group`.
 pub const SLOWED_BYTES_PER_SECOND: u64 = 1 << 20;
-/// From here on `health` has a reason. Test: `the_marks_warn_refuse_and_let_deletions_through`.
+/// Memory use from which `margay health` shows a warning.
+/// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_LOW_PERCENT: u64 = 80;
-/// From here on the node counts as full, and commands that grow the state are refused with `NoSpace`.
+/// Memory use from which the node counts as full. Commands that grow the state are then refused with `NoSpace`.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_FULL_PERCENT: u64 = 90;
-/// A node hands its leaderships over when its memory has been full for this long.
+/// A node hands over its leaderships when its memory has been full for this long.
 /// Test: `a_leader_stays_while_its_memory_wavers_at_the_mark`.
 pub const FULL_MEMORY_HAND_OVER_NS: u64 = 2_000_000_000;
-/// From here on machines are told that memory is tight: deletions and takes may need some before they free any.
+/// Memory use from which state machines are informed that memory is tight. They need to know, because even a command
+/// that deletes or takes items may allocate memory before it frees any.
 /// Test: `a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight`.
 pub const MEMORY_TIGHT_PERCENT: u64 = 92;
-/// From here on followers apply nothing, and no state is read in. The gap lets all replicas apply what a leader has
-/// admitted below the last mark, and the deletions behind it. Test: `an_exhausted_follower_unloads_and_returns`.
+/// Memory use from which the node counts as exhausted: followers stop applying entries, and no state is loaded.
+///
+/// The gap above `MEMORY_FULL_PERCENT` lets all replicas apply the commands that a leader accepted below that mark, and
+/// the deletions that follow them.
+/// Test: `an_exhausted_follower_unloads_and_returns`.
 pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
-/// From here on leaders apply nothing either. What they have admitted was more than anybody could know.
+/// Memory use from which leaders also stop applying entries. The commands that they accepted have needed more memory
+/// than could be predicted.
 /// Test: `a_leader_that_is_about_to_be_killed_drops_its_state`.
 pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
-/// An exhausted node first shrinks the cache of each log to this share.
+/// When memory is exhausted, a node first shrinks the cache of each log to `1 / SHRUNK_CACHE_SHARE` of its normal size.
 /// Test: `an_exhausted_node_gives_up_the_cache_of_its_log_and_does_not_grow_into_it`.
 pub const SHRUNK_CACHE_SHARE: usize = 8;
-/// While memory stays exhausted, a node unloads one state in so many ticks. What it frees takes a moment to show.
+/// Ticks between the unloading of two states while memory stays exhausted. Freed memory takes a moment to show in the
+/// measurement.
 pub const UNLOAD_TICKS: u64 = 150;
-/// A state of this size is dropped before that of the leader takes its place, however much room there is.
+/// A follower unloads a state of at least this size before it receives the leader's state as a replacement, however
+/// much memory is free.
 pub const UNLOADED_FOR_REFILL_BYTES: u64 = 16 << 20;
-/// An unloaded state is not read in again for this long.
+/// Minimum time before an unloaded state is loaded again.
 pub const RELOAD_PAUSE_NS: u64 = 5_000_000_000;
-/// After this long, a state that did not fit is tried again although there is no more room: something else may have
-/// taken the memory just then. The time doubles with each attempt, up to the second value.
+/// Initial backoff before a state that did not fit is loaded again without more free memory. The failure may have been
+/// caused by another, temporary use of memory. The backoff doubles with each attempt, up to `RELOAD_BACKOFF_NS_MAX`.
 pub const RELOAD_BACKOFF_NS_MIN: u64 = 10_000_000_000;
-/// See [`RELOAD_BACKOFF_NS_MIN`].
+/// Maximum backoff before a state that did not fit is loaded again. See [`RELOAD_BACKOFF_NS_MIN`].
 pub const RELOAD_BACKOFF_NS_MAX: u64 = 600_000_000_000;
-/// The ticks between two looks at which states have shrunk.
+/// Ticks between two checks for states that have shrunk.
 pub const SHRINK_TICKS: u64 = 300;
-/// The ticks between two looks at the memory that machines want kept free.
+/// Ticks between two updates of the amount of memory that state machines ask the node to keep free.
 pub const RESERVE_TICKS: u64 = 5;
-/// The ticks between two cleanups of a machine that lacks disk space or memory.
+/// Ticks between two cleanups, in which a state machine frees data because disk space or memory is short.
 pub const CLEANUP_TICKS: u64 = 200;
-/// The first one comes when room has been lacking for so many ticks, or when memory is tight.
+/// Ticks for which disk space or memory must have been short before the first cleanup. There is no delay when memory is
+/// tight (`MEMORY_TIGHT_PERCENT`).
 /// Test: `a_machine_cleans_up_when_its_nodes_stay_full`.
 pub const CLEANUP_DELAY_TICKS: u64 = 300;
-/// Near the marks, a heavy command waits for so many ticks after the last one, until that can be measured.
+/// Ticks until the effect of a *heavy* command (a command that allocates much memory) shows in the measurement. During
+/// this time, another heavy command is accepted only if both fit below `MEMORY_FULL_PERCENT`.
 /// Test: `near_the_marks_a_heavy_command_is_measured_before_the_next_one`.
 pub const GROWTH_UNMEASURED_TICKS: u64 = 15;
-/// For so many ticks after that, memory is tight if it has no room for another such command.
+/// For this many ticks after a command that allocated much memory, memory counts as tight if another such command would
+/// reach `MEMORY_TIGHT_PERCENT`.
 pub const GROWTH_REMEMBERED_TICKS: u64 = 1_000;
-/// What a pin of a backup is taken to need.
+/// Estimated memory cost of keeping one checkpoint available for a backup.
 pub const PIN_BYTES: u64 = 64 << 10;
 
-/// The memory of a process.
+/// The memory use and the memory limit of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryUse {
-    /// What is in use, without what the allocator can hand out again.
+    /// The bytes in use, excluding free memory that the allocator can reuse.
     pub used_bytes: u64,
-    /// Beyond this, the kernel would end the process.
+    /// The limit beyond which the kernel would kill the process.
     pub limit_bytes: u64,
-    /// About what lies unused between values, in pages that the allocator cannot give back.
+    /// An estimate of the bytes lost to fragmentation: unused gaps in pages that the allocator cannot return to the
+    /// kernel.
     pub hole_bytes: u64,
 }
 
-/// The highest mark that is reached.
+/// The highest watermark that the memory use has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum MemoryMark {
     #[default]
@@ -85,7 +108,7 @@ pub(crate) enum MemoryMark {
 }
 
 impl MemoryUse {
-    /// So much of this limit.
+    /// Creates a measurement with the given use and limit, and no fragmentation.
     #[must_use]
     pub const fn new(used_bytes: u64, limit_bytes: u64) -> Self {
         Self {
@@ -95,13 +118,13 @@ impl MemoryUse {
         }
     }
 
-    /// The same, with so many bytes of holes.
+    /// Returns this measurement with `hole_bytes` as its estimate of fragmentation.
     #[must_use]
     pub const fn with_holes(self, hole_bytes: u64) -> Self {
         Self { hole_bytes, ..self }
     }
 
-    /// How much more can be used below the mark at this percentage.
+    /// Returns how many more bytes can be used before the use reaches `percent` percent of the limit.
     #[must_use]
     pub const fn bytes_below(self, percent: u64) -> u64 {
         (self.limit_bytes / 100 * percent).saturating_sub(self.used_bytes)
@@ -120,7 +143,8 @@ impl MemoryUse {
     }
 }
 
-/// A command that would take more memory than this is admitted only if it fits below the full mark. Once committed, it
-/// could not be applied. Otherwise it is refused: `NoSpace`.
+/// A command that would allocate more memory than this is accepted only if it fits below `MEMORY_FULL_PERCENT`, and is
+/// otherwise refused with `NoSpace`. Without this check, a command could be committed that no replica has the memory to
+/// apply.
 /// Test: `a_command_that_cannot_fit_into_memory_is_refused`.
 pub const GROWTH_UNCHECKED_BYTES_MAX: usize = 8 << 20;

@@ -1,46 +1,53 @@
-//! Limits of a node's HTTP port.
+//! Defines the limits and intervals of a node's HTTP port, which serves metrics, health probes and a status page.
 
 use std::time::Duration;
 
-/// Most open connections. One more closes the one whose last request is the oldest, so a probe always gets in.
+/// Maximum number of open HTTP connections. A further connection closes the connection whose last request is the
+/// oldest, so a health probe can always connect.
 /// Test: `idle_connections_and_a_reader_that_never_reads_lock_nobody_out`.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 /// A connection is closed this long after its last request began, whether it sends slowly, reads slowly or is idle.
 pub const HTTP_IDLE: Duration = Duration::from_secs(10);
-/// Largest head of a request. A larger one is refused with status 431.
+/// Maximum size of a request line with its headers. A larger request is refused with status 431.
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 << 10;
-/// Descriptors that the port may use: its connections, two for each of 64 nodes that the page asks, and its own.
+/// Number of file descriptors that the HTTP port may use: one for each connection, two for each of up to 64 nodes that
+/// the status page queries, and a few for the server itself.
 pub const HTTP_DESCRIPTORS: usize = HTTP_CONNECTIONS_MAX + 2 * 64 + 8;
 
-/// The pause between two questions to a shard. A shard that has not answered gets no further one.
+/// Pause between two polls of a shard's state. A shard is not polled again until it has answered.
 pub const SHARD_POLL_PAUSE: Duration = Duration::from_millis(500);
-/// A shard hangs when it has not answered for so many pauses. Test: `all_routes_answer_while_a_shard_hangs`.
+/// A shard counts as hung when it has not answered for this many poll intervals.
+/// Test: `all_routes_answer_while_a_shard_hangs`.
 pub const SHARD_POLLS_MISSED_MAX: u32 = 6;
-/// Another node is not heard when it has been silent for this long, and for an election timeout.
+/// Another node counts as unresponsive when it has been silent for this many ticks of 10 ms, or for an election timeout
+/// if that is longer.
 pub const PEER_SILENT_TICKS: u64 = 300;
-/// All requests within this time get the same metrics. Shards have as long to tell theirs.
+/// Time for which a metrics response is cached. It is also the time that the shards have to report their metrics.
 pub const METRICS_CACHE_TIME: Duration = Duration::from_secs(1);
-/// Most keyspaces with series of their own. The fullest come first, and the others are counted.
+/// Maximum number of keyspaces that have their own metric series. The fullest keyspaces are chosen, and the others are
+/// only counted.
 /// Test: `only_the_fullest_keyspaces_have_series`.
 pub const METRICS_KEYSPACES_MAX: usize = 100;
-/// The pause between two looks at the disk's free space and at the process.
+/// Pause between two samples of the free disk space and of the process's resource use.
 pub const USAGE_PAUSE: Duration = Duration::from_secs(2);
-/// A look that is older is not shown: the file system does not answer.
+/// Maximum age of a sample of disk and process use. An older sample means that the file system does not respond, and is
+/// not shown.
 pub const USAGE_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The time between two points of the page's charts.
+/// The time between two points in the charts of the status page.
 pub const CHART_STEP: Duration = Duration::from_secs(2);
-/// Points of a chart: five minutes. Older ones are dropped. Test: `a_chart_has_rates_and_forgets_the_oldest`.
+/// Maximum number of points in a chart, which covers five minutes. Older points are dropped.
+/// Test: `a_chart_has_rates_and_forgets_the_oldest`.
 pub const CHART_POINTS_MAX: usize = 150;
-/// All pages get the same state of the cluster for this long, and for a millisecond more with each group.
+/// Time for which the status page caches the state of the cluster. One millisecond is added for each group.
 pub const PAGE_CACHE_TIME: Duration = Duration::from_secs(2);
-/// How long the page's question to all nodes may take.
+/// Timeout of the query with which the status page collects the state of all nodes.
 pub const PAGE_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6);
-/// How long its question for changes may take. Without a quorum there is no answer.
+/// Timeout of the status page's query for membership changes in progress. That query gets no answer without a quorum.
 pub const PAGE_CHANGES_TIMEOUT: Duration = Duration::from_secs(1);
 const _: () = assert!(
     PAGE_SNAPSHOT_TIMEOUT.as_secs() + PAGE_CHANGES_TIMEOUT.as_secs() < HTTP_IDLE.as_secs(),
     "a page gets its answer before its connection is closed"
 );
-/// Most lines of reasons on the page. The others are counted.
+/// Maximum number of health problems that the status page lists. The other problems are only counted.
 pub const PAGE_REASONS_MAX: usize = 200;

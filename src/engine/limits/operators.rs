@@ -1,16 +1,21 @@
-//! The limits of what operators ask.
+//! Defines the limits of requests from operators.
 
-/// Most replicas in one page of a status. The others are on the next pages.
+/// Maximum number of replicas in one page of a status response. The other replicas follow on later pages.
 /// Test: `a_page_has_so_many_groups_whatever_is_asked`.
 pub const GROUPS_PER_STATUS_MAX: usize = 1_024;
-/// Most questions under way that need an answer from all shards of a node. More are refused: `Overloaded`. Also the
-/// most questions that one shard may leave unanswered: then it is not asked any more, and reported as silent.
+/// Maximum number of scatter-gather queries in progress, which collect an answer from every shard of a node. More are
+/// refused with `Overloaded`.
+///
+/// It is also the maximum number of such queries that one shard may leave unanswered. At that limit, the shard gets no
+/// further queries, and is reported as silent.
 /// Tests: `an_operator_who_asks_without_end_finds_an_end`, `a_shard_that_hangs_is_not_asked_without_end`.
 pub const SCATTER_GATHERS_MAX: usize = 256;
-/// Ticks that a shard has to answer such a question.
+/// Time, in ticks of 10 ms, that a shard has to answer a scatter-gather query.
 pub const GATHER_TIMEOUT_TICKS: u64 = 100;
-/// Most operators that wait for the end of one formation. More are refused: `Overloaded`.
+/// Maximum number of bootstrap requests that wait for a node to finish forming its cluster. More are refused with
+/// `Overloaded`.
 /// Test: `founders_who_wait_are_bounded`.
 pub const WAITING_FOUNDERS_MAX: usize = 64;
-/// Most bytes of the options of a group. More are refused: `BadRequest`. Test: `options_are_refused_with_a_reason`.
+/// Maximum size of the options of a group's state machine. Larger options are refused with `BadRequest`.
+/// Test: `options_are_refused_with_a_reason`.
 pub const OPTIONS_BYTES_MAX: usize = 64 << 10;

@@ -1,11 +1,12 @@
-//! How long a shard may take to stop.
+//! Defines the timeouts of a shard's graceful shutdown, in ticks of 10 ms.
 
-/// Ticks that a stopping shard waits until other nodes lead its groups.
+/// Time for which a stopping shard waits for other nodes to take over the leadership of its groups.
 pub const STOP_TICKS: u64 = 50;
-/// A longer election timeout adds to that, up to this many ticks.
+/// Upper bound on a stopping shard's wait for new leaders, which grows with a longer election timeout.
 pub const STOP_TICKS_MAX: u64 = 500;
-/// Before that, it waits so long for lost segments to be written again. A service has a minute to stop.
+/// Maximum time for which a stopping shard waits for damaged or deleted log segments to be rewritten. This comes before
+/// the wait for new leaders. The service manager allows a minute for the whole shutdown.
 /// Test: `a_stop_waits_until_deleted_segments_are_written_again`.
 pub const STOP_REWRITE_TICKS_MAX: u64 = 4_000;
-/// It gives up earlier if its log writes nothing for so long.
+/// A stopping shard gives up on rewriting its segments early if its log has written nothing for this long.
 pub const STOP_REWRITE_IDLE_TICKS: u64 = 500;

@@ -1,4 +1,4 @@
-//! Backups and restores.
+//! The texts of `margay explain` for the codes about backups and restores.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M150..M159: what a cluster refuses.
+//! The texts of `margay explain` for M150..M159: requests that a cluster refuses.
 
 use super::Explanation;
 

@@ -1,4 +1,5 @@
-//! M241 and M300..M319: the cluster as a whole, put together from what its nodes report.
+//! The texts of `margay explain` for M241 and M300..M319: problems of the cluster as a whole, which are found by
+//! combining the reports of its nodes.
 
 use super::Explanation;
 

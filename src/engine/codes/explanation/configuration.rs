@@ -1,4 +1,4 @@
-//! M120..M129: the configuration.
+//! The texts of `margay explain` for M120..M129: errors in the configuration and on the command line.
 
 use super::Explanation;
 

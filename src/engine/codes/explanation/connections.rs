@@ -1,5 +1,6 @@
-//! M400..M419: connections of a running node. Each code is logged at most once a second, with the number of lines
-//! that were left out.
+//! The texts of `margay explain` for M401..M413: problems with the connections of a running node.
+//!
+//! Each of these codes is logged at most once a second, together with the number of lines that were omitted.
 
 use super::Explanation;
 

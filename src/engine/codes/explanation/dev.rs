@@ -1,4 +1,4 @@
-//! M160..M169: the nodes of `dev`.
+//! The texts of `margay explain` for M160..M169: the node processes that `margay dev` starts.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M110..M119: the data directory.
+//! The texts of `margay explain` for M110..M119: problems with the data directory.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M260..M265: the gateway, and the door for the clients of etcd.
+//! The texts of `margay explain` for the codes about the door (Margay's etcd proxy) and the gateway (its JSON proxy).
 
 use super::Explanation;
 

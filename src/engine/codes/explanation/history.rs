@@ -1,4 +1,6 @@
-//! Groups that were deleted, and what remains when group 0 has lost entries.
+//! The texts of `margay explain` for replicas that were removed or quarantined, and for groups whose histories
+//! conflict. A conflict arises after a forced recovery, or when group 0 (the cluster's metadata group) has lost
+//! entries.
 
 use super::Explanation;
 

@@ -1,4 +1,5 @@
-//! The host of a node, and its service manager.
+//! The texts of `margay explain` for the codes about the host that a node runs on, the node's settings, and its service
+//! manager.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M243 to M252: the history that the log of a node tells.
+//! The texts of `margay explain` for M243 to M252: events that a node records in its text log, such as leader changes.
 
 use super::Explanation;
 

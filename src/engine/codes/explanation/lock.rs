@@ -1,4 +1,4 @@
-//! Commands that run under `margay lock`.
+//! The texts of `margay explain` for the codes about commands that run under `margay lock` or `margay queue work`.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M200..M219, M228 and M240: the log of a running node.
+//! The texts of `margay explain` for problems with the log, the disk and the replicas of a running node.
 
 use super::Explanation;
 

@@ -1,4 +1,5 @@
-//! M204 to M206, M208 and M209: members that lack what they had acknowledged, and what an operator decides then.
+//! The texts of `margay explain` for M204 to M206, M208 and M209: replicas that have lost acknowledged entries or their
+//! state, and the forced recovery with which an operator can respond.
 
 use super::Explanation;
 

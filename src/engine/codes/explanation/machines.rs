@@ -1,4 +1,4 @@
-//! The explanations of the codes about the types and queries of machines.
+//! The texts of `margay explain` for the codes about the types and queries of state machines.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! The explanations of the codes about memory.
+//! The texts of `margay explain` for the codes about a shortage of memory.
 
 use super::Explanation;
 

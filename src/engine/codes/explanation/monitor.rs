@@ -1,4 +1,4 @@
-//! M133..M135: the HTTP port of a node, and what its probes say.
+//! The texts of `margay explain` for M133..M135: the HTTP port of a node, and the results of its readiness probe.
 
 use super::Explanation;
 

@@ -1,4 +1,5 @@
-//! M130 to M132: nodes that come and go.
+//! The texts of `margay explain` for M130 to M132: nodes that are drained, leave their cluster, or were removed from
+//! it.
 
 use super::Explanation;
 

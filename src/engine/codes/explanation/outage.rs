@@ -1,4 +1,5 @@
-//! M370 to M372, and M374: what one more failure would do.
+//! The texts of `margay explain` for M370 to M372 and M374: warnings that the loss of one more node or zone would cause
+//! an outage or lose data.
 
 use super::Explanation;
 

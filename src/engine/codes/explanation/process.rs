@@ -1,4 +1,4 @@
-//! M100..M109: starting and stopping on this host.
+//! The texts of `margay explain` for M100..M109 and M218: starting and stopping the server process.
 
 use super::Explanation;
 

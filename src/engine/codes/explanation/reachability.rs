@@ -1,4 +1,4 @@
-//! M140..M149: reaching another node.
+//! The texts of `margay explain` for M140..M149: failures to reach a node.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M270..M279: certificates and roles.
+//! The texts of `margay explain` for M270..M279: TLS certificates and access control.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M198 and M263: settings for speed that do not fit the host.
+//! The texts of `margay explain` for M198 and M263: performance settings that do not suit the host.
 
 use super::Explanation;
 

@@ -1,4 +1,4 @@
-//! M226, M414 and M415: copies of a data directory.
+//! The texts of `margay explain` for M226, M414 and M415: nodes that run on a copy of a data directory.
 
 use super::Explanation;
 

@@ -1,4 +1,6 @@
-//! The periodic work of a shard, in its order.
+//! Runs the periodic work of a shard: timeouts, retries, checks and cleanups that no message triggers.
+//!
+//! This file only fixes the order of the work. Each component decides for itself which of its tasks are due.
 
 use crate::limits::{HOUSEKEEPING_TICKS, TICK_NS};
 use crate::shard::control::SystemGroup;
@@ -11,7 +13,8 @@ use crate::shard::turn::shard::Shard;
 use std::time::Duration;
 
 impl<S: Environment> Shard<S> {
-    /// Does the periodic work of the shard and of its groups, if it is time. Each subject decides what of it is due.
+    /// Runs the periodic work of the shard and of its groups. Called on every tick, but acts only once in
+    /// `HOUSEKEEPING_TICKS`.
     pub(crate) fn run_housekeeping(&mut self) {
         if !self
             .context
@@ -73,7 +76,9 @@ impl<S: Environment> Shard<S> {
         divergence::end_if_outvoted(&self.groups, &mut self.context);
     }
 
-    /// Visits the groups that have a due task, and those that keep the log from freeing a segment.
+    /// Runs the periodic tasks of the groups that have a task due, and of the groups that keep the log from freeing a
+    /// segment file. If only a tombstone (the record of a removed replica) holds the segment, the tombstone is written
+    /// again at the end of the log.
     fn visit_groups(&mut self) {
         let holders = checkpoint::mark_segment_holders(
             &mut self.groups,
@@ -87,7 +92,8 @@ impl<S: Environment> Shard<S> {
         visit(&mut self.groups, &mut self.context, holders);
     }
 
-    /// Reads the next segment of the log, and has it emptied if it is damaged.
+    /// Starts to check the next segment of the log for damage, ahead of the regular schedule. If the segment is
+    /// damaged, its contents are written again elsewhere. Does nothing while another segment is being checked.
     pub fn scrub_next_segment(&mut self) {
         self.repairs.scrub_next(&self.context);
     }

@@ -1,4 +1,5 @@
-//! Read-only views for simulators and assertions: replicas and machines as they are between two turns.
+//! Provides read-only views of a shard's replicas and state machines, mainly for the simulator and for tests. The views
+//! show the state between two turns (iterations of the event loop).
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::cleaning;
@@ -9,36 +10,38 @@ use margay_machine::{Host, Stopped};
 use margay_raft::Replica;
 use margay_types::{ClusterId, GroupId, Index, NodeId, Rules, Stamp};
 
-/// A replica with its machine.
+/// A read-only view of a replica and its state machine.
 #[derive(Clone, Copy)]
 pub struct ReplicaView<'a> {
     /// The group of the replica.
     pub group: GroupId,
-    /// Tells the group from others that have had its number.
+    /// The value that distinguishes the group from other groups that have had the same id.
     pub stamp: Stamp,
-    /// The number of the history that it belongs to.
+    /// The number of the replica's history. A forced recovery of the group begins a new history.
     pub history: u32,
-    /// Its terms, indexes and role.
+    /// The Raft state of the replica: its terms, indexes and role.
     pub replica: &'a Replica,
-    /// Its state, sessions and effect chain.
+    /// The runner of the state machine. It has the state, the sessions, and the effect chain (a hash of the results of
+    /// all applied entries).
     pub host: &'a Host,
-    /// Why its machine stopped applying, if it did.
+    /// The reason why the state machine stopped applying entries, or `None` if it has not stopped.
     pub stopped: Option<&'a Stopped>,
-    /// The number of requests that wait for an entry while it leads.
+    /// The number of requests that wait for an entry to be applied. It is 0 unless the replica is the leader.
     pub waiters_count: usize,
-    /// How often the replica got the state of another one.
+    /// The number of times that the replica has received the state of another replica.
     pub refills: u64,
-    /// Whether it has sent its state to another one while too few voters had confirmed it, and waits for them.
+    /// Whether the replica has sent its state to another member before enough voters had confirmed that state, and
+    /// still awaits their confirmation.
     pub awaits_witness: bool,
 }
 
 impl<S: Environment> Shard<S> {
-    /// How full the log is.
+    /// Returns how full the log is.
     pub fn space_level(&self) -> SpaceLevel {
         self.context.log.space_level()
     }
 
-    /// All replicas, by group.
+    /// Returns a view of each replica on this shard, except for damaged replicas.
     pub fn replicas(&self) -> impl Iterator<Item = ReplicaView<'_>> {
         self.groups.values().map(|group| ReplicaView {
             group: group.id(),
@@ -53,17 +56,19 @@ impl<S: Environment> Shard<S> {
         })
     }
 
-    /// Groups whose replicas here are damaged, and take no part.
+    /// Returns the groups whose replicas on this shard are damaged, and therefore inactive.
     pub fn damaged_groups(&self) -> impl Iterator<Item = GroupId> {
         self.repairs.damaged().iter().map(|damaged| damaged.group)
     }
 
-    /// May this shard repair its replicas? Not before all nodes know how.
+    /// Returns whether this shard may repair its replicas. That requires rules (a cluster version) under which all
+    /// nodes support repairs.
     pub fn can_repair(&self) -> bool {
         self.context.format.knows(Rules::HEALING) && self.context.versions.rules() >= Rules::HEALING
     }
 
-    /// The records of these entries that are in memory, starting with the first.
+    /// Returns the records of a group's entries from `first` to at most `last`, as far as they are cached in memory.
+    /// The result is empty if `first` is not cached.
     pub fn records_in_memory(&self, group: GroupId, first: Index, last: Index) -> Vec<Slice> {
         if !self.groups.contains_key(&group) {
             return Vec::new();
@@ -74,34 +79,38 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// The cluster of this node and its number there, as sent in hellos.
+    /// Returns the cluster id and node id that this node announces when it connects, or `None` if it belongs to no
+    /// cluster yet.
     pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
         let context = &self.context;
         (!context.cluster.is_zero()).then_some((context.cluster, context.node))
     }
 
-    /// The rules in force in the cluster, as far as this shard knows.
+    /// Returns the cluster's active rules (its cluster version), as far as this shard knows.
     pub fn rules(&self) -> Rules {
         self.context.rules()
     }
 
-    /// The address by which the cluster knows this node.
+    /// Returns the address of this node in the cluster's table of nodes, if the table has the node.
     pub fn known_address(&self) -> Option<&str> {
         let own = self.context.nodes.row_of(self.context.facts.incarnation);
         own.map(|row| row.address.as_str())
     }
 
-    /// Bytes of kept entries that were copied to free segments, since the start of the process.
+    /// Returns how many bytes of kept entries were copied in order to free segments, since the process started. *Kept
+    /// entries* are log entries that a state machine retains as part of its state.
     pub fn relocated_bytes(&self) -> u64 {
         self.context.log.relocated_bytes()
     }
 
-    /// The numbers of the segments with entries that may be kept. For simulators.
+    /// Returns the numbers of the log segments that may hold kept entries (entries that a state machine retains). For
+    /// the simulator.
     pub fn kept_segments(&self) -> Vec<u32> {
         self.context.log.kept_segments().collect()
     }
 
-    /// The entries that live at the newest checkpoint of a group, and are not in the log. For simulators.
+    /// Returns the indexes of the entries that a group's newest checkpoint (snapshot) retains, but that are missing
+    /// from the log. For the simulator.
     pub fn absent_kept_entries(&self, group: GroupId) -> Vec<Index> {
         cleaning::absent_entries(&self.groups, &self.context, group)
     }

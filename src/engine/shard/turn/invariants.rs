@@ -1,16 +1,16 @@
-//! Invariants that hold between any two turns of a shard. Only tests and simulators check them, because the check
-//! visits every group.
+//! Checks the invariants that hold between any two turns (iterations of the event loop) of a shard. Only tests and the
+//! simulator run the check, because it visits every group.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::schedule;
 use crate::shard::turn::shard::Shard;
 
 impl<S: Environment> Shard<S> {
-    /// Checks that the state of this shard is consistent. A shard that has failed promises nothing any more, and is not
-    /// checked.
+    /// Checks that the state of this shard is consistent. A shard that has failed is not checked, because its
+    /// invariants need not hold.
     ///
     /// # Panics
-    /// If the state is inconsistent, which is a bug.
+    /// Panics if the state is inconsistent, which is a bug.
     pub fn check(&self) {
         if self.has_failed() {
             return;
@@ -25,7 +25,7 @@ impl<S: Environment> Shard<S> {
         self.check_subjects();
     }
 
-    /// Each subject asserts its own invariants.
+    /// Lets each component of the shard assert its own invariants.
     fn check_subjects(&self) {
         let (groups, context, repairs) = (&self.groups, &self.context, &self.repairs);
         self.manifest.check_invariants(context);
@@ -40,7 +40,8 @@ impl<S: Environment> Shard<S> {
             .check_invariants(self.manifest.durable_timeout());
     }
 
-    /// Every attached session is open: a session that ends leaves no attachment.
+    /// Asserts that every session that is attached to a connection is still open, unless its state machine has stopped.
+    /// Ending a session must remove its attachments.
     fn check_attachments(&self) {
         for (id, session) in self.context.attachments.sessions() {
             let host = self.groups.get(&id).map(|group| &group.machine.host);

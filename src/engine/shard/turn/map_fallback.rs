@@ -1,12 +1,18 @@
-//! While shard 0 is busy or hangs, its siblings tell clients the map and the name of the cluster.
+//! Lets the other shards of a node answer requests for the cluster map and for the node's identity while shard 0 is
+//! busy or hangs.
+//!
+//! The *map* tells clients where the groups are. Only shard 0 can produce it, so a hung shard 0 would keep clients from
+//! finding the groups on healthy shards. Shard 0 therefore sends each *sibling* (other shard) a copy of the map. A
+//! sibling that receives such a request holds it, and pings shard 0:
 //!
 //! ```text
-//!   request ──> held ── Knock ──> shard 0 ── Present ──> the request hops, and gets a confirmed map
-//!                └── no word in time ──> answered here, from a copy that is marked as unconfirmed
+//!   request ──> held ── Ping ──> shard 0 ── Pong ──> forwarded to shard 0, which returns a confirmed map
+//!                └── no Pong in time ──> answered here, from the copy, which is marked as unconfirmed
 //! ```
 //!
-//! A request is held before it hops, so that only one shard answers it. The copy names no leaders: members tell them.
-//! At most one knock and one copy are under way for each sibling, and nothing is sent while nothing changes.
+//! The request is held rather than forwarded immediately, so that only one shard answers it. The copy names no leaders,
+//! because clients learn the leaders from the members of each group. At most one ping and one copy are in flight for
+//! each sibling, and no copy is sent while the cluster's metadata is unchanged.
 
 use crate::limits::HOUSEKEEPING_TICKS;
 use crate::shard::control::{SystemGroup, cluster_map};
@@ -23,43 +29,46 @@ use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Bytes of the requests that a shard holds. Further ones hop at once.
+/// Maximum total size of the requests that a shard holds. Further requests are forwarded immediately.
 /// Test: `so_many_bytes_are_held_and_none_of_a_closed_connection`.
 const HELD_BYTES_MAX: usize = 32 << 10;
 
-/// How long shard 0 may take to answer a knock.
+/// The time, in ticks of 10 ms, within which shard 0 must answer a ping.
 const PING_TIMEOUT_TICKS: u64 = 20;
 
-/// The least time between two copies. Each takes work for every group of the cluster.
+/// The minimum time between two copies of the map. Building a copy takes work for every group of the cluster.
 const MAP_COPY_TICKS: u64 = 5 * HOUSEKEEPING_TICKS;
 
-/// What a shard needs to answer in place of shard 0.
+/// The state with which a sibling answers in place of shard 0, and with which shard 0 tracks the siblings' copies.
 #[derive(Debug, Default)]
 pub(crate) struct MapFallback {
-    /// On shard 0: the version of each sibling's copy, unless another copy is on its way there.
+    /// On shard 0: the version of each sibling's copy. A sibling has no entry while a new copy is in flight to it.
     versions: BTreeMap<ShardId, Index>,
     copy: Option<Arc<ClusterMap>>,
-    /// The tick of the knock that shard 0 has not answered.
+    /// The tick at which the unanswered ping was sent, if there is such a ping.
     ping_tick: Option<u64>,
     held: Vec<(Requester, Vec<u8>)>,
-    /// Includes the frames of connections that have closed since.
+    /// The total size of the held frames. It still includes the frames that were dropped because their connections
+    /// closed.
     held_bytes: usize,
-    /// Those who get the copy, which is encoded once for each form.
+    /// The requesters that will be answered from the copy, grouped by the fields that they requested. The copy is
+    /// encoded once for each set of fields.
     due: BTreeMap<MapFields, Vec<Requester>>,
 }
 
 impl MapFallback {
-    /// A sibling has this version of the map, and can take another.
+    /// Records on shard 0 that a sibling has this version of the map, and is ready for another copy.
     pub(crate) fn on_copied(&mut self, sibling: ShardId, version: Index) {
         self.versions.insert(sibling, version);
     }
 
-    /// A request that hopped after its connection had closed would leave state behind on shard 0.
+    /// Drops the held requests of a closed connection. Forwarding them later would leave state for that connection on
+    /// shard 0.
     pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
         self.held.retain(|(to, _)| to.connection != connection);
     }
 
-    /// A held request for the map has passed all checks.
+    /// Queues a formerly held request for the map, which has passed the access checks, for `answer_from`.
     pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) {
         self.due.entry(fields).or_default().push(to);
     }
@@ -73,7 +82,8 @@ impl MapFallback {
         has_capacity
     }
 
-    /// The copy, if shard 0 has not answered the knock in time. The shard then handles the held requests itself.
+    /// Returns the copy of the map if shard 0 has not answered the ping in time. The caller then handles the held
+    /// requests on this shard.
     pub(crate) fn copy_if_overdue(&self, tick: u64) -> Option<Arc<ClusterMap>> {
         let is_overdue = self
             .ping_tick
@@ -81,7 +91,7 @@ impl MapFallback {
         self.copy.clone().filter(|_| is_overdue)
     }
 
-    /// Answers the requests for the map that have passed all checks.
+    /// Answers the queued requests for the map from `copy`.
     pub(crate) fn answer_from<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -97,7 +107,8 @@ impl MapFallback {
         std::mem::take(&mut self.held)
     }
 
-    /// Holds a frame that is about to hop, if this shard could answer it. Returns whether it does.
+    /// Holds a frame that is about to be forwarded to shard 0, if this shard could answer it, and makes sure that a
+    /// ping is in flight. Returns whether the frame is held.
     pub(crate) fn hold_for_first<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -120,7 +131,7 @@ impl MapFallback {
         is_held
     }
 
-    /// Shard 0 has answered the knock.
+    /// Forwards the held requests to shard 0, which has answered the ping.
     pub(crate) fn on_pong<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -145,7 +156,8 @@ impl MapFallback {
         context.send_sibling(ShardId::FIRST, SiblingMessage(message));
     }
 
-    /// Periodic: shard 0 renews the copies of its siblings.
+    /// Sends a new copy of the map to each sibling whose copy is outdated. Called periodically, and has an effect only
+    /// on shard 0.
     pub(crate) fn copy_map<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,

@@ -1,14 +1,21 @@
-//! A shard: finds the group of an event, steps it, and ends the turn in the only correct order.
+//! Defines `Shard`, which runs all replicas of one core, and the order of its work.
+//!
+//! The runtime drives a shard in *turns*. A turn handles all available inputs first. It then sends, writes and applies
+//! for all groups together, so that they share one disk write. A turn never blocks: slow work runs as a *cold task* in
+//! the background, and its result is an input of a later turn.
 //!
 //! ```text
-//!   begin_turn   sets one time for all events of the turn; takes the results of cold tasks
-//!   on_*         frames and completed writes: each steps one group and executes its effects at once; when many groups
-//!                wait for the end of the turn, steps 1 and 3 are done for them early
-//!   end_turn     0 ticks go to the groups that are due
-//!                1 appends go to followers            2 the open batch is submitted
-//!                3 committed entries are applied, answers are sent
-//!                4 steps 1 and 2 again, for what step 3 made possible; the collected messages for peers are sent
+//!   begin_turn   reads the clock once for the whole turn, and handles the results of cold tasks
+//!   on_*         handles a frame or a completed write: runs the Raft core of each affected group, and carries out
+//!                its effects. If many groups are waiting for the end of the turn, steps 1 and 3 run early
+//!   end_turn     0  ticks go to the groups whose timers are due
+//!                1  appends are sent to followers
+//!                2  the open batch (the records of all groups) is submitted to the disk
+//!                3  committed entries are applied, and responses are sent
+//!                4  steps 1 and 2 are repeated for the work that step 3 caused; messages for peers are flushed
 //! ```
+//!
+//! *Group 0* (`SystemGroup`) is the Raft group that stores the cluster's metadata. Its replica is on shard 0.
 
 use crate::shard::control::access::Access;
 use crate::shard::control::audit::Audit;
@@ -44,14 +51,13 @@ use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::refusal::Refusal;
 use std::io;
 
-/// All replicas of one core.
-//
-// A field whose type belongs to a subject is that subject's state, and only it can look inside.
+/// A shard: all replicas that run on one core, with their shared log and connections.
+// Most fields hold the state of one component. Their types have private fields, so only that component can look inside.
 pub struct Shard<S: Environment> {
     pub(crate) groups: Groups,
     pub(crate) context: ShardContext<S>,
 
-    // `control`
+    // Components of the `control` layer, which manages the node and the cluster
     pub(crate) manifest: Manifest<S::Disk>,
     pub(crate) founding: Founding,
     pub(crate) nodes: NodeTableCopy<S::Disk>,
@@ -59,11 +65,11 @@ pub struct Shard<S: Environment> {
     pub(crate) changes: Changes,
     pub(crate) audit: Audit,
     pub(crate) timeouts: Timeouts,
-    // `forced_recovery`
+    // Forced recovery of groups that have lost their quorum
     pub(crate) recovery_ballot: PromisedBallot,
     pub(crate) take_overs: TakeOvers,
     pub(crate) histories: OtherHistories,
-    // The other subjects
+    // Other components
     pub(crate) membership: Membership,
     pub(crate) tombstones: Tombstones,
     pub(crate) repairs: Repairs,
@@ -79,17 +85,17 @@ pub struct Shard<S: Environment> {
     pub(crate) map_fallback: MapFallback,
     pub(crate) turns: u64,
     pub(crate) requests: u64,
-    /// Ticks of this turn that the groups have not received yet.
+    /// The number of ticks in this turn that have not been processed yet.
     pub(crate) pending_ticks: u64,
 
-    /// Group 0 has applied entries in this turn and may have created groups.
+    /// Whether group 0 has applied entries in this turn. They may have created groups or changed other metadata.
     has_system_applied: bool,
     pub(crate) stop: StopPhase,
 }
 
 impl<S: Environment> Shard<S> {
-    /// Creates a shard with the replicas that recovery found. If this binary cannot run the machine of a replica, that
-    /// machine does not apply, and the status names the group.
+    /// Creates a shard with the replicas that were recovered from disk. If this binary cannot run the state machine of
+    /// a replica, that replica applies no entries, and the status reports its group.
     pub fn new(
         facts: NodeFacts,
         registry: Registry,
@@ -135,7 +141,8 @@ impl<S: Environment> Shard<S> {
             requests: 0,
             pending_ticks: 0,
 
-            // The first turn learns the versions and continues creations. The log writes nothing before that.
+            // Makes the first turn read the versions from group 0 and resume unfinished creations. The log writes
+            // nothing before that.
             has_system_applied: true,
             stop: StopPhase::Running,
         };
@@ -156,8 +163,10 @@ impl<S: Environment> Shard<S> {
         shard
     }
 
-    /// Returns a group together with the means that all groups share. The group first catches up with the time, which
-    /// may already send messages.
+    /// Returns the group for a request, together with the context that all groups share. The group first processes the
+    /// ticks that it has missed, which may send messages.
+    ///
+    /// Fails if the node belongs to no cluster, or if this shard has no active replica of the group.
     pub(crate) fn enter(
         &mut self,
         id: GroupId,
@@ -165,12 +174,13 @@ impl<S: Environment> Shard<S> {
         self.groups.for_request(&mut self.context, id)
     }
 
-    /// Lends group 0 with the context.
+    /// Returns a handle for using group 0 together with the shard's context.
     pub(crate) fn system(&mut self) -> SystemGroup<'_, S> {
         SystemGroup::of(&mut self.groups, &mut self.context)
     }
 
-    /// Begins a turn. All its events have the same time.
+    /// Begins a turn (one iteration of the event loop), and handles the results of background tasks. The clock is read
+    /// once, so all events of the turn have the same time.
     pub fn begin_turn(&mut self) {
         self.turns += 1;
         self.context.begin_turn();
@@ -267,7 +277,8 @@ impl<S: Environment> Shard<S> {
         });
     }
 
-    /// Hands a result to the replica that asked for it, unless that was replaced or deleted meanwhile.
+    /// Calls `take` with the replica that started a cold task, unless that replica has been replaced or deleted
+    /// meanwhile.
     fn with_replica(
         &mut self,
         id: GroupId,
@@ -280,7 +291,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A write of the log has completed.
+    /// Handles the completion of a write to the log. A failed write stops the shard.
     pub fn on_written(&mut self, token: WriteToken, result: io::Result<usize>) {
         let durable = match self.context.log.on_written(token, result) {
             Ok(durable) => durable.to_vec(),
@@ -304,7 +315,8 @@ impl<S: Environment> Shard<S> {
         self.start_invited();
     }
 
-    /// Ends a turn: sends and applies what its events made possible, in the only correct order.
+    /// Ends a turn: processes its ticks, sends appends, submits the log's write, and applies committed entries, in that
+    /// order.
     pub fn end_turn(&mut self) {
         if self.context.has_failed() {
             return;
@@ -315,7 +327,7 @@ impl<S: Environment> Shard<S> {
         }
         self.run_ticks();
         if let Some(error) = self.context.log_failure.take() {
-            // The refused write is not in the log, so nothing of this turn may be sent or applied.
+            // The log rejected a record of this turn, so nothing that remains of the turn may be sent or applied.
             self.context.fail(error.into());
             return;
         }
@@ -342,18 +354,19 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Called after each input. Normally the end of the turn sends and applies. When many groups are waiting, they are
-    /// served now, while their data is still in the processor's caches.
+    /// Sends and applies early if many groups are waiting for the end of the turn, while their data is still in the CPU
+    /// caches. Called after inputs that may have given a group work.
     pub(crate) fn serve_if_many(&mut self) {
         self.has_system_applied |= schedule::serve_if_many(&mut self.groups, &mut self.context);
     }
 
-    /// Is there more work although no new input has come? Then the next turn should follow at once.
+    /// Returns whether the shard has work to do even without new input. If so, the next turn should begin immediately.
     pub fn has_more(&self) -> bool {
         self.context.has_work()
     }
 
-    /// The process should end. The shard hands over its leaderships and accepts no new ones.
+    /// Begins a graceful shutdown. From now on, the shard hands over its leaderships, including any that it gains
+    /// later. `is_ready_to_stop` says when the process may exit.
     pub fn request_stop(&mut self) {
         self.stop.begin(self.context.alarms.tick());
         self.repairs.check_files(&self.context);
@@ -361,17 +374,19 @@ impl<S: Environment> Shard<S> {
             .advance(&mut self.groups, &mut self.context, &self.repairs);
     }
 
-    /// Was the process asked to end?
+    /// Returns whether a shutdown has been requested.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stop != StopPhase::Running
     }
 
-    /// The rewrite of lost segments that its stop waits for, or has given up.
+    /// Returns whether the shutdown is waiting for damaged or deleted log segments to be rewritten, or has given up on
+    /// that. Returns `None` otherwise.
     pub fn unfinished_rewrite(&self) -> Option<RewriteStatus> {
         self.stop.rewrite()
     }
 
-    /// Has the shard handed over all leaderships and its records of the audit, or has the time for that passed?
+    /// Returns whether a requested shutdown may complete. That is the case once the shard has handed over its
+    /// leaderships and delivered its audit records, or once the timeout for that has passed.
     pub fn is_ready_to_stop(&self) -> bool {
         let StopPhase::HandingOver { until_tick, .. } = self.stop else {
             return false;
@@ -386,7 +401,7 @@ impl<S: Environment> Shard<S> {
                 || self.groups.values().any(|it| is_shared_leader(it)))
     }
 
-    /// Returns once why this shard cannot continue.
+    /// Takes the error that prevents this shard from continuing, if there is any. Each error is returned only once.
     pub fn take_failure(&mut self) -> Option<ShardError> {
         self.context.take_shard_error()
     }

@@ -1,10 +1,12 @@
-//! How a shard gets ready for the end of its process.
+//! Prepares a shard for the end of its process.
+//!
+//! A segment (file of the log) may have been deleted or damaged while the node ran. Its contents may then exist only in
+//! the memory of the nodes, and would be lost by a stop. So the shard first checks its files and waits until lost
+//! segments are rewritten. It then waits until other nodes lead its groups. Each phase has a timeout.
 //!
 //! ```text
-//!   Running ── asked to stop ──> Looking for its files ──> Rewriting, if some are lost ──> HandingOver ──> ready
+//!   Running ── stop requested ──> CheckingFiles ──> Rewriting (if segments are lost) ──> HandingOver ──> ready
 //! ```
-//!
-//! What a lost segment held may be in no other place than the memory of the nodes, so that comes first.
 
 use crate::codes::Code;
 use crate::limits::{STOP_REWRITE_IDLE_TICKS, STOP_REWRITE_TICKS_MAX, STOP_TICKS, STOP_TICKS_MAX};
@@ -20,7 +22,8 @@ pub(crate) enum StopPhase {
     },
     Rewriting {
         until_tick: u64,
-        /// What the log had written when it last grew, and that tick.
+        /// The number of bytes that the log had written when it last made progress, and the tick at which that was
+        /// seen.
         written: (u64, u64),
     },
     HandingOver {
@@ -29,13 +32,13 @@ pub(crate) enum StopPhase {
     },
 }
 
-/// Why a shard that stops lacks segments of its log.
+/// The state of the rewrite of damaged or deleted log segments during a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RewriteStatus {
-    /// The stop waits until they are written again.
+    /// The shutdown is waiting for the segments to be rewritten.
     Awaited,
-    /// The stop has waited in vain.
+    /// The shutdown has timed out waiting for the rewrite, and continues without it.
     GivenUp,
 }
 
@@ -57,7 +60,8 @@ impl StopPhase {
         }
     }
 
-    /// Periodic: goes on with a stop that has begun.
+    /// Advances a shutdown that has begun. Unless a rewrite is being awaited, it also asks each leader on the shard to
+    /// hand over. Called periodically.
     pub(crate) fn advance<S: Environment>(
         &mut self,
         groups: &mut Groups,

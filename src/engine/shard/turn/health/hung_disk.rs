@@ -1,6 +1,9 @@
-//! Detects a disk that hangs. Only replicas that write would notice it by themselves. Leaders that write nothing are
-//! informed too; otherwise the first command would wait although the problem is already known. Operators are told, or
-//! they would only see that the node does not answer its leaders.
+//! Detects a disk that has stopped completing writes, and informs the shard's leaders and the operator.
+//!
+//! Only a replica that is writing would notice a hung disk by itself. An idle leader would keep its leadership, and its
+//! next command would wait although the problem is already known. Operators would only see a node that does not answer
+//! its leaders. So the shard periodically checks whether its log makes progress, and passes a stall on to all its
+//! leaders, which can then hand over.
 
 use crate::codes::Code;
 use crate::limits::TICK_NS;
@@ -11,24 +14,26 @@ use crate::storage::Sequence;
 use margay_types::Ticks;
 use margay_wire::admin::HealthReason;
 
-/// A disk that finishes no write for this long is a reason in `health`. That is sooner than a member counts as cut off
-/// from its leader.
+/// `margay health` reports a disk that has completed no write for this long. That is sooner than a member counts as cut
+/// off from its leader, so the operator sees the real cause first.
 const HUNG_NS: u64 = 1_500_000_000;
 
-/// A write that took at least this long gets a line in the log when it ends.
+/// A write that took at least this long is reported in the node's text log when it completes.
 const SLOW_NS: u64 = 500_000_000;
 
-/// The last durable batch, and the tick in which the disk was last idle or finished a write.
+/// Tracks the progress of the log's writes: the last durable batch, and the tick at which the disk was last seen to be
+/// idle or to have completed a write.
 #[derive(Debug, Default)]
 pub(super) struct DiskWatch {
     durable: Sequence,
     tick: u64,
-    /// For how long it had been silent at the last look.
+    /// The time for which the disk had completed no write, as of the last check.
     silent_ns: u64,
 }
 
 impl DiskWatch {
-    /// For how many ticks the disk has finished none of the writes under way.
+    /// Records the progress of the log, and returns for how many ticks the disk has completed none of the writes in
+    /// flight.
     pub(crate) fn measure_silence(
         &mut self,
         durable: Sequence,
@@ -42,7 +47,7 @@ impl DiskWatch {
         Ticks::new(u32::try_from(tick - self.tick).unwrap_or(u32::MAX))
     }
 
-    /// For how long the disk has finished no write, if that is too long.
+    /// Returns a problem for `margay health` if writes are in flight and none has completed for `HUNG_NS`.
     pub(super) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let (log, watch) = (&context.log, self);
         let silent_ns = (context.alarms.tick() - watch.tick) * TICK_NS;
@@ -56,8 +61,8 @@ impl DiskWatch {
         })
     }
 
-    /// Checks whether the disk answers. Informs the leaders here when it has been silent for longer than an election
-    /// takes.
+    /// Checks whether the disk makes progress, and logs a slow write that has just completed. If the disk has been
+    /// stalled for the maximum election timeout, informs all leaders on this shard.
     pub(super) fn check<S: Environment>(
         &mut self,
         groups: &mut Groups,

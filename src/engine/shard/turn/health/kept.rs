@@ -1,4 +1,9 @@
-//! What operators see of kept entries: those of one replica, and the versions that all of a node still need.
+//! Builds the reports for operators about kept entries, and about the logs of a node.
+//!
+//! A *kept entry* (also called a *live* entry) is a log entry that a state machine retains as part of its state. The
+//! machine is given these entries again after a restart, so a binary must still support the machine version that wrote
+//! them. One report describes the kept entries of a single replica. The other lists the oldest versions that the
+//! replicas of a node still need, and the logs that were recently full.
 
 use crate::limits::KEPT_IDS_MAX;
 use crate::shard::parts::Environment;
@@ -9,7 +14,7 @@ use margay_types::GroupId;
 use margay_wire::admin::{KeptReport, KeptRequest, LiveCommands, LogsReport};
 use margay_wire::refusal::Refusal;
 
-/// What the replica of a group keeps, even if it is set aside.
+/// Returns the report on the kept entries of one replica, even if the replica is set aside (quarantined).
 pub(crate) fn report_kept<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -36,7 +41,8 @@ pub(crate) fn report_kept<S: Environment>(
     Ok(report)
 }
 
-/// The state of this shard's log.
+/// Returns this shard's part of the node's report: whether its log was recently full, and the oldest version of each
+/// state machine that its kept entries need.
 pub(super) fn logs_part<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -55,7 +61,7 @@ pub(super) fn logs_part<S: Environment>(
     part
 }
 
-/// Merges the states of the shards' logs into that of the node.
+/// Merges the reports on the logs of the shards into one report for the node.
 pub(super) fn merge_logs<S: Environment>(
     context: &ShardContext<S>,
     parts: Vec<LogsReport>,
@@ -81,6 +87,7 @@ pub(crate) fn live_commands(live: LiveOperation) -> LiveCommands {
     commands
 }
 
+/// Records that a group needs a version of `machine`, unless the report already has an older version for it.
 fn note_version(report: &mut LogsReport, machine: &str, needed: (u32, GroupId)) {
     let versions = &mut report.oldest_versions;
     match versions.iter_mut().find(|(name, ..)| name == machine) {

@@ -1,6 +1,9 @@
-//! Members that are connected but lack entries that were committed a while ago: a node that was away catches up, or a
-//! slow one falls behind. Their groups are less protected than they seem, so `health` reports what they lack, and for
-//! how long.
+//! Detects members that are connected, but lack entries that were committed a while ago.
+//!
+//! Such a member is catching up after an absence, or is too slow to keep up. Its groups tolerate fewer failures than
+//! they seem to. So once a second, each leader on this shard compares the match indexes of its followers with an
+//! earlier commit index. `margay health` reports how many entries each node lacks, and how long it will take to catch
+//! up.
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
@@ -11,18 +14,21 @@ use margay_types::NodeId;
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeMap;
 
-/// The interval between two checks of all groups, of which there may be thousands. A member that lacks entries from
-/// before the last check is really behind: newer ones may still be on their way.
+/// The interval between two checks. A check visits all groups, of which there may be thousands.
+///
+/// A member counts as behind only if it lacks entries that were committed before the previous check, because newer
+/// entries may still be in flight.
 pub(super) const PAUSE_NS: u64 = 1_000_000_000;
 
-/// The entries that one node lacks, over all groups that are led here.
+/// The number of entries that one node lacks, and the number of groups in which it is behind. Only groups that this
+/// shard leads are counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct NodeLag {
     entries: u64,
     pub(super) groups: usize,
 }
 
-/// The result of the last check.
+/// The time of the last check, and the lag of each node that was behind then.
 #[derive(Debug, Default)]
 pub(super) struct Laggards {
     pub(super) sampled_ns: Option<u64>,
@@ -30,8 +36,8 @@ pub(super) struct Laggards {
 }
 
 impl Laggards {
-    /// How many seconds a node needs to catch up at its pace since the last check. `None` if it does not gain on the
-    /// log.
+    /// Estimates how many seconds a node needs to catch up, at its rate since the last check. Returns `None` if the
+    /// node was not behind then, or if its lag has not shrunk.
     pub(super) fn seconds_left(&self, now_ns: u64, node: NodeId, lag: NodeLag) -> Option<u64> {
         let watched_ns = now_ns.saturating_sub(self.sampled_ns?);
         let before = self.lags.get(&node)?.entries;
@@ -39,7 +45,8 @@ impl Laggards {
         seconds_at_pace(lag.entries, gained, watched_ns)
     }
 
-    /// The nodes that are behind, each with an estimate of how long it will take.
+    /// Returns a problem for `margay health` for each node that is behind, with an estimate of the remaining time if
+    /// the node is catching up.
     pub(super) fn reasons<S: Environment>(
         &self,
         groups: &Groups,
@@ -62,12 +69,13 @@ impl Laggards {
     }
 }
 
-/// A member that is silent for this long counts as away. Another reason reports that, and the entries that it has are
-/// unknown.
+/// A member that has been silent for this many ticks counts as down rather than behind. That is reported as a different
+/// problem, and the leader does not know which entries the member has.
 const SILENT_TICKS: u32 = 200;
 
 impl Health {
-    /// Checks at intervals how far the members of the groups led here have come.
+    /// Measures the lag of the members of the groups that this shard leads, at most once in `PAUSE_NS`. Also logs
+    /// lagging members and disk problems when they first appear.
     pub(super) fn check_laggards<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -97,7 +105,7 @@ impl Health {
     }
 }
 
-/// The connected nodes that lack old entries.
+/// Returns the lag of each connected node that lacks entries which were committed a while ago.
 fn measure_lags<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

@@ -1,13 +1,21 @@
-//! What operators see of a shard: `status`, the reasons of `health`, and the lines in the node's log.
+//! Collects the information that operators see about a shard: `margay status`, the problems that `margay health` lists,
+//! the metrics, and the lines in the node's text log.
+//!
+//! A problem is called a *reason* (`HealthReason`). Its text names the affected group, range of entries or member. Some
+//! problems only show over time, so periodic checks watch for them and warn before anything stops. The other
+//! information is computed on request.
 //!
 //! ```text
-//!   over time    hung_disk, space_forecast, laggards                   warn before anything stops
-//!   on request   surveys ─> status of each shard ─> one for the node
-//!                kept                                                  live entries, and the versions that they need
-//!                samples                                               the numbers behind a node's metrics
+//!   periodic     hung_disk, write_delays   the disk hangs or is slow
+//!                space_forecast            the log will run out of space
+//!                laggards                  members are behind
+//!   on request   scatter_gather            asks all shards of the node, and merges their parts of:
+//!                  status                    the state of the shard and its replicas
+//!                  usage                     memory and disk use
+//!                  quorums                   peer links and joint configurations
+//!                  kept                      log entries that machines retain, and the versions that these need
+//!                samples                   the numbers behind the node's metrics
 //! ```
-//!
-//! The texts name the group, the range and the member.
 
 mod hung_disk;
 pub(crate) mod kept;
@@ -43,7 +51,7 @@ use write_delays::WriteDelays;
 pub(crate) use kept::report_kept;
 pub use samples::{Inventory, KeyspaceInventory, ShardSample};
 
-/// What a shard has observed about itself, and the questions to its siblings that are under way.
+/// The state of a shard's health checks, and of its pending queries to the other shards of the node.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     started_ns: u64,
@@ -55,7 +63,7 @@ pub(crate) struct Health {
     links: LinkWatch,
     gathers: ScatterGathers,
     is_disk_query_pending: bool,
-    /// What the disk has answered last.
+    /// The free space that the last completed disk query returned.
     disk_free_bytes: Option<u64>,
 }
 
@@ -71,14 +79,14 @@ impl Health {
         &self.headroom
     }
 
-    /// The log can grow by this many bytes.
+    /// Records a new measurement of the free disk space: the log can grow by `bytes`.
     pub(crate) fn on_free_bytes<D: Disk>(&mut self, log: &mut Log<D>, bytes: u64) {
         log.on_free_bytes(bytes);
         self.forecast.free_bytes = Some(bytes);
         self.headroom.on_free_bytes(bytes);
     }
 
-    /// Periodic: takes the observations that are due.
+    /// Runs the health checks that are due. Called periodically.
     pub(crate) fn run_checks<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -102,7 +110,7 @@ impl Health {
 }
 
 impl<S: Environment> Shard<S> {
-    /// All problems of this shard. Empty if there are none.
+    /// Returns all current problems of this shard.
     fn health_reasons(&mut self) -> Vec<HealthReason> {
         let mut reasons: Vec<HealthReason> = Vec::new();
         let own = self.context.facts.shard;
@@ -170,12 +178,14 @@ impl<S: Environment> Shard<S> {
         reasons
     }
 
-    /// Returns the problems with certificates and grants. Shard 0 adds those of the node's door and gateway.
+    /// Returns the problems with certificates and role grants. Shard 0 adds the problems of the node's child processes,
+    /// which are the door (etcd proxy) and the gateway (JSON proxy).
     fn access_and_child_reasons(&self) -> impl Iterator<Item = HealthReason> + use<S> {
         let own = self.context.facts.shard;
         let mut problems = self.access.problems(!self.context.cluster.is_zero());
         if own == ShardId::FIRST {
-            // A child that uses the node's certificate repeats the node's problems, after its own name.
+            // A child that uses the node's certificate reports the same problems as the node, prefixed with its own
+            // name. Drop these duplicates.
             let mut of_children = S::child_problems();
             of_children.retain(|(_, text)| !problems.iter().any(|(_, it)| text.ends_with(it)));
             problems.extend(of_children);
@@ -185,8 +195,11 @@ impl<S: Environment> Shard<S> {
             .map(move |(code, text)| reason(own, code, None, text))
     }
 
-    /// Every group that has a replica on this shard: intact, damaged or being created. Or one that it has removed:
-    /// group 0 learns of that a little later. Those come with the number of their tombstone.
+    /// Returns the groups that this shard knows. A group with an intact or damaged replica here is paired with `None`.
+    ///
+    /// A group that has removed its replica from this shard is paired with the replica number in its tombstone (the
+    /// record of the removal). Such groups are included because group 0, the metadata group, learns of a removal only a
+    /// little later.
     fn known_groups(&self) -> Vec<(GroupId, Option<ReplicaNumber>)> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();
@@ -197,7 +210,7 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// That a machine is at its limit. Only the leader says so.
+/// Returns a problem if the group's state is at or near its size limit. Only the leader reports it.
 fn full_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
     let is_known = group.is_leading() && !group.is_rebuilding();
     let ratio = is_known.then(|| group.machine.host.fullness()?.ratio)??;
@@ -210,7 +223,8 @@ fn full_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
     })
 }
 
-/// That a group commits nothing, whatever the cause. Only the leader says so.
+/// Returns a problem if the group has uncommitted entries but has committed nothing for seconds, whatever the cause.
+/// Only the leader reports it.
 fn stalled_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
     let state = group.leader_state()?;
     state.is_stalled_at(group.replica.commit_index()).then(|| {
@@ -220,7 +234,7 @@ fn stalled_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
 }
 
 impl<S: Environment> Shard<S> {
-    /// Takes the events since the last call, for the node's log.
+    /// Takes the notices (events for the node's text log) that have accumulated since the last call.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         if self.has_failed() || self.is_ready_to_stop() {
             self.audit.collect(&mut self.context, |context, records| {

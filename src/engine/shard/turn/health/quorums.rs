@@ -1,4 +1,8 @@
-//! What a shard adds to its status, so that an operator's verb can say what a failure would do.
+//! Reports which peers a shard hears from, and which of its groups are in a joint configuration.
+//!
+//! Operator subcommands need both facts to predict whether the groups would keep their quorums if a node failed or was
+//! stopped. A *peer* is a shard of another node. The connection to a peer, called a *link*, carries periodic
+//! heartbeats.
 
 use crate::limits::TICK_NS;
 use crate::shard::parts::{Environment, PeerId};
@@ -8,17 +12,20 @@ use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{JointVoters, QuorumsReport};
 use std::collections::BTreeMap;
 
-/// A link that has carried no beat for this many ticks, beyond a longer election timeout, counts as dead.
+/// A link counts as dead when it has carried no heartbeat for this many ticks. `quorums_part` allows more time if the
+/// election timeout is longer than the default.
 const SILENT_TICKS: u64 = 200;
 
-/// When each peer was last heard, or else first missed.
+/// Tracks the tick at which each peer was last heard. For a peer that was never heard, it has the tick of the first
+/// check that missed the peer.
 #[derive(Debug, Default)]
 pub(super) struct LinkWatch {
     heard_ticks: BTreeMap<PeerId, u64>,
 }
 
 impl LinkWatch {
-    /// For how many milliseconds no link of each silent node has carried a beat.
+    /// Returns the nodes whose links have all been silent for `SILENT_TICKS`, each with the length of the silence in
+    /// milliseconds. The result is empty except on shard 0.
     pub(super) fn silences<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -43,11 +50,11 @@ impl LinkWatch {
             .collect()
     }
 
-    /// Periodic: looks at the links.
+    /// Updates the tick at which each peer was last heard. Called periodically, and before each report.
     pub(super) fn check<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
         let heard = |peer: PeerId| match context.peers.link_heard_tick(peer) {
-            // The first rules have no beats.
+            // The first cluster version has no link heartbeats, so any open link counts as heard.
             Some(_) if context.rules() == Rules::FIRST => tick,
             Some(heard_tick) => heard_tick,
             None => self.heard_ticks.get(&peer).copied().unwrap_or(tick),
@@ -57,7 +64,7 @@ impl LinkWatch {
     }
 }
 
-/// The links and the joint configurations of this shard.
+/// Returns this shard's part of the report: its silent and live links, and the voters of its joint configurations.
 pub(super) fn quorums_part<S: Environment>(
     watch: &mut LinkWatch,
     groups: &Groups,
@@ -86,7 +93,7 @@ pub(super) fn quorums_part<S: Environment>(
     report
 }
 
-/// The report of a node, from those of its shards.
+/// Merges the reports of the shards into one report for the node.
 pub(super) fn merge_quorums(parts: impl Iterator<Item = QuorumsReport>) -> QuorumsReport {
     let mut all = QuorumsReport::default();
     for part in parts {

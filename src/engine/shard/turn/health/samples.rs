@@ -1,6 +1,7 @@
-//! Copies of a shard's numbers, for the thread that serves metrics and probes.
+//! Copies a shard's counters and state for the thread that serves metrics and health probes.
 //!
-//! A [`ShardSample`] costs the same however many groups there are. An [`Inventory`] visits them all.
+//! That thread cannot read a shard's state directly, so it requests copies. A [`ShardSample`] costs the same however
+//! many groups there are. An [`Inventory`] is more expensive, because it visits all groups.
 
 use crate::limits::MemoryUse;
 use crate::limits::monitor::PEER_SILENT_TICKS;
@@ -15,20 +16,21 @@ use margay_wire::admin::backup_times::LastBackup;
 use margay_wire::admin::{Formation, IoReport, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The state of a shard, apart from its groups.
+/// A copy of a shard's state and counters, without details of its groups.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct ShardSample {
     pub formation: Formation,
-    /// `None` while the cluster has no table of nodes.
+    /// The state of this node in the cluster's table of nodes, or `None` while the cluster has no such table.
     pub state: Option<NodeState>,
     pub is_stopping: bool,
     pub is_disk_hung: bool,
-    /// Are damaged or deleted segments being written again?
+    /// Whether damaged or deleted log segments are being rewritten.
     pub is_rewriting: bool,
-    /// Replicas whose machines are still being built, or replay, since the start.
+    /// The number of replicas that were found on disk at startup, and whose state machines are still being loaded or
+    /// replaying the log.
     pub unbuilt: usize,
-    /// The other nodes, each with its address and whether it is heard. Only the first shard tells them.
+    /// The other nodes, each with its address and whether it is responsive. Only shard 0 fills this in.
     pub peers: BTreeMap<NodeId, (String, bool)>,
     pub counts: Counts,
     pub turns: u64,
@@ -38,18 +40,18 @@ pub struct ShardSample {
     pub log_bytes: u64,
     pub written_bytes: u64,
     pub memory: Option<MemoryUse>,
-    /// When the first certificate of the node expires, in seconds since 1970. Only the first shard tells it.
+    /// The earliest expiry time of the node's certificates, in seconds since 1970. Only shard 0 fills this in.
     pub expiry_seconds: Option<u64>,
-    /// Whether principals must wait, because the node does not know their roles yet.
+    /// Whether authenticated clients must wait, because the node does not know their roles yet.
     pub lacks_grants: bool,
-    /// For how long this node has missed each other one. Only the first shard tells it.
+    /// The nodes that have fallen silent, each with the length of its silence. Only shard 0 fills this in.
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// The address by which the cluster knows this node.
     pub address: Option<String>,
     pub driver: IoReport,
 }
 
-/// Sums over the replicas of a shard, or of a node.
+/// Totals over the replicas of a shard, or of a whole node.
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct Inventory {
@@ -57,32 +59,33 @@ pub struct Inventory {
     pub leaders: u64,
     pub without_leader: u64,
     pub stopped: u64,
-    /// Of the groups that are led here.
+    /// The number of client sessions in the groups that are led here.
     pub sessions: u64,
     pub waiting_commands: u64,
     pub apply_lag: u64,
-    /// The most entries that a member lacks in a group that is led here.
+    /// The largest number of committed entries that any member lacks, in the groups that are led here.
     pub member_lag_max: u64,
-    /// The number of reasons of `health`, by code.
+    /// The number of problems that `margay health` would list, by message code.
     pub reasons: BTreeMap<u16, u64>,
     pub keyspaces: BTreeMap<String, KeyspaceInventory>,
-    /// Of all keyspaces of the cluster. Only the first shard tells them.
+    /// The time of the last backup of each keyspace in the cluster. Only shard 0 fills this in.
     pub backups: Vec<LastBackup>,
-    /// The groups that have a replica here, or a tombstone with this number.
+    /// The groups that have a replica here (`None`), or whose replica was removed from here (`Some`, with the replica
+    /// number in the tombstone that records the removal).
     pub known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 
-/// Sums over the replicas of one keyspace.
+/// Totals over the replicas of one keyspace (a named set of groups) on a shard or node.
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct KeyspaceInventory {
     pub replicas: u64,
     pub sessions: u64,
-    /// `None` if the machine does not tell.
+    /// The total size of the states, or `None` if the state machine does not report its size.
     pub state_bytes: Option<u64>,
-    /// Of the fullest replica.
+    /// The size of the fullest replica's state, as a fraction of its limit.
     pub ratio: Option<f64>,
-    /// Of the groups that are led here.
+    /// The gauges that the state machines report, for the groups that are led here.
     pub gauges: Gauges,
 }
 
@@ -98,7 +101,7 @@ impl KeyspaceInventory {
 }
 
 impl Inventory {
-    /// Adds that of another shard.
+    /// Adds the totals of another shard.
     pub fn add(&mut self, other: Self) {
         self.replicas += other.replicas;
         self.leaders += other.leaders;
@@ -140,7 +143,8 @@ impl Inventory {
         if group.id() == GroupId::SYSTEM {
             return;
         }
-        // A machine that is being rebuilt has a part of its state.
+        // A machine that is being rebuilt from its log entries has only part of its state, so its size and gauges would
+        // be wrong.
         let fullness = (!group.is_rebuilding()).then(|| host.fullness()).flatten();
         let now = group
             .log_time_now(context)
@@ -216,7 +220,8 @@ impl<S: Environment> Shard<S> {
         inventory
     }
 
-    /// For the first shard: how many replicas the shards that have `answered` should know, and do not.
+    /// Returns the number of lost replicas: replicas that this node should have, but that are missing from `known`.
+    /// Only the shards in `answered` are considered. Must be called on shard 0, which has the cluster's metadata.
     pub fn lost_count(
         &mut self,
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
@@ -232,7 +237,8 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// Is a node connected, and does it beat? Under the first rules nobody does.
+/// Returns whether a node is connected and has sent a heartbeat recently. The first cluster version has no such
+/// heartbeats, so there a connection is enough.
 fn is_responsive<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     let election = u64::from(context.timing.options().election_ticks_max.number());
     context.peers.node_heard_tick(node).is_some_and(|tick| {

@@ -1,4 +1,8 @@
-//! Shard 0 asks the other shards of its node, and answers an operator or a client for all of them.
+//! Answers the requests of operators and clients that need information from every shard of the node.
+//!
+//! Shards share no state, so shard 0 runs a *gather*: it sends a query to each *sibling* (other shard of the node), and
+//! merges their parts with its own into one response. A sibling may hang or still be recovering. After a timeout, the
+//! gather therefore ends with the parts that have arrived.
 
 use super::kept::{logs_part, merge_logs};
 use super::quorums::{merge_quorums, quorums_part};
@@ -23,19 +27,20 @@ use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A question under way.
+/// A gather in progress: its requesters, its query, and the parts that have arrived.
 #[derive(Debug)]
 pub(super) struct ScatterGather {
     to: Vec<Requester>,
     pub(super) query: GatherQuery,
     pub(super) parts: BTreeMap<ShardId, GatherPart>,
-    /// The versions in force at the start. Each sibling learns them before it gets the question.
+    /// The cluster and machine versions that were active when the gather began. Each sibling learns of them before it
+    /// receives the query.
     versions: Rc<Versions>,
     until_ticks: u64,
 }
 
 impl ScatterGather {
-    /// One health reason for each of these shards that has not answered.
+    /// Returns a problem for `margay health` for each of `siblings` that has not answered.
     pub(super) fn silent(&self, siblings: impl Iterator<Item = ShardId>) -> Vec<HealthReason> {
         let silent = siblings.filter(|shard| !self.parts.contains_key(shard));
         silent
@@ -44,12 +49,12 @@ impl ScatterGather {
     }
 }
 
-/// All questions under way.
+/// All gathers in progress, by id.
 #[derive(Debug)]
 pub(super) struct ScatterGathers {
     next: u64,
     open: BTreeMap<u64, ScatterGather>,
-    /// Questions that siblings have not answered, including those whose survey has ended.
+    /// The number of queries that each sibling has not answered, including the queries of gathers that have timed out.
     pub(super) unanswered: SiblingWindow,
 }
 
@@ -64,7 +69,7 @@ impl Default for ScatterGathers {
 }
 
 impl ScatterGathers {
-    /// Starts a survey and returns its number.
+    /// Registers a gather and returns its id. Fails with `Overloaded` if too many gathers are in progress.
     pub(crate) fn begin(&mut self, gather: ScatterGather) -> Result<u64, Refusal> {
         if self.open.len() >= SCATTER_GATHERS_MAX {
             return Err(Refusal::Overloaded {
@@ -78,19 +83,19 @@ impl ScatterGathers {
     }
 }
 
-/// The text of the health reason for a shard that does not answer.
+/// The text with which `margay health` reports a shard that does not answer.
 const SILENT: &str = "no answer for a second: it hangs, or is still recovering its log";
 
 impl<S: Environment> Shard<S> {
-    /// Starts a survey whose answer goes to `to`.
+    /// Starts a gather whose response goes to `to`.
     ///
     /// # Errors
-    /// If too many surveys are under way.
+    /// Returns `Overloaded` if too many gathers are in progress.
     pub(crate) fn gather(&mut self, to: Requester, query: GatherQuery) -> Result<(), Refusal> {
         self.begin_gather(vec![to], query)
     }
 
-    /// Starts one survey for many requesters. All of them are refused if too many surveys are under way.
+    /// Starts one gather for several requesters. Refuses all of them if too many gathers are in progress.
     pub(crate) fn gather_for(&mut self, to: Vec<Requester>, query: GatherQuery) {
         let all = to.clone();
         if let Err(refusal) = self.begin_gather(to, query) {
@@ -117,7 +122,7 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// This shard's answer to a question.
+    /// Returns this shard's part of the response to `query`.
     pub(crate) fn part_of(&mut self, query: &GatherQuery) -> GatherPart {
         match query {
             GatherQuery::Status(request) => GatherPart::Status(self.status_part(request)),
@@ -142,7 +147,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A sibling answered.
+    /// Handles a sibling's part of a gather.
     pub(crate) fn on_gather_response(&mut self, gather_id: u64, from: ShardId, part: GatherPart) {
         self.health.gathers.unanswered.release(from, 1);
         self.on_part(gather_id, from, part);
@@ -155,7 +160,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Ends the surveys whose time is up, with the answers that arrived.
+    /// Ends the gathers that have timed out, and responds with the parts that have arrived.
     pub(crate) fn end_late_gathers(&mut self) {
         let now = self.context.alarms.tick();
         let late = self.health.gathers.open.iter();
@@ -197,12 +202,13 @@ impl<S: Environment> Shard<S> {
                     .and_then(|map| cluster_map::send_maps(system, &gather.to, map))
             }
             GatherQuery::Behind => {
-                // A silent shard may still have replicas that are behind, so it counts as one.
+                // A silent shard may still have replicas with outdated versions, so it counts as one such replica.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
                 let behind = parts
                     .filter_map(GatherPart::behind)
                     .fold(silent, u32::saturating_add);
-                // The answer names the versions of now, and a count from before a raise says nothing about those.
+                // The response names the current versions. If they were raised during the gather, the count refers to
+                // the old versions, so at least one replica is reported as outdated.
                 let is_outdated = gather.versions != self.context.versions;
                 let behind = behind.max(u32::from(is_outdated));
                 upgrade::answer(&mut self.context, to, behind, Vec::new())
@@ -240,8 +246,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Answers the requests for the map that are ready. The shards are asked only once for the leaders, for all
-    /// requests.
+    /// Starts a gather for the pending requests for the cluster map (the locations and leaders of the groups). All
+    /// these requests share one gather, so the shards are asked for their leaders only once.
     pub(crate) fn answer_maps(&mut self) {
         let due = self.context.deferred.take_maps();
         if !due.is_empty() {

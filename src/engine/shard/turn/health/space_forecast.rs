@@ -1,6 +1,9 @@
-//! A log that cannot shrink: a group with a stopped machine or a damaged replica keeps its entries, and so does a group
-//! with a member that is away. New entries still arrive. `health` reports how long there is space for them, so that an
-//! operator can help before all groups of the log have to wait.
+//! Predicts when a log that cannot shrink will fill its disk.
+//!
+//! Old entries cannot be freed while a group has a stopped state machine, a damaged replica, or a member that is
+//! disconnected. New entries still arrive. All groups of a shard share the log, so all of them must wait once it is
+//! full. This file measures the growth of the log in such situations. `margay health` reports the remaining time, so
+//! that an operator can intervene first.
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
@@ -16,19 +19,19 @@ use std::fmt;
 /// The interval between two checks of the log and its disk. A check visits all groups, and there may be thousands.
 pub(super) const PAUSE_NS: u64 = 10_000_000_000;
 
-/// A log that has not grown for this long counts as no longer growing. The limit is long because a log grows by whole
-/// segments.
+/// A log that has not grown for this long counts as no longer growing. The time is long because a log grows in steps of
+/// whole segment files.
 const NO_GROWTH_NS: u64 = 60_000_000_000;
 
-/// A log that has space for longer than a week is no reason yet.
+/// A log whose free space lasts longer than this (a week) is not reported.
 const HORIZON_SECONDS: u64 = 7 * 86_400;
 
-/// Why entries must be kept.
+/// A group or node that keeps the log from freeing old entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LogHolder {
-    /// The group applies nothing, or takes no part.
+    /// The local replica of this group is damaged, or its state machine has stopped.
     Group(GroupId),
-    /// The node is away.
+    /// This node is disconnected, and has a member of a group that this shard leads.
     Node(NodeId),
 }
 
@@ -49,21 +52,21 @@ struct LogSize {
     written_bytes: u64,
 }
 
-/// The growth of the log while entries must be kept.
+/// Measures the growth of the log while old entries cannot be freed.
 #[derive(Debug, Default)]
 pub(super) struct SpaceForecast {
     pub(super) sampled_ns: Option<u64>,
     holders: BTreeSet<LogHolder>,
-    /// Where the measurement began.
+    /// The size of the log when the measurement began.
     since: Option<LogSize>,
-    /// When the log was last seen to have grown.
+    /// The size of the log when it was last seen to have grown.
     grown: Option<LogSize>,
     pub(super) free_bytes: Option<u64>,
 }
 
 impl SpaceForecast {
-    /// Notes the size of the log. Growth after a calm period starts a new measurement, because earlier growth says
-    /// nothing about the current pace.
+    /// Records the size of the log. Growth after a period without growth starts a new measurement, because earlier
+    /// growth says nothing about the current rate.
     fn record_size(&mut self, now: LogSize) {
         let since = *self.since.get_or_insert(now);
         let grown = *self.grown.get_or_insert(since);
@@ -78,23 +81,24 @@ impl SpaceForecast {
         }
     }
 
-    /// How many seconds the free space lasts at the current pace. `None` if the log does not grow, was not watched long
-    /// enough, or has space beyond the horizon.
+    /// Returns how many seconds the free space lasts at the current rate of growth. Returns `None` if the log is not
+    /// growing, was not measured for long enough, or has space for longer than `HORIZON_SECONDS`.
     fn seconds_left(&self, now: LogSize, free_bytes: u64) -> Option<u64> {
         let since = self.since?;
         let watched_ns = now.at_ns.saturating_sub(since.at_ns);
         if watched_ns < PAUSE_NS || now.at_ns.saturating_sub(self.grown?.at_ns) > NO_GROWTH_NS {
             return None;
         }
-        // A few bytes may begin another segment, and a new log leaves its first one early.
+        // The used size counts whole segments, so it can overstate the growth: a few bytes may begin another segment,
+        // and a new log leaves its first segment early. The written bytes are an upper bound.
         let grown_bytes = now.used_bytes.saturating_sub(since.used_bytes);
         let grown_bytes = grown_bytes.min(now.written_bytes - since.written_bytes);
         let seconds = seconds_at_pace(free_bytes, grown_bytes, watched_ns);
         seconds.filter(|seconds| *seconds <= HORIZON_SECONDS)
     }
 
-    /// Checks at intervals whether a group or a node keeps the log from shrinking, and how much free space the disk
-    /// has.
+    /// Checks, at most once in `PAUSE_NS`, whether a group or a node keeps the log from shrinking. If so, records the
+    /// size of the log and starts a query for the free disk space.
     pub(super) fn update<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -106,7 +110,8 @@ impl SpaceForecast {
         if sampled_ns.is_some_and(|sampled_ns| now_ns.saturating_sub(sampled_ns) < PAUSE_NS) {
             return;
         }
-        // A machine that waits for its state keeps no entries. The log grows by that state, and then no more.
+        // A machine that is waiting to receive its state does not count as stopped. It holds back no entries, and the
+        // log grows only by the size of that state.
         let stopped = groups
             .iter()
             .filter_map(|(id, group)| group.machine.state.needs_attention().then_some(id));
@@ -125,7 +130,8 @@ impl SpaceForecast {
         ask_for_free_bytes(context);
     }
 
-    /// How long there is space, if the log grows because entries must be kept.
+    /// Returns a problem for `margay health`, with the remaining time, if the log is filling up because old entries
+    /// cannot be freed.
     pub(super) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let seconds = self.seconds_left(log_size(context), self.free_bytes?)?;
         let named = self.holders.iter().take(HOLDERS_NAMED_MAX);
@@ -147,7 +153,8 @@ fn log_size<S: Environment>(context: &ShardContext<S>) -> LogSize {
     }
 }
 
-/// Nodes that have a member of a group led here, but no connection.
+/// Returns the disconnected nodes that have a member of a group that this shard leads. Passive (read-only) members are
+/// ignored.
 fn disconnected_nodes<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

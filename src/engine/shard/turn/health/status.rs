@@ -1,7 +1,7 @@
-//! The state of a shard and of its node, as `status` and `health` show it.
+//! Builds the status of a shard and of its node, which `margay status` and `margay health` show.
 //!
-//! Replicas are reported in pages, because a node may have many. A page of the node is merged from the pages of its
-//! shards, and leaves out no replica.
+//! A node may have thousands of replicas, so they are reported in pages, ordered by group id. Each shard returns its
+//! own page, and shard 0 merges these into a page for the node in such a way that no replica is skipped.
 
 use crate::limits::{GROUPS_PER_STATUS_MAX, TICK_NS};
 use crate::shard::control::SystemGroup;
@@ -18,7 +18,7 @@ use margay_wire::admin::{
 };
 
 impl<S: Environment> Shard<S> {
-    /// The state of this shard, with one page of its replicas.
+    /// Returns the status of this shard, with one page of its replicas.
     pub(super) fn status_part(&mut self, request: &StatusRequest) -> StatusPart {
         let count_max = page_size(request);
         let mut page = self.groups.from(request.from_group);
@@ -38,7 +38,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Merges the states of the shards into the state of the node.
+    /// Merges the statuses of the shards into the status of the node. `silent` has a problem for each shard that did
+    /// not answer.
     pub(super) fn merge_status(
         &mut self,
         request: &StatusRequest,
@@ -52,7 +53,8 @@ impl<S: Environment> Shard<S> {
             &known.collect(),
             &answered,
         );
-        // The next page starts at the first replica that any shard has after its page, so none is left out.
+        // The next page starts at the lowest group that any shard has left out of its own page. If it started later,
+        // that group would be skipped.
         let mut more_from = parts.iter().filter_map(|part| part.more_from).min();
         let (mut shards, mut groups, mut health) = (Vec::new(), Vec::new(), silent);
         for part in parts {
@@ -167,7 +169,7 @@ fn group_status<S: Environment>(context: &ShardContext<S>, group: &Group) -> Gro
     }
 }
 
-/// The number of groups on one page.
+/// Returns the maximum number of groups on one page.
 fn page_size(request: &StatusRequest) -> usize {
     let wanted = usize::try_from(request.groups_max).unwrap_or(usize::MAX);
     wanted.min(GROUPS_PER_STATUS_MAX)

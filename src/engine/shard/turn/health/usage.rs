@@ -1,4 +1,7 @@
-//! What a node uses of its memory and its disk, and how full its groups are.
+//! Reports how much memory and disk space a node uses, and how close its groups are to their size limits.
+//!
+//! Shard 0 first queries the free disk space in the background. It then gathers the usage of all shards, and merges it
+//! into one report.
 
 use super::Health;
 use crate::shard::parts::links::gather_query::GatherQuery;
@@ -9,8 +12,11 @@ use margay_types::GroupId;
 use margay_wire::admin::{GroupUsage, UsageReport};
 
 impl Health {
-    /// Asks the disk for its room; the shards are asked after its answer. A disk that hangs is asked only once: then
-    /// the question for the shards is returned now.
+    /// Starts a background query for the free disk space, and returns `None`. The shards are queried when its result
+    /// arrives.
+    ///
+    /// If an earlier disk query is still pending, the disk may hang, so no second query is started. The function then
+    /// returns the query for the shards immediately, with the last known free space.
     pub(crate) fn query_disk_space<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -27,14 +33,14 @@ impl Health {
         None
     }
 
-    /// Returns the question for the shards.
+    /// Records the result of the disk query, and returns the query to send to the shards.
     pub(crate) fn on_disk_space(&mut self, bytes: u64) -> GatherQuery {
         (self.is_disk_query_pending, self.disk_free_bytes) = (false, Some(bytes));
         GatherQuery::Usage(Some(bytes))
     }
 }
 
-/// What this shard uses.
+/// Returns this shard's part of the usage report.
 pub(super) fn usage_part<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

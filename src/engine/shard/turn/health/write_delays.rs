@@ -1,4 +1,7 @@
-//! Tells the operator of a node with a budget for its disk whether that budget or the device delays its writes.
+//! Warns when log writes are delayed on a node that has a disk budget (the settings `disk.iops` and `disk.bandwidth`).
+//!
+//! The warning says whether the budget or the device causes the delays, because the remedies are opposite: the budget
+//! is too low in one case, and may be too high in the other.
 
 use crate::limits::{WRITE_DELAYS_REPEAT_NS, WRITE_DELAYS_WINDOW_NS};
 use crate::shard::parts::meters::Meters;
@@ -9,12 +12,13 @@ const DEVICE: &str = "the device, within its budget: disk.iops or disk.bandwidth
 #[derive(Debug, Default)]
 pub(super) struct WriteDelays {
     since_ns: u64,
-    /// The cause that was told last, and when.
+    /// The cause that was reported last, and the time of that report.
     reported: Option<(&'static str, u64)>,
 }
 
 impl WriteDelays {
-    /// Returns a line for the log, if one is due.
+    /// Returns a warning for the node's text log if a measurement window has ended, and one cause delayed writes for at
+    /// least a fifth of it. The same cause is not repeated within `WRITE_DELAYS_REPEAT_NS`.
     pub(super) fn check(&mut self, meters: &mut Meters, now_ns: u64) -> Option<String> {
         let window_ns = now_ns - self.since_ns;
         if window_ns < WRITE_DELAYS_WINDOW_NS {

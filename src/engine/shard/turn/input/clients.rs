@@ -1,4 +1,11 @@
-//! Frames from clients. Each is for one session or one group. A bad frame is refused at once.
+//! Handles the connections and request frames of clients and operators.
+//!
+//! A frame is decoded, and forwarded if its group is on another shard of the node. Otherwise the sender's role is
+//! checked, and the request is passed to its group or to the handler of operator requests. An invalid frame is refused
+//! immediately.
+//!
+//! A client *attaches* a session to its connection once. Later requests identify the session, and thereby its group, by
+//! the number of that attachment.
 
 use crate::shard::parts::links::principal::{Origin, Principal};
 use crate::shard::parts::requests::attachments::Attachment;
@@ -20,26 +27,26 @@ use margay_wire::frame::{AnyFrame, AnyKind, Frame};
 use margay_wire::refusal::Refusal;
 
 impl<S: Environment> Shard<S> {
-    /// A client connected.
+    /// Called when a client has connected.
     pub fn on_client_open(&mut self, connection: ConnectionId) {
         self.context.attachments.on_open(connection);
     }
 
-    /// An operator connected. The functions for clients are used for operators, too, unless they say otherwise.
+    /// Called when an operator has connected. After this call, the `on_client_*` methods handle the connection.
     pub fn on_operator_open(&mut self, connection: ConnectionId) {
         self.operators.on_open(connection);
         self.on_client_open(connection);
     }
 
-    /// The address from which an open connection comes.
+    /// Records the network address from which an open connection comes.
     pub fn on_client_origin(&mut self, connection: ConnectionId, address: String) {
         let principal = None;
         let origin = Origin { address, principal };
         self.context.origins.on_open(connection, origin);
     }
 
-    /// The principal of an open connection, after its origin and before its first frame. A connection without one may
-    /// do everything.
+    /// Records the principal (authenticated identity) of an open connection. Must be called after `on_client_origin`
+    /// and before the first frame. A connection without a principal is not subject to access control.
     pub fn on_client_principal(&mut self, connection: ConnectionId, principal: Principal) {
         let origins = &mut self.context.origins;
         let address = origins.of(connection).unwrap_or_default().to_owned();
@@ -47,7 +54,7 @@ impl<S: Environment> Shard<S> {
         origins.on_open(connection, Origin { address, principal });
     }
 
-    /// A client disconnected.
+    /// Called when a client or an operator has disconnected.
     pub fn on_client_closed(&mut self, connection: ConnectionId) {
         self.operators.on_closed(connection);
         self.context.origins.on_closed(connection);
@@ -55,7 +62,8 @@ impl<S: Environment> Shard<S> {
         self.report_closed_to_siblings(connection);
     }
 
-    /// A frame from a client or an operator arrived. It may belong to any shard of this node.
+    /// Handles a frame from a client or an operator. The frame is forwarded if it belongs to another shard of this
+    /// node.
     pub fn on_client_frame(
         &mut self,
         connection: ConnectionId,
@@ -74,7 +82,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Decodes a frame, and handles it unless it belongs to another shard.
+    /// Decodes a frame, and either handles it or forwards it to the shard that it belongs to.
     fn route_client_frame(
         &mut self,
         connection: ConnectionId,
@@ -91,8 +99,10 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Returns a group that clients may use. Group 0 belongs to the cluster: operators use it through frames of their
-    /// own, whose contents are checked first.
+    /// Returns a group for a client's request. Refuses a group that is being restored from a backup, and group 0.
+    ///
+    /// Group 0 holds the cluster's metadata. Operators use it through dedicated requests, whose contents are checked
+    /// first.
     fn client_group(
         &mut self,
         group: GroupId,
@@ -107,7 +117,8 @@ impl<S: Environment> Shard<S> {
         Ok((group, context))
     }
 
-    /// Handles a frame that belongs to this shard, wherever its socket is. No request gets past this.
+    /// Handles a frame that belongs to this shard, whichever shard has the client's socket. Every request that is
+    /// handled passes through here, so this is where roles are checked.
     pub(crate) fn dispatch_client_frame(
         &mut self,
         connection: ConnectionId,
@@ -165,7 +176,7 @@ impl<S: Environment> Shard<S> {
                     self.on_query(to, it.query, QueryOption::After(it.after))
                 }
                 ClientRequest::Identify(identify) => self.on_identify(to, identify),
-                // Clippy names a request that has no arm.
+                // The enum is non-exhaustive. Clippy reports a request that lacks its own arm.
                 _ => Err(Refusal::BadRequest),
             },
             DecodedRequest::Operator(request) => {
@@ -179,7 +190,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// The session that has this number on the requester's connection.
+    /// Returns the session that is attached to the requester's connection under `number`.
     fn attached(&self, to: Requester, number: AttachmentNumber) -> Result<Attachment, Refusal> {
         let found = self.context.attachments.find(to.connection, number.0);
         found.ok_or(Refusal::UnknownAttachment)
@@ -323,7 +334,8 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// The driver tells the first shard how the node protects its connections.
+    /// Records how the node secures its connections, and any problems with its certificates, for reports to operators.
+    /// Called by the runtime.
     pub fn on_security(
         &mut self,
         report: SecurityReport,

@@ -1,4 +1,8 @@
-//! Client frames that hopped to another shard of the node, and the answers that came back.
+//! Forwards client frames to a *sibling* (another shard of the node), with flow control.
+//!
+//! A request may arrive at a shard that does not have its group. The queues between shards must not grow without bound
+//! when a sibling is slow or hangs. So a shard counts the bytes that it has forwarded to each sibling, and refuses
+//! requests beyond a limit. The sibling acknowledges the bytes that it has handled.
 
 use crate::limits::{FORWARDED_BYTES_MAX, NOT_READY_RETRY_MS, OVERLOADED_RETRY_MS};
 use crate::shard::parts::links::message::ConsumedBytes;
@@ -10,21 +14,22 @@ use margay_wire::peer::StepWord;
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a word about members counts for between shards.
+/// The size with which a message about a membership change (`StepWord`) counts against the limit of forwarded bytes.
 pub(super) const STEP_MESSAGE_BYTES: usize = 256;
 
-/// What a shard knows about its siblings.
+/// A shard's state for forwarding to and from its siblings.
 #[derive(Debug)]
 pub(crate) struct Siblings {
-    /// The siblings that serve.
+    /// The siblings that have finished their startup, and accept forwarded frames.
     pub(super) ready: BTreeSet<ShardId>,
-    /// The shards to which frames of each connection have hopped. They are informed when it closes.
+    /// For each connection, the siblings to which its frames were forwarded. They are notified when the connection
+    /// closes.
     pub(super) forwarded_to: BTreeMap<ConnectionId, BTreeSet<ShardId>>,
-    /// Bytes of frames that hopped to a shard and were not taken there yet.
+    /// For each sibling, the bytes that were forwarded to it and that it has not acknowledged.
     pub(super) requests: SiblingWindow,
-    /// Bytes that were taken here but not reported yet, by the shard that sent them.
+    /// For each sibling, the bytes from it that this shard has handled but not acknowledged yet.
     pub(super) consumed: BTreeMap<ShardId, ConsumedBytes>,
-    /// The number of requests that arrived through another shard.
+    /// The number of requests that siblings have forwarded to this shard.
     pub(super) forwarded_requests: u64,
 }
 
@@ -41,17 +46,18 @@ impl Default for Siblings {
 }
 
 impl Siblings {
-    /// The number of requests that arrived through another shard.
+    /// Returns the number of requests that siblings have forwarded to this shard.
     pub(crate) fn forwarded_requests(&self) -> u64 {
         self.forwarded_requests
     }
 
-    /// The number of other shards that serve.
+    /// Returns the number of siblings that have finished their startup.
     pub(crate) fn ready_count(&self) -> usize {
         self.ready.len()
     }
 
-    /// Sends a word about members to another shard. It counts like a request, and is dropped if there is no room.
+    /// Sends a message about a membership change to a sibling. The message counts against the same limit as forwarded
+    /// requests. It is dropped if that limit is reached, or if the sibling is not ready.
     pub(crate) fn forward_step_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -65,7 +71,8 @@ impl Siblings {
         }
     }
 
-    /// At the end of the turn, tells other shards how much of their data was handled, so that they may send more.
+    /// Acknowledges the bytes that this shard has handled, so that its siblings may send more. Called at the end of
+    /// each turn (iteration of the event loop).
     pub(crate) fn acknowledge<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let consumed = &mut self.consumed;
         for (shard, consumed) in consumed.extract_if(.., |_, consumed| consumed.is_report_due()) {
@@ -73,6 +80,8 @@ impl Siblings {
         }
     }
 
+    /// Forwards a client's frame to `shard`. The client's address and identity are sent before the first frame of a
+    /// connection. Fails if `shard` is not ready, or has too many unacknowledged bytes.
     pub(crate) fn forward_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,4 +1,7 @@
-//! The inputs of a shard: frames from clients, operators and peers, messages from other shards, and ticks.
+//! Receives the inputs of a shard, and passes each input to the component that handles it.
+//!
+//! The inputs are frames from clients, operators and peers (shards of other nodes), messages from siblings (other
+//! shards of this node), and clock ticks.
 
 pub(crate) mod clients;
 pub(crate) mod forwarding;

@@ -1,4 +1,9 @@
-//! Requests from operators, and requests from clients about the cluster. Each goes to its subject.
+//! Dispatches the requests of operators, and the requests of clients about the cluster, to the components that handle
+//! them.
+//!
+//! Many of these requests use group 0 (`SystemGroup`), the Raft group that stores the cluster's metadata. Its replica
+//! is on shard 0. The *map* tells clients where the groups are. In a *forced recovery*, an operator lets a group
+//! continue without its quorum.
 
 use crate::shard::control::nodes::{self, JoinOutcome};
 use crate::shard::control::recovery::lost_groups;
@@ -21,7 +26,8 @@ use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 
 impl<S: Environment> Shard<S> {
-    /// A frame from an operator, or a client's request for the map.
+    /// Handles an operator's request, or a client's request about the cluster. The caller sends the refusal if this
+    /// fails.
     #[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
     pub(crate) fn on_operator_frame(
         &mut self,
@@ -43,7 +49,7 @@ impl<S: Environment> Shard<S> {
             ..
         } = self;
         let system = &mut SystemGroup::of(groups, context);
-        // An arm that returns sends its answer itself, now or later.
+        // Most arms yield the response frame. An arm that uses `return` sends its response itself, now or later.
         let frame = match request {
             // This node
             Operation::NodeInfo(request) => answer(to, request, |_| Ok(self.node_info())),
@@ -99,7 +105,7 @@ impl<S: Environment> Shard<S> {
                 answer(to, request, |_| Ok(shapes::offers(system.context)))
             }
             Operation::Upgrade(request) => return self.on_upgrade(to, &request),
-            // Keyspaces, and where their groups are
+            // Keyspaces (named sets of groups), and the placement of their groups
             Operation::KeyspaceCreate(request) => {
                 return keyspaces::create(system, changes, to, request);
             }
@@ -125,7 +131,7 @@ impl<S: Environment> Shard<S> {
             Operation::ChangeOrder(request) => answer(to, request, |it| changes.order(system, it)),
             Operation::ChangeList(request) => answer(to, request, |it| changes.list(system, it)),
             Operation::Settings(request) => answer(to, request, |it| changes.settings(system, it)),
-            // Principals
+            // Access control and auditing
             Operation::AccessChange(request) => return access::change(system, to, &request),
             Operation::AccessList(request) => answer(to, request, |_| self.access.table()),
             Operation::Callers(request) => {
@@ -197,14 +203,15 @@ impl<S: Environment> Shard<S> {
             Operation::GroupsCountOn(request) => {
                 return lost_groups::skip_group_numbers(system, to, request);
             }
-            // Clippy names a request that has no arm.
+            // The enum is non-exhaustive. Clippy reports a request that lacks its own arm.
             _ => Err(Refusal::BadRequest),
         }?;
         self.context.send_client(to.connection, &frame);
         Ok(())
     }
 
-    /// Another shard than the first gets a request for the map only when it stands in.
+    /// Handles a request for the map. Shard 0 normally does so. Another shard handles it only when shard 0 does not
+    /// respond, and then answers from its own copy of the map.
     fn route_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
         if self.context.facts.shard == ShardId::FIRST {
             return cluster_map::confirm(&mut self.system(), to, fields);
@@ -213,7 +220,8 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// An operator puts a blank node in the place of a lost one: it asks the leader of group 0, and then that node.
+    /// Handles one of the two requests with which an operator replaces a lost node by a blank (newly formatted) node.
+    /// `Replace` goes to the leader of group 0, and `Join` then goes to the blank node.
     fn replace_node(&mut self, request: NodeReplace) -> Result<NodeReplaced, Refusal> {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         let welcome = match request {
@@ -233,7 +241,7 @@ impl<S: Environment> Shard<S> {
             .join(system, &mut self.manifest, &mut self.founding, welcome)
         {
             JoinOutcome::Answered(answer) => return Ok(answer),
-            // Peers may find the node before the request is repeated.
+            // Record this now, because peers may contact the node before the operator repeats the request.
             JoinOutcome::Begun(since) => self.membership.begin_after(since),
             JoinOutcome::Waiting => {}
         }
@@ -263,12 +271,14 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Shard 0 has the first replica of a lost group created, on the shard that the group belongs to.
+    /// Restarts a group that has lost all its replicas, with a new empty replica on this node. Runs on shard 0, which
+    /// passes the creation on if the group belongs to another shard.
     fn restart_lost_group(&mut self, request: RecoveryRestart) -> Result<RecoveryAnswer, Refusal> {
         let owner = self.context.owning_shard(request.1);
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         let planned = lost_groups::plan_restart(system, &mut self.recovery_ballot, request);
-        // The same run may just have had the replica of group 0 here replaced, which then knows no group yet.
+        // The same forced recovery may just have replaced this node's replica of group 0. The new replica knows no
+        // groups until it has caught up, so the operator must retry.
         let is_early = |it: &Refusal| *it == Refusal::UnknownGroup && !system.is_current();
         match planned.map_err(|it| if is_early(&it) { NOT_READY } else { it })? {
             Err(answer) => return Ok(answer),
@@ -293,8 +303,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// An operator asks for the versions, or wants them raised. The number of replicas that are behind comes from all
-    /// shards.
+    /// Handles an operator's request to show or raise the cluster's versions. Unless the raise is refused, all shards
+    /// are asked how many of their replicas still use older versions.
     fn on_upgrade(&mut self, to: Requester, request: &UpgradeRequest) -> Result<(), Refusal> {
         let lacking = match &request.raise {
             Some(raise) => upgrade::raise(&mut self.system(), raise)?,
@@ -307,7 +317,7 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// The frame with the answer to a request.
+/// Calls `handle` with the request, and encodes its result as a response frame.
 fn answer<R: Request>(
     to: Requester,
     request: R,
@@ -329,7 +339,10 @@ fn chain_of(group: &Group) -> Result<Chain, Refusal> {
     })
 }
 
-/// Returns the state of the node's services. `announced` is the cluster of the member that asks, if it has named one.
+/// Returns the state of the node's services (its etcd proxy and gateway).
+///
+/// `announced` is the id of the requester's cluster, if the requester is a cluster member and has named it. A node that
+/// belongs to no cluster yet records that such a member has contacted it.
 fn service_state<S: Environment>(
     context: &ShardContext<S>,
     announced: Option<ClusterId>,

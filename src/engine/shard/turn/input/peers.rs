@@ -1,4 +1,12 @@
-//! Frames from other nodes, and the connections to them.
+//! Handles the connections to *peers* (shards of other nodes), and dispatches the frames that arrive from them.
+//!
+//! The runtime owns the sockets. It asks the shard whether to admit a peer, and reports when a connection opens or
+//! closes. Admission matters because a data directory can be copied, so that two processes claim to be the same node. A
+//! *boot id* identifies one run of a process, and tells the two apart.
+//!
+//! The *table of nodes* lists the members of the cluster. A node sends its table, as an *introduction*, even when a
+//! connection is refused. In this way a node can learn that it was removed, or that a forced recovery gave it up as
+//! lost.
 
 use crate::shard::control::twins::Caller;
 use crate::shard::control::{SystemGroup, audit, nodes};
@@ -22,10 +30,12 @@ use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
 impl<S: Environment> Shard<S> {
-    /// Decides whether this process may connect as a peer.
+    /// Decides whether the process with `boot_id` may connect as `peer`. `counts` has the numbers of address changes
+    /// and forced recoveries that the process reports in its hello (first message).
     ///
     /// # Errors
-    /// The code with which its hello is refused.
+    /// Returns the code with which to refuse the hello if the process runs, or may run, on a copy of the node's data
+    /// directory.
     pub fn admit_peer(
         &mut self,
         peer: PeerId,
@@ -49,12 +59,16 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// What the driver must know to keep two processes of one node apart. It asks now and then.
+    /// Returns the addresses and counters that the runtime needs to distinguish two processes that claim to be the same
+    /// node. The runtime polls this.
     pub fn node_locations(&self) -> NodeLocations {
         nodes::node_locations(&self.context, &self.twins)
     }
 
-    /// This process answers at the address of a node that is contested, or was given up.
+    /// Records which process answered when the runtime probed the address of a node. `incarnation` identifies the
+    /// process's data directory.
+    ///
+    /// An address is probed if two processes claim to be its node, or if a forced recovery gave the node up as lost.
     pub fn on_probed(&mut self, incarnation: Incarnation, boot_id: ProcessLife) {
         if let Some(row) = self.context.nodes.given_up_row(incarnation) {
             self.twins
@@ -65,12 +79,14 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
+    /// Called when a connection to a peer is established. Only the groups that are on that shard of the other node are
+    /// affected.
     pub fn on_peer_up(&mut self, peer: PeerId, boot_id: ProcessLife) {
         let (groups, context) = (&mut self.groups, &mut self.context);
         quiescence::wake_groups_with(groups, context, peer);
         context.peers.on_up(peer, context.alarms.tick());
-        // Nothing about a group may leave before its stamp.
+        // A group's stamp distinguishes it from other groups with the same id, so the peer needs the stamp before any
+        // other message about the group.
         stamps::send_stamps_to(groups, context, self.repairs.damaged(), peer);
         self.space.send(context, Some(peer));
         self.nodes.send_replacements(context, peer);
@@ -81,7 +97,9 @@ impl<S: Environment> Shard<S> {
                 group.queue_reminders(&mut context.peers, peer.node, boot_id);
             }
         }
-        // Any other message could teach a member the term that it has forgotten, and so hide the proof.
+        // Send the reminders first. They state what each replica remembers of the peer's earlier terms and
+        // acknowledgements, which reveals a rolled-back disk. Any other message could teach the peer a term that it has
+        // forgotten, and so hide the rollback.
         context.flush_peers();
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer {
@@ -90,7 +108,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// The connection to a peer is closed.
+    /// Called when the connection to a peer has closed.
     pub fn on_peer_down(&mut self, peer: PeerId) {
         quiescence::wake_groups_with(&mut self.groups, &mut self.context, peer);
         self.context.peers.on_down(peer);
@@ -99,12 +117,13 @@ impl<S: Environment> Shard<S> {
             .note_lost(peer.node, self.context.alarms.tick());
     }
 
-    /// Has an append with a damaged record arrived since the last call? It was dropped, and its connection should end.
+    /// Returns whether an append with a damaged record has arrived since the last call. The append was dropped, and the
+    /// caller should close its connection.
     pub fn take_damaged_append(&mut self) -> bool {
         self.context.peers.take_damaged_append()
     }
 
-    /// A frame from a peer arrived. One that is malformed, or that peers do not send, is ignored.
+    /// Handles a frame from a peer. Ignores a frame that is malformed, or of a kind that peers do not send.
     pub fn on_peer_frame(&mut self, peer: PeerId, frame: &Frame<'_, impl Copy + Into<AnyKind>>) {
         let Ok(frame) = PeerFrame::decode(&frame.any()) else {
             return;
@@ -173,7 +192,7 @@ impl<S: Environment> Shard<S> {
             PeerFrame::Audit(body) => {
                 audit::on_peer_records(&mut SystemGroup::of(groups, context), body)
             }
-            // Clippy names a frame that has no arm.
+            // The enum is non-exhaustive. Clippy reports a frame that lacks its own arm.
             _ => {}
         }
     }
@@ -195,7 +214,7 @@ impl<S: Environment> Shard<S> {
         append: &AppendEntries,
         records: &[u8],
     ) {
-        // The group's memory arrives while the records are checked.
+        // Prefetch the group's state into the CPU cache while the records are checked.
         self.groups
             .prefetch_for_append(&self.context, envelope.group);
         let Some(records) = checked_records(records, append.last.since(append.previous.index))
@@ -216,7 +235,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A peer says something about the nodes.
+    /// Handles a peer's message about nodes: its table of nodes, a report that it holds no more replicas, or the state
+    /// machines that its binary offers.
     fn on_node_message(&mut self, from: PeerId, body: &[u8]) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         match NodeWord::decode(body) {
@@ -236,12 +256,13 @@ impl<S: Environment> Shard<S> {
             .on_table(system, &self.manifest, &self.repairs, promised, table);
     }
 
-    /// What to send to a node of this cluster that is refused, or has refused this one. It may be nothing.
+    /// Returns the frame to send to a node of this cluster when either side has refused the connection. The frame
+    /// contains this node's table of nodes. The result is empty if there is nothing to send.
     pub fn introduction(&self) -> Vec<u8> {
         self.nodes.introduction(&self.context)
     }
 
-    /// The [`Shard::introduction`] of such a node has arrived.
+    /// Handles the [`Shard::introduction`] of another node, which has arrived on a refused connection.
     pub fn on_introduction(&mut self, frame: &AnyFrame<'_>) {
         if frame.kind == AnyKind::PeerNodes
             && let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
@@ -250,8 +271,11 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// The same from a node that has dialed this one. Unlike one that answers at an address of the table, it may be any
-    /// copy.
+    /// Handles the introduction of a node that has dialed this node.
+    ///
+    /// A node that answers at an address in the table of nodes is known to be the real node, but a caller may be any
+    /// copy. If the caller's table comes from a copy that was recovered by force, the table is refused, because
+    /// adopting it would shut down the real nodes.
     pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
         if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
             && let Some(node) = nodes::recovered_copy(&self.context, &table)
@@ -261,7 +285,7 @@ impl<S: Environment> Shard<S> {
         self.on_introduction(frame);
     }
 
-    /// The newest rules that a peer knows. Called before the peer is up.
+    /// Records the newest rules (cluster version) that a peer supports. Called before `on_peer_up`.
     pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
         self.context.peers.on_offer(peer.node, newest);
     }
@@ -282,7 +306,8 @@ fn on_peer_stream<S: Environment>(
     }
 }
 
-/// The records of an append that announces `count` of them; `None` if one is damaged.
+/// Parses and verifies the records of an append. Returns `None` if a record is damaged. `count` is the announced number
+/// of records, and only sizes the allocation.
 fn checked_records(bytes: &[u8], count: u64) -> Option<SmallVec<[RecordView<'_>; 1]>> {
     let count_max = bytes.len() / record::RECORD_HEADER_BYTES;
     let count = usize::try_from(count).map_or(count_max, |count| count.min(count_max));

@@ -1,15 +1,21 @@
-//! The other shards of this node: messages between them, and requests that hop from one to another.
+//! Handles messages from *siblings* (the other shards of this node), and routes each client request to the shard that
+//! has its group.
+//!
+//! Shards share no state, and a client may be connected to any of them. A request for a group on another shard is
+//! forwarded, and the response returns the same way:
 //!
 //! ```text
 //!   client ──> shard a (has the socket) ── Frame ──> shard b (has the group)
 //!                 ^──────────────────── Answer ──────────┘
 //! ```
 //!
-//! A client that knows the map sends to the right shard, and nothing hops. Other clients are served, too, with at most
-//! one hop: a frame names its group or an attachment, and the number of an attachment tells which shard issued it.
+//! A client that knows the cluster map (the locations of the groups) connects to the right shard, so nothing is
+//! forwarded. For other clients, a request is forwarded at most once. This works because a frame names either its group
+//! or an *attachment* (a session's binding to the connection), and the number of an attachment shows which shard issued
+//! it.
 //!
-//! Shards share nothing. Shard 0 has group 0 and the node's manifest, and sends to the others what they need from
-//! these.
+//! Shard 0 has the replica of group 0 (the cluster's metadata) and the node's manifest (its identity file). It sends
+//! the siblings the parts of these that they need.
 
 use super::forwarding::STEP_MESSAGE_BYTES;
 use crate::shard::control::{SystemGroup, nodes, timeouts, upgrade};
@@ -34,12 +40,12 @@ enum OwningShard {
     Here,
     /// Another shard.
     At(ShardId),
-    /// Several shards, with the items for each.
+    /// The frame is a keep-alive for sessions that are not all on this shard. Holds the items for each shard.
     Spread(BTreeMap<ShardId, Vec<KeepAliveItem>>),
 }
 
 impl<S: Environment> Shard<S> {
-    /// A message from another shard of this node arrived.
+    /// Handles a message from another shard of this node.
     pub fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage) {
         use SiblingPayload as Payload;
         let (groups, context) = (&mut self.groups, &mut self.context);
@@ -113,7 +119,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A frame arrived through another shard.
+    /// Handles a client's frame that a sibling has forwarded to this shard.
     fn on_forwarded_frames(&mut self, connection: ConnectionId, bytes: &[u8]) {
         self.siblings.forwarded_requests += 1;
         if !self.context.attachments.is_open(connection) {
@@ -124,7 +130,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A client of this shard disconnected. Informs the shards that received its frames.
+    /// Reports a closed client connection to the siblings to which its frames were forwarded, and drops the frames that
+    /// are still held for it.
     pub(crate) fn report_closed_to_siblings(&mut self, connection: ConnectionId) {
         self.map_fallback.on_closed(connection);
         for shard in self
@@ -140,10 +147,11 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Sends a frame to the shard that it belongs to. Returns whether that is a different one.
+    /// Forwards a frame if it belongs to another shard. Returns `false` if the caller must handle the frame itself. A
+    /// keep-alive for sessions on several shards is split, and this shard's part is handled here.
     ///
     /// # Errors
-    /// If that shard cannot accept it now.
+    /// Fails if a shard that the frame belongs to is not ready or is overloaded.
     pub(crate) fn forward(
         &mut self,
         connection: ConnectionId,
@@ -184,7 +192,7 @@ impl<S: Environment> Shard<S> {
                         self.siblings
                             .forward_to(&mut self.context, shard, connection, bytes)
                     {
-                        // If one shard accepts nothing, the sessions on the other shards must still be kept alive.
+                        // Continue after a refusal, because the sessions on the other shards must still be kept alive.
                         refused.get_or_insert(refusal);
                     }
                 }
@@ -193,7 +201,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// The shard that a frame belongs to. A malformed one is refused here, unless its kind says where it belongs.
+    /// Returns the shard that a frame belongs to. A malformed frame stays on this shard to be refused, unless its kind
+    /// marks it as a request for shard 0.
     fn owner_of_frame(&self, kind: AnyKind, decoded: &DecodedRequest<'_>) -> OwningShard {
         let shard = match decoded {
             DecodedRequest::Client(ClientRequest::KeepAlive(items)) => {
@@ -216,8 +225,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Each shard starts with its own number and counts attachments in steps of the number of shards. See
-    /// `attachments`.
+    /// Returns the shard that issued an attachment number. Each shard starts counting at its own shard number, in steps
+    /// of the number of shards (see `attachments`).
     fn owner_of_attachment(&self, number: AttachmentNumber) -> Option<ShardId> {
         let shard = number.0 % u32::from(self.context.facts.shard_count);
         let shard = if mutant::is(Mutant::AttachmentHomeWrong) {
@@ -245,9 +254,12 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Periodic: shard 0 renews the copies of the map. The other shards answer what it has kept waiting.
+    /// Maintains the fallback for requests for the cluster map. Called periodically.
+    ///
+    /// Shard 0 refreshes the siblings' copies of the map. Any other shard answers the requests that it holds for shard
+    /// 0, if shard 0 has not responded in time.
     pub(crate) fn maintain_map_fallback(&mut self) {
-        // While group 0 cannot tell the map, the siblings keep the one that they have.
+        // If group 0 cannot supply the map now, the siblings keep their current copies.
         let _ = self
             .map_fallback
             .copy_map(&mut SystemGroup::of(&mut self.groups, &mut self.context));

@@ -1,4 +1,8 @@
-//! What a shard does as time passes: alarms ring, sessions are refreshed or expire, and groups get their upkeep.
+//! Handles the ticks of a shard's clock. Ticks drive the timeouts of groups and sessions, the periodic housekeeping,
+//! and the balancing of leaders.
+//!
+//! Ticks are only counted when they arrive, and are processed at the end of the *turn* (one iteration of the event
+//! loop).
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::schedule;
@@ -6,13 +10,13 @@ use crate::shard::turn::membership;
 use crate::shard::turn::shard::Shard;
 
 impl<S: Environment> Shard<S> {
-    /// A tick of 10 ms has passed. It takes effect when all input of the turn was handled, so that no client or member
-    /// counts as silent if its message has already arrived.
+    /// Records that a tick of 10 ms has passed. The tick takes effect after all other input of the turn, so that a
+    /// client or member does not time out when its message has already arrived.
     pub fn on_tick(&mut self) {
         self.pending_ticks += 1;
     }
 
-    /// Carries out the ticks of this turn. Called when all its input was handled.
+    /// Processes the ticks of this turn. Called after all other input of the turn was handled.
     pub(crate) fn run_ticks(&mut self) {
         while self.pending_ticks > 0 {
             self.pending_ticks -= 1;

@@ -1,10 +1,15 @@
-//! Compares the replicas of this node with the groups that group 0 created and deleted.
+//! Removes the replicas of deleted groups, and quarantines the replicas of groups that the cluster does not know.
+//!
+//! Group 0, the cluster's metadata group, creates and deletes all other groups. A node may have been down during a
+//! deletion, and group 0 may have lost entries. So shard 0 reads the *census*, which lists the existing and the deleted
+//! groups, and every shard compares its replicas with that list. A group is identified by its id and its *stamp*, which
+//! distinguishes groups that were given the same id.
 //!
 //! ```text
-//!   group 0 ─> census ─> each shard: is there a group with this number and stamp?
-//!                          it exists     the replica goes on
-//!                          deleted       the log says that it is removed, and it is gone
-//!                          unknown       the replica is set aside: it takes part in nothing, and is not deleted
+//!   group 0 ─> census ─> each shard looks up the id and stamp of each replica's group:
+//!                          exists    the replica keeps running
+//!                          deleted   a removal record is appended to the log, and the replica is dropped
+//!                          unknown   the replica is set aside: it stays on disk, but is inactive
 //! ```
 
 use crate::codes::Code;
@@ -21,8 +26,10 @@ use margay_wire::admin::{Census, CensusRequest, LastGroup, Standing};
 use std::sync::Arc;
 
 impl<S: Environment> Shard<S> {
-    /// Group 0 applied an entry, which may have created or deleted groups. After a restart, group 0 first goes through
-    /// states that the replicas here are already past. These say nothing.
+    /// Reads the census from group 0, and distributes it to all shards if it has changed. Called after group 0 has
+    /// applied entries, which may have created or deleted groups.
+    ///
+    /// After a restart, group 0 replays states that are older than the replicas on this node. These states are ignored.
     pub(super) fn learn_census(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
@@ -47,7 +54,7 @@ impl<S: Environment> Shard<S> {
         self.follow_census(census, last_group);
     }
 
-    /// Compares all replicas of this shard with a newer census.
+    /// Stores a new census, and compares all replicas of this shard with it.
     pub(crate) fn follow_census(&mut self, census: Arc<Census>, last_group: GroupId) {
         self.context.inventory.set_census(census, last_group);
         self.reconcile_all();
@@ -72,7 +79,8 @@ impl<S: Environment> Shard<S> {
                 self.remove_replica(group);
             }
         }
-        // If its creation cannot be read, the number says enough: none is used twice.
+        // If the creation record of a damaged replica is unreadable, its stamp is unknown. The group id is enough here,
+        // because the id of a deleted group is not reused.
         let is_deleted = |group| self.context.inventory.is_deleted(group);
         let nameless = self
             .repairs
@@ -88,8 +96,8 @@ impl<S: Environment> Shard<S> {
         self.membership.report_deleted(&mut self.context);
     }
 
-    /// Replicas were created or found on the disk: compares them with the census, and tells the peers of their groups
-    /// before any other message does.
+    /// Compares the replicas that have started since the last call with the census, and sends their stamps to the other
+    /// members. Must run before these replicas send any other message.
     pub(crate) fn announce_started(&mut self) {
         if self.membership.started.is_empty() {
             return;
@@ -123,7 +131,9 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Removes the replica of a deleted group. The record of that must be in the log before anybody is told.
+    /// Removes a replica for good, for example because its group was deleted. The removal record is appended to the log
+    /// before the replica is dropped and its clients are notified. If the log has no space, `has_pending_removals` is
+    /// set instead.
     fn remove_replica(&mut self, group: GroupId) {
         if !self
             .context
@@ -147,7 +157,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// An operator deletes a replica that is set aside. Returns whether the log had room to say so.
+    /// Removes a replica whose group still exists, because an operator drops it or a replica from a forced recovery
+    /// replaces it. Returns whether the log had space for the removal record.
     pub(crate) fn discard_replica(&mut self, group: GroupId) -> bool {
         let deleted = self.membership.deleted;
         self.remove_replica(group);
@@ -171,7 +182,8 @@ impl<S: Environment> Shard<S> {
 }
 
 impl Membership {
-    /// Is a replica of this group being created, or its removal not durable yet?
+    /// Returns whether a replica of this group is being created, or has been removed by a record that is not durable
+    /// yet.
     pub(crate) fn is_in_flux<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -180,7 +192,9 @@ impl Membership {
         context.inventory.is_removing(group) || self.pending.has(group)
     }
 
-    /// Checks that group 0, up to the manifest's `created_up_to`, still has the groups that this node created.
+    /// Checks that group 0 still has the last entry for which this node created replicas (`created_up_to` in the node's
+    /// manifest). If that entry has changed, group 0 has lost entries, and this node stops creating the replicas that
+    /// group 0 orders.
     fn compare_history<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

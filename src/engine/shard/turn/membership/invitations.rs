@@ -1,12 +1,18 @@
-//! Creates replicas that the leader of their group asks for.
+//! Creates a replica when the leader of its group sends an *invitation*, to add a member or to replace a damaged
+//! replica.
+//!
+//! Each replica of a group has a unique *replica number*. A replica that was created twice would have forgotten its
+//! votes, so a number must never be created again. The log therefore always keeps the group's last replica on this
+//! node, or its *tombstone* (the record of its removal), and only a greater number replaces it. An invitation that is
+//! repeated, late, or from a long-deposed leader then changes nothing.
 //!
 //! ```text
-//!   invitation ──> greater than the number here? ──> old replica ends ──> `created` record durable ──> first message
-//!                   no: ignored                       └── one batch has both ──┘
+//!   invitation ──> greater number? ──> old replica is removed ──> `created` record is durable ──> replica starts
+//!                   no: ignored         └────────── one write to the log has both ──────────┘
 //! ```
 //!
-//! No number is created twice. The log keeps a replica of the group or its tombstone, and only a greater number takes
-//! its place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
+//! A forced recovery begins a new *history* of a group. Numbers from different histories cannot be compared, so
+//! `Succession` decides in that case.
 
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::forced_recovery::Succession;
@@ -21,7 +27,8 @@ use margay_wire::admin::Standing;
 use margay_wire::peer::{StepWord, invitation};
 
 impl<S: Environment> Shard<S> {
-    /// A leader asks for a replica on this node. If that is not possible now, it asks again.
+    /// Handles a leader's invitation to create a replica on this node. An invitation that cannot be carried out now is
+    /// dropped, and the leader repeats it.
     pub(crate) fn on_invitation(&mut self, peer: PeerId, body: &[u8]) {
         let Ok(invitation) = invitation(body) else {
             return;
@@ -31,7 +38,8 @@ impl<S: Environment> Shard<S> {
         if !is_expected_peer || (self.context.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
-        // Leaders invite under later rules only. A node that has just joined does not know them yet.
+        // Leaders send invitations only under these rules (cluster versions) or later, but a node that has just joined
+        // does not know yet that they are active. The format of the data directory must be raised to them first.
         let rules = match History::number_of(invitation.recovery_number) {
             0 => Rules::HEALING,
             _ => Rules::MEMBERS,
@@ -64,7 +72,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns whether an invited replica may be created now. If a later invitation could succeed, prepares for that.
+    /// Returns whether an invited replica may be created now. If not, takes any step that lets a repeated invitation
+    /// succeed.
     fn admit_invited(&mut self, peer: PeerId, invited: &NewReplica) -> bool {
         let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
         let histories = &mut self.histories;
@@ -81,7 +90,8 @@ impl<S: Environment> Shard<S> {
         false
     }
 
-    /// May this replica take the place of the one that this node has, or had? Not while one is being created.
+    /// Returns whether `new_replica` may replace the replica of its group that this node has or had. Returns `false`
+    /// while another replica of the group is being created.
     fn is_replaced_by(&self, new_replica: &NewReplica, succession: Succession) -> bool {
         let (id, number) = (new_replica.group, new_replica.created.replica);
         if self.membership.pending.has(id) || self.membership.pending.is_interrupted(id) {
@@ -89,7 +99,8 @@ impl<S: Environment> Shard<S> {
         }
         let damaged = self.repairs.find(id);
         let intact = self.groups.get(&id);
-        // A replica of another group by this number may have the only copy of its data.
+        // The local replica may belong to a different group with the same id, and may hold the only copy of that
+        // group's data.
         let origin = new_replica.description.origin();
         let known = intact.map(|group| group.identity.description().origin());
         let known = known.or_else(|| damaged?.origin);
@@ -99,13 +110,15 @@ impl<S: Environment> Shard<S> {
         if succession == Succession::Descendant {
             return true;
         }
-        // A late invitation must not end a voter that the replacement of another one counts on.
+        // A late invitation must not remove the local voter while a newer replacement of another member relies on that
+        // voter.
         if let Some(group) = intact
             && is_overtaken(group.replica.configuration(), number)
         {
             return false;
         }
-        // Nor must it end one whose replacement was cancelled.
+        // The invited number was issued but is no longer a member, so the replacement was cancelled, and the local
+        // replica must stay.
         if let Some(group) = intact
             && group.recovery_number() == new_replica.created.recovery_number
             && !group.replica.configuration().is_member(number)
@@ -113,12 +126,13 @@ impl<S: Environment> Shard<S> {
         {
             return false;
         }
-        // If the number of the last one is lost, any may follow: only learners are invited, and what a learner promised
-        // counts for nothing.
+        // If a damaged replica has lost its number, any number may replace it. That is safe because only learners are
+        // invited, and the acknowledgements of a learner count towards no quorum.
         let known = match (intact, damaged) {
             (Some(group), _) => group.replica.number(),
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
-            // Group 0 has not created the first replica yet, and would do it later.
+            // This node is an initial member, and group 0 (the metadata group) has yet to order that replica's
+            // creation. The invitation must not come first.
             (None, None)
                 if new_replica.description.created > self.manifest.current().created_up_to
                     && new_replica
@@ -128,7 +142,7 @@ impl<S: Environment> Shard<S> {
                 return false;
             }
             (None, None) if self.tombstones.forbids(new_replica) => return false,
-            // An old leader may ask for a replica of a deleted group.
+            // An outdated leader may send an invitation for a group that was deleted.
             (None, None) if !is_existing_group(&self.context, id, origin) => return false,
             (None, None) => ReplicaNumber::default(),
         };
@@ -138,7 +152,7 @@ impl<S: Environment> Shard<S> {
         number > known
     }
 
-    /// The records of invited replicas are durable, so they may act.
+    /// Starts the invited replicas whose `created` records have become durable.
     pub(crate) fn start_invited(&mut self) {
         for new_replica in self
             .membership
@@ -154,7 +168,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Creates the first replica of a new history, unless this node has one of the group.
+    /// Creates an empty replica with which a forced recovery restarts a lost group. Does nothing if this node has or is
+    /// creating a replica of the group.
     pub(crate) fn create_empty(&mut self, new_replica: NewReplica) {
         let id = new_replica.group;
         let pending = &self.membership.pending;

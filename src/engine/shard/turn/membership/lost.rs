@@ -1,4 +1,8 @@
-//! Finds the replicas that this node should have according to group 0, and has not.
+//! Finds *lost* replicas: replicas that this node should have according to group 0 (the cluster's metadata group), but
+//! that none of its shards knows.
+//!
+//! A replica is lost, for example, when the folder of a log was deleted. It leaves no trace on its shard, so only a
+//! comparison with group 0 can reveal the loss. `margay health` reports the result.
 
 use crate::codes::Code;
 use crate::shard::control::SystemGroup;
@@ -14,15 +18,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 impl Membership {
-    /// Groups that live on this node according to group 0, but are unknown to their shard. Only the shards in
-    /// `answered` are checked.
+    /// Returns a problem for `margay health` for each lost replica. Only the shards in `answered` are checked.
+    ///
+    /// `known` has the groups that those shards reported. Its value is `None` for a replica, and the replica number for
+    /// a tombstone (the record of a removed replica).
     pub(crate) fn lost_replicas<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
         answered: &BTreeSet<ShardId>,
     ) -> Vec<HealthReason> {
-        // The manifest passes only entries that create a replica here, and a node gets others by invitation.
+        // Use `taken_up_to` rather than the index in the node's manifest. That index advances only to entries that
+        // create a replica here, but a node also joins other groups at the invitation of their leaders.
         let taken_up_to = self.pending.taken_up_to;
         let here = self.created_here(system);
         let mut reasons = Vec::new();
@@ -42,9 +49,11 @@ impl Membership {
         reasons
     }
 
-    /// The groups that live on this node according to group 0, each with the entry that created it. The result is
-    /// cached, because every page of a status needs it and the list of all creations is long. It is read again after
-    /// group 0 has applied an entry.
+    /// Returns the groups that have a replica on this node according to group 0, each with the index of the entry that
+    /// created the group.
+    ///
+    /// The result is cached until group 0 applies another entry, because every page of a status needs it and the list
+    /// of all creations is long.
     fn created_here<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -62,7 +71,8 @@ impl Membership {
     }
 }
 
-/// Does group 0 know a voter on this node with a greater number? Then the group has come back since it left.
+/// Returns whether group 0 lists a voter of `group` on this node whose replica number is above `greatest`, the number
+/// in the tombstone. If so, the group has returned to this node since the tombstone was written.
 fn has_later_voter<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     group: GroupId,
@@ -74,7 +84,8 @@ fn has_later_voter<S: Environment>(
     voters.any(|(number, node)| node == system.context.node && number > greatest)
 }
 
-/// Under older rules, groups keep their first nodes.
+/// Returns the groups that have a replica on `node`. Before the cluster version `Rules::MEMBERS`, replicas cannot move,
+/// so the initial members of each group are used.
 fn groups_on<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     node: NodeId,

@@ -1,15 +1,28 @@
-//! Which replicas a shard has: how they come and go.
+//! Adds replicas to a shard and removes them.
+//!
+//! A replica starts in one of three ways, and ends in one of two. *Group 0* is the Raft group that stores the cluster's
+//! metadata.
 //!
 //! ```text
-//!   group 0 ──> replica_creation, sibling_creation ─┐
-//!   leader: reconfiguration ──> invitations ────────┼──> it runs ──> census: it is deleted, or set aside
-//!   an earlier life of the process: restart ────────┘                tombstones: it has left its group
+//!   starts   replica_creation, sibling_creation   group 0 has created the group
+//!            invitations                          the group's leader adds a member
+//!            restart                              the replica was found on disk at startup
+//!   ends     census                               the group was deleted (or is unknown: the replica is quarantined)
+//!            tombstones                           the replica was removed from its group
 //! ```
 //!
-//! `step_routing` carries the orders of group 0 to the leaders, which change their members in `replica::members`.
+//! `pending` tracks the creations in progress, and `lost` finds replicas that are missing. `step_routing` carries the
+//! membership orders of group 0 to the leaders, which carry them out in `replica::members`. The membership of *nodes*
+//! in the cluster is handled in `control`.
 //!
-//! What adds a replica to the shard or removes one is a method of `Shard`, because every subject must learn of it.
-//! Which *nodes* there are is in `control`.
+//! Functions that add or remove a replica are methods of `Shard`, because every component of the shard must be updated.
+//!
+//! Invariants:
+//!
+//! * No replica is created twice, because it would have forgotten its votes and acknowledgements.
+//! * A replica sends no message before its creation is durable.
+//! * A running replica, a damaged replica and a *tombstone* (the record of a removed replica) of the same group exclude
+//!   each other.
 
 mod census;
 mod invitations;
@@ -37,23 +50,27 @@ pub use restart::trial_restore;
 pub(crate) use step_routing::hurry_changes;
 pub(crate) use tombstones::Tombstones;
 
-/// What a shard knows about the replicas that it should have.
+/// A shard's state for creating and removing replicas.
 pub(crate) struct Membership {
     pending: PendingReplicas,
-    /// The groups of this node according to group 0, with the index of that state.
+    /// A cache of the groups that group 0 places on this node, with the applied index of group 0 at which they were
+    /// read.
     created_here: (Index, Rc<[(GroupId, Index)]>),
-    /// Replicas that were created or found on the disk, and that no peer was told about.
+    /// The groups whose replicas have just started, and have not been announced to the other members yet.
     started: Vec<GroupId>,
-    /// The log had no space to remove a replica, so all are compared again later.
+    /// Whether the log lacked the space to remove a replica of a deleted group. All replicas are then checked again
+    /// later.
     has_pending_removals: bool,
-    /// Replicas that were deleted since the log of the process last said so.
+    /// The number of replicas that were deleted since this was last reported in the node's text log.
     deleted: usize,
-    /// Why this node creates no groups: an entry of group 0 that it has carried out is another one now.
+    /// Set if an entry of group 0 that this node has carried out was replaced by a different entry. The node then
+    /// creates no new groups. The text describes the conflict.
     history_conflict: Option<String>,
 }
 
 impl Membership {
-    /// Earlier lives have carried out the creations up to this entry of group 0.
+    /// Creates the state at startup. Earlier runs of the process have carried out the creations of group 0 up to the
+    /// index `created_up_to`.
     pub(crate) fn new(created_up_to: Index) -> Self {
         Self {
             pending: PendingReplicas::after(created_up_to),
@@ -65,17 +82,18 @@ impl Membership {
         }
     }
 
-    /// This node belongs to a cluster from now on, and creates nothing for entries up to this one.
+    /// Records that this node has joined a cluster. Entries of group 0 up to `created_up_to` create no replicas on it.
     pub(crate) fn begin_after(&mut self, created_up_to: Index) {
         self.pending.begin_after(created_up_to);
     }
 
-    /// Is a replica that a leader has asked for being created?
+    /// Returns whether any replica is being created at the invitation of its leader.
     pub(crate) fn has_invited(&self) -> bool {
         self.pending.has_invited()
     }
 
-    /// A group has one thing on a shard: an intact replica, a damaged one, a creation under way, or a tombstone.
+    /// Asserts that no group has more than one of these on the shard: an intact replica, a damaged replica and a
+    /// tombstone. Also asserts that no replica runs while it is still being created.
     pub(crate) fn check_invariants(
         &self,
         groups: &Groups,
@@ -102,14 +120,15 @@ impl Membership {
         }
     }
 
-    /// Is a replica of this group being created because its leader has asked for it?
+    /// Returns whether a replica of `group` is being created at the invitation of its leader.
     pub(crate) fn has_invited_of(&self, group: GroupId) -> bool {
         self.pending.has_invited_of(group)
     }
 }
 
 impl<S: Environment> Shard<S> {
-    /// Starts the replicas that recovery found, and says so if that of group 0 is not among them.
+    /// Starts the replicas that were found on disk at startup. Logs a notice if this shard should have the replica of
+    /// group 0, but lacks it.
     pub(crate) fn restart_replicas(&mut self, found: Vec<RecoveredReplica>) {
         for replica in found {
             self.add_recovered(replica);
@@ -121,7 +140,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Group 0 applied entries, which may have created or deleted groups, or replaced nodes.
+    /// Carries out the changes in group 0: created and deleted groups, and changed or replaced nodes. Called after
+    /// group 0 has applied entries.
     pub(crate) fn follow_system(&mut self) {
         let is_followed = self.follow_system_history();
         if is_followed {
@@ -140,7 +160,11 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Returns whether the indexes in the manifest belong to the history of group 0 here. Nothing is created before.
+    /// Returns whether the indexes in the node's manifest refer to the current history of group 0. No replica is
+    /// created from group 0 until they do.
+    ///
+    /// A forced recovery of group 0 begins a new history, in which later indexes name different entries. This function
+    /// then starts to move the manifest's index back.
     fn follow_system_history(&mut self) -> bool {
         let system = SystemGroup::of(&mut self.groups, &mut self.context);
         let is_creating = !self.membership.pending.is_idle();
@@ -156,21 +180,22 @@ impl<S: Environment> Shard<S> {
         false
     }
 
-    /// Everything up to this batch is durable, so creations and removals may take their next step.
+    /// Advances the creations and removals whose records have become durable. The log is durable up to the batch
+    /// `durable`.
     pub(crate) fn on_records_durable(&mut self, durable: Sequence) {
         self.membership.pending.on_durable(durable);
         self.context.inventory.on_durable(durable);
         self.record_creations();
     }
 
-    /// Periodic: removes the deleted replicas for whose removal the log had no space.
+    /// Retries the removals of deleted replicas for which the log had no space. Called periodically.
     pub(crate) fn retry_removals(&mut self) {
         if self.membership.has_pending_removals {
             self.reconcile_all();
         }
     }
 
-    /// Periodic: creates the replicas for which the log had no space.
+    /// Retries the creations for which the log had no space. Called periodically.
     pub(crate) fn retry_creations(&mut self) {
         if !self.follow_system_history() {
             return;
@@ -182,7 +207,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Where the history of this node differs from that of group 0 or of its peers, for `health`.
+    /// Returns the problems for `margay health` in which this node disagrees with group 0 or with its peers about a
+    /// group's identity or history.
     pub(crate) fn history_problems(&self) -> impl Iterator<Item = Notice> {
         let history_conflict = self.membership.history_conflict.clone();
         let others = self.groups.iter().flat_map(|(id, group)| {

@@ -1,4 +1,16 @@
-//! Creations under way, in the order of their steps.
+//! Tracks the replicas that are being created, through the steps of their creation.
+//!
+//! A replica must never be created twice, because it would have forgotten its votes. So a replica that group 0 (the
+//! cluster's metadata group) orders may start only after two durable writes. First, its `created` record is written to
+//! the shard's log. Then shard 0 writes the index of the ordering entry to the node's *manifest* file. The manifest
+//! then *covers* the creation, and a restart does not repeat it.
+//!
+//! ```text
+//!   logging ── record is durable ──> logged ── manifest write begins ──> recording ── write is durable ──> starts
+//! ```
+//!
+//! On a *sibling* (a shard other than shard 0), a replica stays in `logged` until shard 0 reports the manifest as
+//! durable. A replica that its leader has *invited* needs only the `created` record.
 
 use crate::shard::replica::Groups;
 use crate::shard::stored::NewReplica;
@@ -8,35 +20,36 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Stamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Creations under way, in the order of their steps.
+/// The replicas that are being created on a shard, by the step that they have reached.
 #[derive(Debug, Default)]
 pub(super) struct PendingReplicas {
-    /// Their `created` records were found in the log, but the manifest does not cover them: an earlier life ended
-    /// between the two steps. They continue when group 0 has listed its creations again.
+    /// Replicas whose `created` records were found at startup, but which the manifest does not cover. The previous
+    /// process ended between the two writes. They continue when group 0 lists their creations again.
     interrupted: BTreeMap<GroupId, NewReplica>,
-    /// Their `created` records are in batches that are not durable yet.
+    /// Replicas whose `created` records are not durable yet, each with the batch (log write) that has the record.
     logging: BTreeMap<GroupId, (Sequence, NewReplica)>,
-    /// Their records are durable in the log, but the manifest does not cover them yet.
+    /// Replicas whose `created` records are durable, but which the manifest does not cover yet.
     pub(super) logged: BTreeMap<GroupId, NewReplica>,
-    /// The creations that the current write of the manifest covers.
+    /// Replicas that the manifest write in flight will cover.
     recording: BTreeMap<GroupId, NewReplica>,
-    /// All creations of group 0 up to this entry are in `logging` or a later step, or finished.
+    /// The index in group 0 up to which all creations have been started or finished.
     pub(super) taken_up_to: Index,
-    /// The log has no space for everything that group 0 created. The manifest must not pass those creations.
+    /// Whether a creation is waiting for space in the log. The manifest must not advance past that creation.
     pub(super) is_stalled: bool,
-    /// Groups in `logged` that a sibling has not reported to shard 0 yet.
+    /// On a sibling: the groups that are ready for the manifest write, and have not been reported to shard 0 yet.
     unreported: Vec<GroupId>,
-    /// Creations that a sibling received from shard 0 and could not log yet.
+    /// On a sibling: the creations that were received from shard 0, and could not be written to the log yet.
     pub(super) waiting: VecDeque<NewReplica>,
-    /// The creations on the siblings, as shard 0 knows them.
+    /// On shard 0: the creations in progress on the siblings.
     pub(super) siblings: SiblingCreations,
-    /// Replicas that the leader of their group asked for. Their records are in batches that are not durable yet. They
-    /// need no manifest: group 0 never creates them.
+    /// Invited replicas whose `created` records are not durable yet. They need no manifest write, because group 0 never
+    /// creates them.
     invited: BTreeMap<GroupId, (Sequence, NewReplica)>,
 }
 
 impl PendingReplicas {
-    /// Everything that group 0 created up to this entry was finished in earlier lives.
+    /// Creates the state at startup. Earlier runs of the process have finished all creations up to the index
+    /// `created_up_to` of group 0.
     pub(super) fn after(created_up_to: Index) -> Self {
         let created_up_to = match mutant::is(Mutant::CreatedAgain) {
             true => Index::ZERO,
@@ -48,25 +61,25 @@ impl PendingReplicas {
         }
     }
 
-    /// This node belongs to a cluster from now on, and creates nothing for entries up to this one.
+    /// Records that this node has joined a cluster. Entries of group 0 up to `created_up_to` create no replicas on it.
     pub(super) fn begin_after(&mut self, created_up_to: Index) {
         self.taken_up_to = self.taken_up_to.max(created_up_to);
     }
 
-    /// Later entries of group 0 are other ones than those that were carried out. The next look at the creations begins
-    /// here.
+    /// Makes the next scan for creations begin after `index`. Called when a forced recovery of group 0 has replaced the
+    /// entries after that index.
     pub(super) fn go_back_to(&mut self, index: Index) {
         self.taken_up_to = index;
         self.is_stalled = false;
     }
 
-    /// Is the manifest waiting for no creation?
+    /// Returns whether no creation is waiting for its record or for the manifest. Invited replicas are not considered.
     pub(super) fn is_idle(&self) -> bool {
         let is_here = self.logging.is_empty() && self.recording.is_empty();
         is_here && self.siblings.is_settled() && self.logged.is_empty()
     }
 
-    /// Whether a creation of this group is under way.
+    /// Returns whether a replica of this group is being created. Interrupted creations do not count.
     pub(crate) fn has(&self, group: GroupId) -> bool {
         self.logging.contains_key(&group)
             || self.logged.contains_key(&group)
@@ -75,52 +88,54 @@ impl PendingReplicas {
             || self.siblings.has(group)
     }
 
-    /// Whether an earlier life has begun the creation of this group's first member, and group 0 has not listed it
-    /// again.
+    /// Returns whether an earlier run of the process began to create this group's replica, and group 0 has not listed
+    /// that creation again yet.
     pub(super) fn is_interrupted(&self, group: GroupId) -> bool {
         self.interrupted.contains_key(&group)
     }
 
-    /// The record of an invited replica went into the batch with this sequence.
+    /// Records that the `created` record of an invited replica was appended to the batch `sequence`.
     pub(super) fn on_invited(&mut self, sequence: Sequence, new_replica: NewReplica) {
         self.invited
             .insert(new_replica.group, (sequence, new_replica));
     }
 
-    /// Whether an invited replica of this group is being created.
+    /// Returns whether an invited replica of this group is being created.
     pub(super) fn has_invited_of(&self, group: GroupId) -> bool {
         self.invited.contains_key(&group)
     }
 
-    /// Whether records of invited replicas are not durable yet.
+    /// Returns whether any invited replica is waiting for its record to become durable.
     pub(super) fn has_invited(&self) -> bool {
         !self.invited.is_empty()
     }
 
-    /// Takes the invited replicas whose records are durable. They may act now.
+    /// Takes the invited replicas whose records are durable. The caller may start them.
     pub(super) fn take_invited(&mut self, durable: Sequence) -> Vec<NewReplica> {
         let returned = self.invited.extract_if(.., |_, (at, _)| *at <= durable);
         returned.map(|(_, (_, new_replica))| new_replica).collect()
     }
 
-    /// A `created` record was found, but the manifest does not cover it. So the replica has never acted.
+    /// Records a replica whose `created` record was found at startup, but which the manifest does not cover. Such a
+    /// replica has never run.
     pub(super) fn on_interrupted(&mut self, new_replica: NewReplica) {
         self.interrupted.insert(new_replica.group, new_replica);
     }
 
-    /// The groups whose creations an earlier life did not finish, each with its origin.
+    /// Returns the groups whose creations were interrupted by a restart. Each comes with its origin: the index of the
+    /// entry that created it, and the stamp that distinguishes it from other groups with the same id.
     pub(super) fn interrupted(&self) -> impl Iterator<Item = (GroupId, (Index, Stamp))> {
         let pending = self.interrupted.values();
         pending.map(|new_replica| (new_replica.group, new_replica.description.origin()))
     }
 
-    /// The group was deleted before its creation was finished.
+    /// Forgets the interrupted creation of a replica that is being removed.
     pub(super) fn forget_interrupted(&mut self, group: GroupId) {
         self.interrupted.remove(&group);
     }
 
-    /// Group 0 lists the creation of this group. Returns whether its record is durable already, so that only the
-    /// manifest is missing.
+    /// Resumes an interrupted creation, because group 0 has listed it again. Returns `true` if there was such a
+    /// creation. Its record is then already durable, and only the manifest write remains.
     pub(super) fn resume(&mut self, group: GroupId) -> bool {
         let found = self.interrupted.remove(&group);
         let is_found = found.is_some();
@@ -128,13 +143,13 @@ impl PendingReplicas {
         is_found
     }
 
-    /// The `created` record went into the batch with this sequence.
+    /// Records that the `created` record of a replica was appended to the batch `sequence`.
     pub(super) fn on_logging(&mut self, sequence: Sequence, new_replica: NewReplica) {
         self.logging
             .insert(new_replica.group, (sequence, new_replica));
     }
 
-    /// Everything up to this batch is durable.
+    /// Moves the replicas whose records are in batches up to `durable` from `logging` to `logged`.
     pub(crate) fn on_durable(&mut self, durable: Sequence) {
         let returned = self
             .logging
@@ -143,8 +158,8 @@ impl PendingReplicas {
         self.on_logged_here(returned);
     }
 
-    /// The log of this sibling has a record of the group but cannot use it, or has a later replica. It is reported as
-    /// logged, so that shard 0 does not wait for it.
+    /// Skips a creation on a sibling whose log already has a damaged or a later replica of the group. The group is
+    /// still reported as logged, so that shard 0 does not wait for it.
     pub(super) fn on_damaged_here(&mut self, group: GroupId) {
         self.unreported.push(group);
     }
@@ -156,9 +171,12 @@ impl PendingReplicas {
         }
     }
 
-    /// Starts a write of the manifest, unless a record is missing or another write is under way. The write covers all
-    /// creations whose records are durable. Returns the last entry of group 0 that created one of them. All groups that
-    /// an entry created must be durable before the manifest passes that entry.
+    /// Moves all logged creations to `recording`, and returns the index that the caller must write to the manifest.
+    /// That is the index of the last entry of group 0 that ordered one of them.
+    ///
+    /// Returns `None` if there is nothing to record, if another write is in flight, or if any creation lacks a durable
+    /// record. One entry can create many groups, and the manifest may cover the entry only when all their records are
+    /// durable.
     pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let is_settled = self.logging.is_empty()
             && self.recording.is_empty()
@@ -176,24 +194,24 @@ impl PendingReplicas {
         here.max(self.siblings.begin_recording())
     }
 
-    /// Takes the groups of a sibling whose records are durable and that shard 0 does not know about yet.
+    /// Takes the groups that this sibling must report to shard 0 as logged.
     pub(super) fn take_unreported(&mut self) -> Vec<GroupId> {
         std::mem::take(&mut self.unreported)
     }
 
-    /// The manifest is durable: takes these replicas of a sibling, which may act now. Those that were damaged, or have
-    /// been replaced meanwhile, are not there.
+    /// Takes the replicas of `groups` on a sibling, after shard 0 has reported that the manifest covers them. The
+    /// caller may start them. Groups whose replicas were damaged, or have been replaced meanwhile, are skipped.
     pub(super) fn take_logged(&mut self, groups: &[GroupId]) -> Vec<NewReplica> {
         let recorded = groups.iter().filter_map(|group| self.logged.remove(group));
         recorded.collect()
     }
 
-    /// The manifest is durable: takes the replicas that it covers, which may act now.
+    /// Takes the replicas that the completed manifest write covers. The caller may start them.
     pub(super) fn take_recorded(&mut self) -> impl Iterator<Item = NewReplica> + use<> {
         std::mem::take(&mut self.recording).into_values()
     }
 
-    /// A creation is at one step only, and no replica acts before its creation is durable.
+    /// Asserts that each creation is at only one step, and that no replica runs before its creation is durable.
     pub(super) fn check_invariants(&self, groups: &Groups) {
         let mut seen = BTreeSet::new();
         let unwritten = self.logging.keys().chain(self.invited.keys());

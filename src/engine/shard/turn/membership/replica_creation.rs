@@ -1,13 +1,17 @@
-//! Creates replicas, as the genesis or an entry of group 0 orders.
+//! Creates the initial replicas of new groups. Group 0, the cluster's metadata group, is created from the *genesis*
+//! (the cluster's initial configuration). All other groups are created by entries of group 0.
+//!
+//! Group 0 replays its entries after a restart. A replica that was created a second time would have forgotten its
+//! votes. To prevent that, the node's *manifest* file stores the index of the last entry whose creations are done, and
+//! a replica starts only after that index is durable:
 //!
 //! ```text
-//!   creation ──> `created` record durable ──> index in the node's manifest ──> first message of the replica
-//!                (a batch of the log)         (a cold write)
+//!   entry of group 0 ──> `created` record is durable ──> index in the manifest is durable ──> replica starts
+//!                        (a write to the log)            (a background write)
 //! ```
 //!
-//! This order ensures that no replica is created twice. Entries of group 0 at or below the index in the manifest create
-//! nothing, and a creation is done once its `created` record is in a log. Several creations share one write of the
-//! manifest.
+//! Entries at or below the index in the manifest create nothing. For an entry above it, a `created` record that is
+//! already in a log is not written again. Several creations share one write of the manifest.
 
 use super::restart::seed_of;
 use crate::codes::Code;
@@ -29,7 +33,7 @@ use margay_wire::genesis::Genesis;
 use std::sync::Arc;
 
 impl<S: Environment> Shard<S> {
-    /// Appends the record of a creation to the log.
+    /// Appends the `created` record of a new replica to the log.
     pub(super) fn log_creation(&mut self, new_replica: NewReplica) {
         let written = match self.tombstones.has(new_replica.group) {
             true => self.tombstones.log_replica(&mut self.context, &new_replica),
@@ -44,18 +48,21 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Makes space for a creation. Returns whether it can be carried out now. A group that this binary cannot run is
-    /// created, too, as a stopped one that the status names: other groups must not wait for it.
+    /// Makes space in the log for a new replica. Returns whether the replica can be created now.
+    ///
+    /// This does not check whether the binary can run the group. Such a group is created with a stopped state machine,
+    /// which the status reports, so that other groups need not wait for it.
     pub(super) fn make_space_for(&mut self, new_replica: &NewReplica) -> bool {
         let bytes = record::record_bytes(new_replica.created.encode().len());
         let has_slot = self.has_slot_for(new_replica.group);
-        // The end of a damaged replica frees segments, so it may use the reserve.
+        // Replacing a damaged replica frees log segments, so the new replica may use the log's reserve of space.
         let frees_space = self.repairs.is_damaged(new_replica.group);
         let log = &mut self.context.log;
         has_slot && (log.make_space(bytes) || (frees_space && log.make_space_using_reserve(bytes)))
     }
 
-    /// Can the log hold this group? A tombstone takes a slot, too.
+    /// Returns whether the log's limit on the number of groups allows this group. A group whose replica was removed
+    /// still occupies a slot with its tombstone (the record of the removal).
     pub(super) fn has_slot_for(&self, group: GroupId) -> bool {
         let log = &self.context.log;
         self.groups.contains_key(&group)
@@ -63,8 +70,8 @@ impl<S: Environment> Shard<S> {
             || log.group_count() < log.groups_max()
     }
 
-    /// Creates this node's replicas of the groups that group 0 has added. If there is no space for one, it and
-    /// those after it are tried again in a later turn.
+    /// Creates this node's replicas of the groups that group 0 has added. Replicas that belong to other shards are sent
+    /// there. If the log has no space for a replica, that replica and all later replicas are retried later.
     pub(super) fn carry_out_creations(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
@@ -90,7 +97,7 @@ impl<S: Environment> Shard<S> {
                 continue;
             }
             let new_replica = NewReplica::of_creation(&creation, self.context.node);
-            // An earlier data directory may have had the number of this node.
+            // The creation may be meant for an earlier data directory that had this node's id.
             let is_own = |it: &NewReplica| it.created.incarnation == self.context.facts.incarnation;
             let Some(mut new_replica) = new_replica.filter(is_own) else {
                 continue;
@@ -125,7 +132,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Writes the manifest once the records of all creations are durable.
+    /// On shard 0, starts a write of the manifest once the `created` records of all pending replicas are durable. On
+    /// any other shard, reports the durable records to shard 0.
     pub(super) fn record_creations(&mut self) {
         self.start_unrecorded();
         if self.context.facts.shard != ShardId::FIRST {
@@ -143,8 +151,8 @@ impl<S: Environment> Shard<S> {
         self.manifest.write_creations(&system, created, stamp);
     }
 
-    /// Breaks the rule on purpose: replicas act as soon as their records are durable, even before the manifest is
-    /// written.
+    /// Injects a bug for mutation testing: starts replicas as soon as their records are durable, before the manifest is
+    /// written. Does nothing unless that mutant is active.
     fn start_unrecorded(&mut self) {
         if !mutant::is(Mutant::ActsBeforeManifest) || self.manifest.forming().is_some() {
             return;
@@ -156,7 +164,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// The manifest is durable, so the new replicas may act.
+    /// Starts the new replicas that the manifest covers, and completes the formation of the cluster if it was in
+    /// progress. Called when a write of the manifest is durable.
     fn on_creations_recorded(&mut self, manifest: NodeManifest) {
         let has_gone_back = self.manifest.current().created_history != manifest.created_history;
         self.manifest.set(&mut self.context, manifest);
@@ -229,7 +238,8 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Continues the formation of a cluster if the genesis became durable in an earlier life, but the manifest did not.
+    /// Resumes the formation of a cluster if the previous process ended after the genesis became durable in the log,
+    /// but before the manifest was written.
     pub(crate) fn resume_bootstrap(&mut self) {
         if !self.manifest.current().cluster.is_zero() {
             return;
@@ -254,7 +264,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A write of the manifest has ended.
+    /// Handles the completion of a manifest write. A failed write stops the shard.
     pub(crate) fn on_manifest_written(
         &mut self,
         files: ManifestFiles<S::Disk>,
@@ -271,8 +281,10 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Appends the creation of group 0 to the log, once older binaries refuse this directory: they would not know the
-    /// group's rules.
+    /// Appends the `created` record of group 0 to the log, if a cluster is being formed.
+    ///
+    /// The format version of the data directory must be raised first, so that older binaries refuse the directory. They
+    /// would not know the group's rules (its cluster version).
     pub(crate) fn continue_bootstrap(&mut self) {
         let Some(genesis) = self.manifest.forming() else {
             return;
@@ -289,7 +301,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// The manifest is durable: records that waited for its format may be written.
+    /// Informs all shards if the durable manifest has a newer format version, so that records which need that format
+    /// may be written.
     pub(crate) fn follow_format(&mut self) {
         let Some(written) = self.manifest.format() else {
             return;

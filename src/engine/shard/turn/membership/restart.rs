@@ -1,4 +1,10 @@
-//! Replicas from an earlier life of the process. Each continues where it ended, or is refused by name.
+//! Starts the replicas that were found on disk, at startup or after a repair.
+//!
+//! Each replica continues from its checkpoint (snapshot) and its log. If this binary cannot run a group, or its state
+//! does not fit into memory, only that group's state machine is refused, and the shard still starts.
+//!
+//! A *host* (`Host`) is the runner of a state machine. A *live set* lists the *kept entries*: log entries that the
+//! machine retains as part of its state.
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::cleaning::id_of;
@@ -18,7 +24,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 impl<S: Environment> Shard<S> {
-    /// Adds a replica that recovery found on the disk.
+    /// Adds a replica that was read from disk. The replica is not started if it is only a tombstone (the record of a
+    /// removed replica), or if its creation was interrupted by a restart.
     pub(crate) fn add_recovered(&mut self, mut found: RecoveredReplica) {
         let id = found.group;
         if is_tombstone(&found.created) {
@@ -30,7 +37,9 @@ impl<S: Environment> Shard<S> {
         }
         let is_first = found.description.is_first_member(found.created.replica);
         let manifest = &self.manifest.current();
-        // The manifest has gone back with group 0, or the replica begins a history of its own.
+        // A creation above `created_up_to` is normally unfinished, with two exceptions. A forced recovery of group 0
+        // (the metadata group) may have moved that index back after the replica ran. Or the replica itself comes from a
+        // forced recovery.
         let has_acted = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
             || found.created.recovery_number != 0;
         if is_first && found.description.created > manifest.created_up_to && !has_acted {
@@ -73,7 +82,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Adds a replica to the shard, and starts its time and its upkeep.
+    /// Adds a replica to the shard, and starts its timers and its periodic work.
     pub(super) fn add_group(&mut self, mut group: Group) {
         group.apply_seed();
         group.adopt_history();
@@ -96,7 +105,7 @@ impl<S: Environment> Shard<S> {
         self.groups.insert(group.id(), Box::new(group));
     }
 
-    /// A replica that was repaired was read, and starts.
+    /// Starts a repaired replica, which has just been read from disk again.
     pub(crate) fn on_repaired(
         &mut self,
         id: GroupId,
@@ -117,7 +126,8 @@ impl<S: Environment> Shard<S> {
         }
         self.add_recovered(*found);
         if let Some(take_over) = take_over {
-            // A refusal is given when the request is repeated.
+            // The result can be ignored. The operator repeats the request for the forced recovery, and then gets any
+            // refusal.
             let _ = self
                 .take_overs
                 .take_over(&mut self.groups, &mut self.context, id, take_over);
@@ -128,13 +138,16 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// A random seed that is different for each replica of a group.
+/// Returns the seed of a replica's random numbers. It combines the node's seed with the group id, so that it differs
+/// between the replicas of a group.
 pub(super) fn seed_of<S: Environment>(context: &ShardContext<S>, group: GroupId) -> u64 {
     context.facts.seed ^ (u64::from(group.number()) << 32)
 }
 
-/// The host of a recovered replica, and its live set if that can be read. If this binary or the memory cannot run the
-/// group, only this group is refused. Its replica still stores entries and votes.
+/// Returns the host of a recovered replica, and its live set if that can be read.
+///
+/// If this binary cannot run the group or the state does not fit into memory, the host has no machine. The replica then
+/// still stores entries and votes, and other groups are not affected.
 fn recovered_host<S: Environment>(
     context: &ShardContext<S>,
     found: &mut RecoveredReplica,
@@ -144,7 +157,7 @@ fn recovered_host<S: Environment>(
         .as_ref()
         .filter(|_| context.log.last_kept(id).is_some())
         .cloned();
-    // How much a state needs shows only while it is read, so the reading ends at the mark.
+    // The memory that a state needs is known only while it is decoded, so the input is cut off when memory runs out.
     let (is_cut, disk) = (
         Rc::new(Cell::new(found.is_truncated)),
         context.log.disk().clone(),
@@ -167,17 +180,18 @@ fn recovered_host<S: Environment>(
         }
         Some(Err(error)) => Host::refused(machine, commit, &error),
     };
-    // Without a machine, the replica must not free its entries.
+    // There is no machine to ask for the live set, so read it from the checkpoint. The log must not free the kept
+    // entries.
     (
         host,
         spare.and_then(|it| LiveSet::of_checkpoint(&mut Stream::new(it.into_iter())).ok()),
     )
 }
 
-/// Makes the host of a replica from its checkpoint, or else from its creation.
+/// Builds the host of a replica from its checkpoint, or from its creation record if there is no checkpoint.
 ///
 /// # Errors
-/// If this binary cannot run the group.
+/// Fails if this binary cannot run the group.
 fn host_of(
     registry: &Registry,
     created: &CreatedRecord,
@@ -190,7 +204,11 @@ fn host_of(
     }
 }
 
-/// Why this binary would refuse an undamaged group, if it would, and the entries that live at its checkpoint.
+/// Checks whether this binary can restore an undamaged group, from its checkpoint or else from its creation record. No
+/// replica is started.
+///
+/// Returns the reason why the binary would refuse the group, if there is any, and the log entries that the checkpoint
+/// retains as part of the state.
 #[must_use]
 pub fn trial_restore(
     registry: &Registry,
@@ -208,7 +226,7 @@ pub fn trial_restore(
         Err(error) => return (Some(error.to_string()), Vec::new()),
     };
     let pieces = base.host.map(Arc::new);
-    // The set comes before the state, so only the first pieces are copied.
+    // The live set precedes the state in a checkpoint, so only the first pieces are copied.
     let live = pieces.clone().and_then(|pieces| {
         let copies = (0..pieces.len()).map(move |at| pieces[at].clone());
         LiveSet::of_checkpoint(&mut Stream::new(copies)).ok()
@@ -223,7 +241,8 @@ pub fn trial_restore(
     (host.err().map(|error| error.to_string()), live.collect())
 }
 
-/// The members of a replica that starts late are connected already.
+/// Informs a replica about the members that are already connected. A replica that starts late has missed those
+/// connection events.
 fn connect_members<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -1,13 +1,18 @@
-//! Creates replicas on the other shards of the node. Shard 0 has group 0 and the manifest; each shard has its own log.
+//! Creates new replicas on the *siblings*, which are the shards of the node other than shard 0.
+//!
+//! A replica may start only when two writes are durable: its `created` record in the log of its shard, and the node's
+//! *manifest* file. The manifest stores the index up to which the creations of group 0 (the cluster's metadata group)
+//! are done, so that no replica is created twice. Shard 0 has group 0 and the manifest, but each shard has its own log,
+//! so the shards must coordinate:
 //!
 //! ```text
-//!   shard 0   Create(replicas) ──┐                 ┌──> manifest ──> Recorded(groups) ──┐
-//!   sibling                      └──> log ──> Logged(groups)                            └──> the replicas act
+//!   shard 0   Create ──┐                        ┌──> writes the manifest ── CreationsRecorded ──┐
+//!   sibling            └──> writes its log ── CreationsLogged                                   └──> replicas start
 //! ```
 //!
-//! The order in `pending` also holds across shards. The manifest passes an entry of group 0 only when everything that
-//! the entry created is durable in some log of this node, and no replica acts before the manifest is durable. If the
-//! process ends in between, the next one starts again from group 0, and does not write existing records a second time.
+//! The manifest covers an entry of group 0 only when the records of all replicas that the entry created on this node
+//! are durable. If the process ends in between, the next process reads the creations from group 0 again, and does not
+//! write existing records a second time.
 
 use crate::shard::parts::{Environment, SiblingMessage, SiblingPayload};
 use crate::shard::replica::ShardContext;
@@ -18,34 +23,36 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Creations on the other shards, as shard 0 knows them.
+/// The creations in progress on the siblings, as tracked by shard 0.
 #[derive(Debug, Default)]
 pub(super) struct SiblingCreations {
-    /// Sent to their shards, but their records are not durable yet. With the entries of group 0 that created them.
+    /// Creations that were sent to their shards, and have not been reported as durable yet. Each has the index of the
+    /// entry of group 0 that ordered it.
     sent: BTreeMap<GroupId, Index>,
-    /// Durable in the log of their shard, but the manifest does not cover them yet.
+    /// Creations that are durable in the log of their shard, but that the manifest does not cover yet.
     logged: BTreeMap<GroupId, Index>,
-    /// The creations that the current write of the manifest covers.
+    /// Creations that the manifest write in flight will cover.
     pub(super) recording: BTreeSet<GroupId>,
 }
 
 impl SiblingCreations {
-    /// Whether a creation of this group is under way on another shard.
+    /// Returns whether a replica of this group is being created on a sibling.
     pub(crate) fn has(&self, group: GroupId) -> bool {
         self.sent.contains_key(&group)
             || self.logged.contains_key(&group)
             || self.recording.contains(&group)
     }
 
-    /// Whether all requested records are durable and no write of the manifest is under way.
+    /// Returns whether the siblings have reported all their records as durable, and no manifest write for them is in
+    /// flight.
     pub(crate) fn is_settled(&self) -> bool {
         let is_durable = self.sent.is_empty();
         let is_durable = is_durable || mutant::is(Mutant::ManifestBeforeSiblings);
         is_durable && self.recording.is_empty()
     }
 
-    /// A write of the manifest starts, and covers all logged creations. Returns the last entry of group 0 that created
-    /// one of them.
+    /// Moves all logged creations to `recording`, because a write of the manifest begins. Returns the index of the last
+    /// entry of group 0 that ordered one of them.
     pub(super) fn begin_recording(&mut self) -> Option<Index> {
         let logged = std::mem::take(&mut self.logged);
         let created = logged.values().copied().max();
@@ -61,7 +68,7 @@ impl SiblingCreations {
 }
 
 impl Membership {
-    /// Shard 0 sends creations to the shards that they belong to.
+    /// Sends creations from shard 0 to the siblings that they belong to.
     pub(super) fn send_creations<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -84,7 +91,7 @@ impl Membership {
         }
     }
 
-    /// Reports to shard 0 which records are durable.
+    /// Reports to shard 0 which `created` records of this sibling have become durable.
     pub(super) fn report_logged<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let groups = self.pending.take_unreported();
         if !groups.is_empty() {
@@ -95,7 +102,8 @@ impl Membership {
         }
     }
 
-    /// The manifest is durable. Shard 0 informs the shards that have new replicas.
+    /// Tells the siblings which of their new replicas the manifest covers. Called on shard 0 when the manifest is
+    /// durable.
     pub(super) fn send_recorded<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
         for group in std::mem::take(&mut self.pending.siblings.recording) {
@@ -114,13 +122,13 @@ impl Membership {
 }
 
 impl<S: Environment> Shard<S> {
-    /// This shard receives creations from shard 0.
+    /// Handles the creations that shard 0 has sent to this sibling.
     pub(crate) fn on_create(&mut self, pending: Vec<NewReplica>) {
         self.membership.pending.waiting.extend(pending);
         self.create_waiting();
     }
 
-    /// Carries out the creations from shard 0, as far as the log has space now.
+    /// Writes the records of the creations from shard 0, as far as the log has space.
     pub(super) fn create_waiting(&mut self) {
         self.membership.pending.is_stalled = false;
         while let Some(new_replica) = self.membership.pending.waiting.pop_front() {
@@ -144,7 +152,7 @@ impl<S: Environment> Shard<S> {
         self.membership.report_logged(&mut self.context);
     }
 
-    /// Shard 0 learns which records of another shard are durable.
+    /// Handles, on shard 0, a sibling's report that the `created` records of `groups` are durable.
     pub(crate) fn on_logged(&mut self, groups: &[GroupId]) {
         for group in groups {
             self.membership.pending.siblings.on_logged(*group);
@@ -152,7 +160,7 @@ impl<S: Environment> Shard<S> {
         self.record_creations();
     }
 
-    /// The manifest is durable, so these replicas of this shard may act.
+    /// Starts this sibling's new replicas of `groups`. Shard 0 has reported that the durable manifest covers them.
     pub(crate) fn on_recorded(&mut self, groups: &[GroupId]) {
         let intact = groups
             .iter()

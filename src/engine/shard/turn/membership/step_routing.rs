@@ -1,10 +1,14 @@
-//! Carries steps from the leader of group 0 to the leader of a group, and reports back.
+//! Routes the messages about membership changes between the leader of group 0 and the leaders of other groups.
+//!
+//! Group 0, the cluster's metadata group, decides which members each group should have. Its leader sends a *step*
+//! (`Step`), which asks a group's leader to work towards those members. That leader answers with a *report* of its
+//! current configuration. Between nodes, these messages (`StepWord`) always travel from shard 0 to shard 0:
 //!
 //! ```text
 //!   shard 0 of group 0's leader <──> shard 0 of the member's node <──> the shard that has the group
 //! ```
 //!
-//! Any word may be lost. The leader of group 0 repeats its steps, and a group its reports.
+//! Any message may be lost. The leader of group 0 repeats its steps, and the leader of a group repeats its reports.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::Environment;
@@ -14,7 +18,8 @@ use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::peer::{Hint, Step, StepWord, step_word, write_step_word};
 
 impl<S: Environment> Shard<S> {
-    /// Sends the words of this turn. What the own node answers waits for the next one, so that each turn ends.
+    /// Sends the messages that were queued in this turn (iteration of the event loop). If a message is for this node,
+    /// its response stays queued until the next turn, so that the exchange cannot keep a turn from ending.
     #[inline]
     pub(crate) fn flush_steps(&mut self) {
         if let Some(outgoing) = self.context.steps.take_outgoing() {
@@ -24,6 +29,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
+    /// Passes a message on towards the node `to`. `None` stands for the node of the leader of group 0.
     fn route_step_message(&mut self, to: Option<NodeId>, message: StepWord) {
         if self.context.facts.shard != ShardId::FIRST {
             return self.siblings.forward_step_message(
@@ -48,7 +54,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A word of another node has arrived.
+    /// Handles a message from another node. Only shard 0 accepts it.
     pub(crate) fn on_peer_step_message(&mut self, from: NodeId, body: &[u8]) {
         if let Ok(message) = step_word(body)
             && self.context.facts.shard == ShardId::FIRST
@@ -57,7 +63,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// A word of another shard has arrived: on its way out to `node` if this is shard 0, and otherwise from `node`.
+    /// Handles a message from another shard of this node. On shard 0, the message is outgoing, and `node` is its
+    /// destination. On any other shard, the message is incoming, and `node` is its sender.
     pub(crate) fn on_sibling_step_message(&mut self, node: Option<NodeId>, message: StepWord) {
         match node.filter(|_| self.context.facts.shard != ShardId::FIRST) {
             Some(from) => self.on_step_message(from, message),
@@ -76,7 +83,9 @@ impl<S: Environment> Shard<S> {
             }
             StepWord::Step(step) => deliver_step(&mut self.groups, &mut self.context, from, step),
             StepWord::Noted(id, actual) => {
-                // Group 0 may turn to a fork later, and an operator may then drop that one.
+                // A replica that conflicts with another history of its group (after a forced recovery) ignores the
+                // acknowledgement of its report. Group 0 may switch to the other history later, and an operator may
+                // then drop that history.
                 if !self
                     .histories
                     .is_kept_for_its_entries(&self.groups, &self.context, id)
@@ -97,13 +106,14 @@ impl<S: Environment> Shard<S> {
             StepWord::Hint(hint) => self.changes.on_group_hint(&mut self.context, from, hint),
             StepWord::NoSlot(group) => self.changes.on_no_slot(&self.context, from, group),
             StepWord::Report(_) => {}
-            // Clippy names a word that has no arm.
+            // The enum is non-exhaustive. Clippy reports a message that lacks its own arm.
             _ => {}
         }
     }
 }
 
-/// A tick has passed.
+/// Advances the membership changes that were recently requested or have just progressed. Called on every tick, so that
+/// a small group moves in a few round trips instead of waiting for its periodic work.
 pub(crate) fn hurry_changes<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for (id, until_tick) in context.steps.take_hurried() {
         if let Some(group) = groups.get_mut(&id)
@@ -115,6 +125,8 @@ pub(crate) fn hurry_changes<S: Environment>(groups: &mut Groups, context: &mut S
     }
 }
 
+/// Passes a step to its group if the local replica is the leader. Otherwise answers with a hint that names the leader,
+/// if it is known.
 fn deliver_step<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -1,19 +1,26 @@
-//! A replica that was removed from its group ends, and leaves a tombstone.
+//! Deletes a replica that was removed from its group, and leaves a *tombstone* in its place.
+//!
+//! A removed replica may have been down during its removal, and silence from its group proves nothing. So a replica is
+//! deleted only when a leader sends a *proof*, which states that the group's committed configuration has no member on
+//! this node. The leader must belong to the replica's *history* (each forced recovery begins a new history), or to a
+//! later history that supersedes the replica.
 //!
 //! ```text
-//!   leader: the removal is committed ──────────────────┐
-//!   a replica without a leader asks all peers ──> leader ──> proof ──> the replica ends, the tombstone begins
-//!                                                                      └──────── one batch has both ───────┘
+//!   the leader commits the removal ────────────────────────┐
+//!   a replica without a leader asks all peers ──> leader ──┴─> proof ──> replica is replaced by a tombstone
+//!                                                                        (in one write to the log)
 //! ```
 //!
-//! Silence proves nothing, so a replica that was away stays until a leader of its own history says that the node has no
-//! member. The tombstone is a `created` record without a machine. It has the greatest number that the group had given,
-//! and no replica up to that number is created here again: it would not know what its namesake has promised.
+//! The tombstone is a `created` record without a state machine. It holds the greatest replica number that the group had
+//! issued, and no replica up to that number is created here again. Otherwise a late message could recreate the replica,
+//! which would not remember its earlier votes and acknowledgements.
 //!
-//! Older copies of disks can form a quorum of former members, who miss no leader. So leaders ask, too, after each new
-//! connection. A replica that has committed what its group lacks is set aside, and does not end.
+//! If old copies of disks are restored, former members can form a quorum and elect their own leader, so none of them
+//! would ask. Leaders therefore ask too, after each new connection. A replica that has committed entries which its
+//! group lacks is not deleted, but set aside (kept on disk, inactive).
 //!
-//! The replica of group 0 does not end in this way. The node needs it until it has left.
+//! The replica of group 0, the cluster's metadata group, is never deleted in this way. The node needs it until the node
+//! has left the cluster.
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice, PeerId};
@@ -32,23 +39,25 @@ use margay_wire::peer::{Proof, RemovalWord, removal_word};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
-/// Ticks between two questions whether replicas without a leader are still members.
+/// Ticks between two *removal queries*, which ask the peers whether replicas of this shard are still members of their
+/// groups.
 const REMOVAL_QUERY_PAUSE_TICKS: u64 = 100;
-/// Most replicas of a shard in one such question. The others have their turn after these. Their
-/// proofs fit in a frame, however long their histories are.
+/// Maximum number of groups in one removal query. The other groups follow in later queries. The proofs for this many
+/// groups fit into one frame, however long their histories are.
 const REMOVAL_QUERY_GROUPS_MAX: usize = 128;
-/// How often leaders ask about each group after a peer has connected. The true leader may be elected only then.
+/// Number of removal queries that include each group led here, after a peer has connected. One query is not enough,
+/// because the real leader may be elected only after the connection is made.
 const LEADER_QUERY_ROUNDS: usize = 5;
 
-/// The groups whose replicas have left this shard.
+/// The tombstones of a shard, and the state of its removal queries.
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
     records: BTreeMap<GroupId, NewReplica>,
-    /// Replicas that have ended since the log of the process last said so.
+    /// The number of replicas that were deleted since this was last reported in the node's text log.
     unreported_count: usize,
-    /// Did the last client that knows no session get a hint?
+    /// Whether `redirect_refusal` last returned `NotLeader` rather than `UnknownGroup`.
     has_hinted: bool,
-    /// Questions that groups with a leader have been part of since a peer last connected.
+    /// The number of removal queries that have included the groups led here, since a peer last connected.
     leader_query_count: usize,
 }
 
@@ -61,7 +70,8 @@ impl Tombstones {
         self.records.contains_key(&group)
     }
 
-    /// Has this replica ended here, or a later one, or one of a later history?
+    /// Returns whether a tombstone forbids the creation of `new_replica`. It does if it belongs to the same group, and
+    /// has either the same history and at least the same replica number, or a later history.
     pub(super) fn forbids(&self, new_replica: &NewReplica) -> bool {
         if mutant::is(Mutant::RemovedReturns) {
             return false;
@@ -78,19 +88,23 @@ impl Tombstones {
         })
     }
 
-    /// The groups that have removed their replicas here, each with the greatest number that it had given.
+    /// Returns the groups that have a tombstone here, each with the greatest replica number that the group had issued.
     pub(crate) fn left_groups(&self) -> impl Iterator<Item = (GroupId, ReplicaNumber)> {
         let tombstones = self.records.values();
         tombstones.map(|it| (it.group, it.created.replica))
     }
 
-    /// A peer has connected, which may know that groups have left this node.
+    /// Makes the leaders on this shard take part in removal queries again. Called when a peer has connected, because
+    /// the peer may know that groups have left this node.
     pub(crate) fn restart_leader_queries(&mut self) {
         self.leader_query_count = 0;
     }
 
-    /// The answer to a client without a session, instead of `refusal`. After `UnknownGroup`, released clients get a new
-    /// map but ask the same node again. After `NotLeader` it is the other way round. So they get both in turns.
+    /// Returns the refusal to send for a client's query or sessionless command. If the group has a tombstone here,
+    /// every second `UnknownGroup` is replaced by `NotLeader`.
+    ///
+    /// Released client libraries need both. After `UnknownGroup`, they fetch a new map of the groups but ask the same
+    /// node again. After `NotLeader`, they try another node but keep their old map.
     pub(crate) fn redirect_refusal(&mut self, group: GroupId, refusal: Refusal) -> Refusal {
         if refusal != Refusal::UnknownGroup || !self.has(group) {
             return refusal;
@@ -103,8 +117,10 @@ impl Tombstones {
         }
     }
 
-    /// Periodic: asks whether the replicas that hear no leader are still members. All peers are asked, because all
-    /// members that a replica knows may have moved, too.
+    /// Sends a removal query for the damaged replicas and the replicas that know no leader. After a new connection, the
+    /// query also includes the leaders. Called periodically.
+    ///
+    /// The query is not limited to the members that a replica knows, because all of those may have been removed too.
     pub(crate) fn ask_about_removals<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -129,7 +145,7 @@ impl Tombstones {
         if queried.is_empty() {
             return;
         }
-        // All have their turn, also if the first ones get no answer.
+        // Rotate the list, so that every group is queried even if the first groups never get an answer.
         let turn = usize::try_from(tick / REMOVAL_QUERY_PAUSE_TICKS).unwrap_or(0);
         let first = turn.wrapping_mul(REMOVAL_QUERY_GROUPS_MAX) % queried.len();
         queried.rotate_left(first);
@@ -160,7 +176,8 @@ impl Tombstones {
         }
     }
 
-    /// It frees more than it takes, so it may use the reserve.
+    /// Replaces a group's records in the log by `tombstone`. Returns whether the log had space. The write frees more
+    /// space than it takes, so it may use the log's reserve.
     fn try_write<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -177,7 +194,8 @@ impl Tombstones {
         has_space
     }
 
-    /// Writes the record that creates a replica, in the place of whatever the log has of its group.
+    /// Writes the `created` record of a new replica, which replaces any earlier replica or tombstone of its group in
+    /// the log.
     pub(crate) fn log_replica<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -188,7 +206,8 @@ impl Tombstones {
         context.log.replace_group(group, created)
     }
 
-    /// A tombstone keeps the log from freeing a segment, so it is written again.
+    /// Writes a group's tombstone again at the end of the log, so that the segment file with the old record can be
+    /// freed.
     pub(crate) fn rewrite<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -199,7 +218,8 @@ impl Tombstones {
         }
     }
 
-    /// Nobody creates a replica of a deleted group. Returns whether the log had room for all removals.
+    /// Removes the tombstones of deleted groups, which are not needed because no replica of a deleted group is created.
+    /// Returns whether the log had space for all removal records.
     pub(super) fn drop_those_of_deleted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -226,7 +246,7 @@ impl Tombstones {
 }
 
 impl<S: Environment> Shard<S> {
-    /// A peer asks about its replicas, or answers.
+    /// Handles a peer's removal query, or the proofs that a peer has sent.
     pub(crate) fn on_removal_message(&mut self, peer: PeerId, body: &[u8]) {
         match removal_word(body) {
             Ok(RemovalWord::Doubts(groups)) => {
@@ -270,7 +290,8 @@ impl<S: Environment> Shard<S> {
         }
         let standing = self.groups.get(&id).map(|it| it.replica.standing());
         let standing = standing.or(self.repairs.find(id).map(|it| it.logged.standing));
-        // It may have the only copy of committed entries.
+        // A split replica has a log that diverges from the group's log, so it may hold the only copy of committed
+        // entries.
         if standing == Some(Standing::Split) && !is_covered {
             self.histories.on_removed(id);
             return;
@@ -290,8 +311,11 @@ impl<S: Environment> Shard<S> {
     }
 }
 
-/// The number of the replica here, if it is of the same group and history as the proof. 0 if it is unknown, or of
-/// an earlier history.
+/// Returns the number of the local replica to which `proof` applies, or `None` if there is no such replica. The proof
+/// must be for the same group, and for the same history or a history that supersedes the replica.
+///
+/// The result is 0, which every proof covers, if a damaged replica has lost its number, or if an intact replica is
+/// superseded.
 fn number_to_end<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -300,7 +324,7 @@ fn number_to_end<S: Environment>(
     proof: &Proof,
 ) -> Option<ReplicaNumber> {
     if let Some(group) = groups.get(&proof.group) {
-        // A recovery has left it behind, and no successor comes to take its place.
+        // A forced recovery has superseded this replica, and no new replica will be created here to replace it.
         if histories.is_covered_by(groups, proof.group, &proof.history) {
             return (group.identity.description().origin() == proof.origin)
                 .then(ReplicaNumber::default);

@@ -1,4 +1,6 @@
-//! The grants of the cluster.
+//! Stores the cluster's grants in the state machine of group 0 (the metadata group). A grant gives a role in some
+//! keyspaces to a principal, which is the name in a TLS certificate. The shards enforce the grants: see
+//! `shard::control::access`.
 
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View, shared};
@@ -8,7 +10,7 @@ use margay_wire::admin::access::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The roles, by principal and keyspaces.
+/// The granted roles, keyed by the principal and by the keyspaces that the grant covers.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Grants {
     revision: AccessRevision,

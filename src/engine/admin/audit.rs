@@ -1,7 +1,9 @@
-//! The newest records of what operators have done.
+//! Stores the audit log in the state machine of group 0 (the metadata group). Each record describes one action of an
+//! operator.
 //!
-//! When it is full, the principal with the most records loses its oldest one. So nobody can push out the records of a
-//! principal that has fewer. Under version 10, the oldest of all goes.
+//! The log holds at most `AUDIT_RECORDS_MAX` records. When it is full, the principal (the name in the operator's
+//! certificate) with the most records loses its oldest record. So a principal that floods the log cannot push out the
+//! records of a principal that has fewer. Version 10 of the machine drops the oldest record of the whole log instead.
 
 use super::system::System;
 use crate::limits::AUDIT_RECORDS_MAX;
@@ -14,13 +16,15 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+/// The first version of the machine that drops the records of the principal that has the most.
 const SHARED_SINCE: u32 = 11;
 
-/// The records, by ascending number.
+/// The audit log. Its records are numbered in the order in which they were stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Audit {
     records: shared::Map<u64, AuditRecord>,
-    /// For each process that has a record here, the count of its newest.
+    /// The sequence number of the newest record from each server process, by boot id. It serves to ignore records that
+    /// are sent twice. An entry is removed when its record is dropped.
     stored: shared::Map<ProcessLife, u64>,
 }
 
@@ -49,7 +53,7 @@ impl Audit {
             .for_each(|number| self.drop_record(number));
     }
 
-    /// The numbers of the records beyond the limit.
+    /// Returns the numbers of the records that must be dropped to bring the log back within its limit.
     fn surplus(&self) -> Vec<u64> {
         let count = (self.records.len() as u64).saturating_sub(AUDIT_RECORDS_MAX);
         let mut by_principal: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();

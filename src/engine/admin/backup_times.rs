@@ -1,4 +1,4 @@
-//! When each keyspace was last saved.
+//! Records the time of each keyspace's latest backup in the state machine of group 0 (the metadata group).
 
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View, shared};
@@ -6,7 +6,8 @@ use margay_types::Index;
 use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
 use serde::{Deserialize, Serialize};
 
-/// By the name of the keyspace: the entry that created it, and the time in seconds since 1970.
+/// Maps the name of a keyspace to the index of the entry that created the keyspace, and to the time of its latest
+/// backup in seconds since 1970.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct BackupTimes(shared::Map<String, (Index, u64)>);
 
@@ -28,7 +29,8 @@ impl Apply<BackupFinished> for System {
         let new = keyspaces
             .into_iter()
             .map(|(name, created)| (name, (created, taken_seconds)));
-        // The times of deleted keyspaces go, and a later keyspace of the same name has no backup.
+        // Drop the times of deleted keyspaces. Comparing the creation index keeps a new keyspace from inheriting the
+        // backup time of a deleted keyspace with the same name.
         let exists = |(name, (created, _)): &(String, (Index, u64))| {
             self.keyspaces
                 .get(name)
@@ -36,7 +38,7 @@ impl Apply<BackupFinished> for System {
         };
         let mut times = shared::Map::new();
         known.chain(new).filter(exists).for_each(|(name, it)| {
-            // A slow backup may finish after a later one.
+            // A slow backup may finish after a backup that was taken later, so keep the greater time.
             let latest = times.get(&name).map_or(it, |known| it.max(*known));
             times.insert(name, latest);
         });

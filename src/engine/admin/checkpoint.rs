@@ -1,5 +1,11 @@
-//! The content of a checkpoint of group 0, in the format of each version of its machine. Nodes that have never
-//! changed come from the genesis.
+//! Converts the state machine of group 0 (the metadata group) to and from the contents of a checkpoint (snapshot).
+//!
+//! A cluster keeps running an older version of the machine until its upgrade is finalized, so this file reads and
+//! writes the format of every version. From version 4 on, each format embeds the previous format in the field `first`,
+//! and appends its new fields.
+//!
+//! The nodes with which the cluster was formed are not saved separately. They come from the genesis (the cluster's
+//! initial configuration), which the machine receives as its options.
 
 use super::access::Grants;
 use super::audit::Audit;
@@ -17,7 +23,7 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of version 13, the newest.
+/// The state of group 0's machine as a checkpoint stores it, in the format of version 13, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
     first: FrozenSystem11,
@@ -133,7 +139,7 @@ impl Residual for System {
         if version > 9 {
             return Ok(Self::restore_10(options, FrozenSystem10::decode(bytes)?));
         }
-        // There are checkpoints of versions 7 and 8 that lack the eras.
+        // Some checkpoints of versions 7 and 8 lack the field `eras`. They are read below, in the format of version 6.
         if version > 6
             && let Ok(frozen) = FrozenSystem7::decode(bytes)
         {

@@ -1,7 +1,10 @@
-//! Which groups exist, which existed, and how a keyspace is deleted.
+//! Deletes keyspaces in the state machine of group 0 (the metadata group), and answers queries for the *census*: the
+//! list of the groups that exist and of those that were deleted. Nodes compare their replicas with the census, so a
+//! node that was down during a deletion still learns of it.
 //!
-//! The number of a group is never given again. If group 0 itself loses entries, however, it may give a number to
-//! another group. So every group also has a stamp, computed from the entry that created it.
+//! A group id is normally never reused. But if group 0 itself loses entries, it may assign an id a second time. To
+//! distinguish such groups, each group also has a *stamp*: a hash of the index and the time of the entry that created
+//! it.
 
 use super::eras;
 use super::system::System;
@@ -14,22 +17,24 @@ use margay_wire::admin::{
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The first version that stamps groups and deletes keyspaces.
+/// The first version of the machine that gives stamps to groups and can delete keyspaces.
 const VERSION: u32 = 4;
 
-/// Most deletions that group 0 remembers. Of more, the oldest are forgotten: a node that was away since then sets its
-/// replicas aside and does not delete them.
+/// The maximum number of keyspace deletions that group 0 remembers. Beyond it, the oldest deletion is forgotten. A node
+/// that has been down since a forgotten deletion does not delete the affected replicas, but sets them aside: they stay
+/// on disk, unused.
 /// Test: `the_oldest_deletions_are_forgotten`.
 pub(super) const DELETIONS_MAX: usize = 8_192;
 
-/// What is left of deleted keyspaces.
+/// The record that group 0 keeps of deleted keyspaces.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Deletions {
-    /// The greatest number that a group had which was deleted, or forgotten by a recovery.
+    /// The greatest id of a group that was deleted, or that a forced recovery of group 0 may have lost. New groups get
+    /// greater ids.
     pub(super) last_group: u32,
-    /// The deleted groups, by the index of the entry that deleted them.
+    /// The groups of each deleted keyspace, by the index of the entry that deleted the keyspace.
     pub(super) known: shared::Map<u64, Origin>,
-    /// The groups of forgotten deletions were created by this entry or an earlier one.
+    /// The greatest creation index among the keyspaces whose deletions were dropped from `known`.
     forgotten: Index,
 }
 
@@ -58,7 +63,7 @@ impl Deletions {
 }
 
 impl System {
-    /// Stamps the groups of a new keyspace, if the version in force does that.
+    /// Records the stamp for the groups of a newly created keyspace. Does nothing if `version` has no stamps.
     pub(super) fn stamp(&mut self, created: &KeyspaceCreated, time: LogTime, version: u32) {
         if let KeyspaceCreated::Created(keyspace) = created
             && version >= VERSION
@@ -78,7 +83,7 @@ impl System {
         })
     }
 
-    /// The last entry that created or deleted a keyspace.
+    /// Returns the index of the last entry that created or deleted a keyspace.
     pub(super) fn changed(&self) -> Index {
         let created = self.groups.last().map(|(_, last)| last.created);
         let deleted = self.deletions.known.last();
@@ -87,7 +92,8 @@ impl System {
     }
 }
 
-/// The stamp of the groups that this entry creates. It is never 0.
+/// Returns the stamp for the groups that are created by the entry with this index and time. The result is never 0,
+/// which stands for a group without a stamp.
 fn stamp_of(created: Index, time: LogTime) -> Stamp {
     let (created, time) = (created.number(), time.number());
     let bytes = [created.to_le_bytes(), time.to_le_bytes()].concat();
@@ -142,7 +148,7 @@ impl Apply<GroupsCountOn> for System {
                 .map(|(_, it)| &it.settings[..]);
             self.eras.on_recovered(living);
         }
-        // Whatever is asked, there must be numbers left.
+        // Cap the requested id, so that ids remain for new groups whatever the request says.
         let last = commit.command.1.number().min(u32::MAX / 2);
         self.deletions.last_group = self.deletions.last_group.max(last);
     }

@@ -1,25 +1,33 @@
-//! A keyspace that gets the name of a deleted one begins in a later era of serial numbers, so that its fences and
-//! versions are above all earlier ones. A group counts its forced recoveries on from there by itself.
+//! Chooses the *era* in which a new keyspace begins. The era is the high part of the serial numbers that a group hands
+//! out, such as fencing tokens and the versions of keys.
+//!
+//! If a keyspace is deleted and created again under the same name, its serial numbers must not start over: a client
+//! with an old fencing token would outrank the new holder of the lock. Group 0 (the metadata group) therefore remembers
+//! which eras deleted keyspaces may have used, and starts a new keyspace of the same name in a later era. From there,
+//! each group advances its era by itself with every forced recovery.
 
 use margay_machine::{Settings, shared};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The first version that has eras.
+/// The first version of group 0's machine that tracks eras.
 pub(super) const VERSION: u32 = 7;
 
-/// One era is left out, for a recovery that its group had not reported yet.
+/// The distance from the last era that a keyspace is known to have reached to the first era of its successor. It leaves
+/// one era unused, in case a group had a forced recovery that it had not reported yet.
 const ERAS_BETWEEN: u32 = 2;
 
-/// The eras that keyspaces may have used of which a recovered group 0 knows nothing.
+/// The number of eras that are skipped after a forced recovery of group 0. Keyspaces that group 0 forgot in the
+/// recovery may have used them.
 const ERAS_FORGOTTEN: u32 = 16;
 
-/// The eras in which new keyspaces begin.
+/// The lowest eras in which new keyspaces may begin.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Eras {
-    /// By 16 bits of the name's hash, so it is bounded and forgets nothing. Names that share them skip some eras.
+    /// The lowest era for a new keyspace, keyed by 16 bits of the hash of its name. The short key bounds the size of
+    /// the map, so no entry has to be evicted. Names whose keys collide merely skip some eras.
     next: shared::Map<u16, u32>,
-    /// For all names.
+    /// The lowest era for a new keyspace of any name.
     least: u32,
 }
 
@@ -28,41 +36,45 @@ fn hash_of(name: &str) -> u16 {
     u16::from_le_bytes([low, high])
 }
 
-/// The first era above those of a keyspace that began in `first`.
+/// Returns an era above all eras that a keyspace may have used. The keyspace began in era `first`, and its groups have
+/// reported at most `recoveries` forced recoveries each.
 pub(super) fn first_era_after(first: u32, recoveries: usize) -> u32 {
-    // A forced recovery usually takes one era. But a group that starts again empty skips two eras for each recovery in
-    // its history, and group 0 does not know which kind each one was.
+    // A forced recovery usually advances the era by one. But a group that restarts empty skips two eras for each of its
+    // recoveries, and group 0 does not know which kind each recovery was.
     let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
     last.saturating_add(ERAS_BETWEEN)
 }
 
 impl Eras {
-    /// The settings with which the groups of a new keyspace begin, if they are not those that were asked for.
+    /// Returns the encoded settings for a new keyspace, with the era raised to the lowest that `name` allows. Returns
+    /// `None` if the era in `requested` is already high enough.
     pub(super) fn settings_of(&self, name: &str, requested: &Settings<'_>) -> Option<Vec<u8>> {
         let era = self.next_of(name);
         (era > requested.era()).then(|| requested.encode_in_era(era))
     }
 
-    /// The first era that no keyspace of this name has used.
+    /// Returns the lowest era in which a new keyspace with this name may begin.
     pub(super) fn next_of(&self, name: &str) -> u32 {
         let next = self.next.get(&hash_of(name)).copied().unwrap_or(0);
         next.max(self.least)
     }
 
-    /// The first era that no deleted keyspace of any name has used.
+    /// Returns an era above those of all deleted keyspaces, whatever their names.
     pub(super) fn next_of_all(&self) -> u32 {
         let next = self.next.iter().map(|(_, era)| *era);
         next.fold(self.least, u32::max)
     }
 
-    /// A keyspace is deleted. It began with these settings, and no group of it is known to have more recoveries.
+    /// Records the eras that a deleted keyspace may have used. `settings` are the encoded settings with which it was
+    /// created. `recoveries` is the highest number of forced recoveries that any of its groups has reported.
     pub(super) fn on_deleted(&mut self, name: &str, settings: Option<&[u8]>, recoveries: usize) {
         let first = settings.and_then(Settings::decode).map_or(0, |it| it.era());
         let next = self.next.get_or_insert_with(&hash_of(name), || 0);
         *next = first_era_after(first, recoveries).max(*next);
     }
 
-    /// Group 0 was recovered, and may have forgotten a keyspace of any name. `living` has the settings of the others.
+    /// Raises the lowest era for all names after a forced recovery of group 0, which may have forgotten a keyspace of
+    /// any name. `living` yields the encoded settings of the keyspaces that group 0 still knows.
     pub(super) fn on_recovered<'a>(&mut self, living: impl Iterator<Item = &'a [u8]>) {
         let living = living.filter_map(Settings::decode).map(|it| it.era());
         let known = self.next.iter().map(|(_, era)| *era).chain(living);

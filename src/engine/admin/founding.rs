@@ -1,22 +1,24 @@
-//! The options with which group 0 starts.
+//! Defines the options with which the state machine of group 0 (the metadata group) starts.
 
 use margay_machine::{Decode, DecodeError, Encode};
 use margay_types::Rules;
 use margay_wire::admin::MapNode;
 use margay_wire::genesis::Genesis;
 
-/// The options of group 0: the genesis of the cluster. The default is no cluster at all. It exists only because every
-/// machine needs default options.
+/// The options of group 0's state machine. They hold the genesis: the initial configuration of the cluster, with its
+/// name and its first nodes.
+///
+/// The default value describes no cluster. It exists only because every machine needs default options.
 #[derive(Clone, Debug, Default)]
 pub struct Founding(Option<Genesis>);
 
 impl Founding {
-    /// The nodes with which the cluster was formed.
+    /// Returns the nodes with which the cluster was formed.
     pub(super) fn nodes(&self) -> Vec<MapNode> {
         self.0.iter().flat_map(MapNode::all_of).collect()
     }
 
-    /// The rules under which it was formed.
+    /// Returns the rules (the cluster version) with which the cluster was formed.
     pub(super) fn rules(&self) -> Rules {
         self.0.as_ref().map_or(Rules::FIRST, Genesis::rules)
     }

@@ -1,4 +1,15 @@
-//! Creates keyspaces. Since version 6 the leader chooses the first members of their groups. Before, apply does.
+//! Applies the commands that create keyspaces in the state machine of group 0 (the metadata group). A keyspace is a
+//! named set of Raft groups that run the same machine. Repeating a request is harmless: it returns the keyspace that
+//! the first request created.
+//!
+//! There are several commands, because those of older versions must still be applied:
+//!
+//! * `KeyspaceCreate` carries only the user's request.
+//! * `KeyspaceFound` adds the settings with which the groups start.
+//! * `KeyspacePlace` (since version 6 of the machine) also adds the first members of each group, which the leader has
+//!   chosen. For the other two commands, the machine chooses the members itself.
+//!
+//! The variants that end in `Spread` distribute the keys over all groups, instead of storing them in the first group.
 
 use super::policies;
 use super::system::{NAMES_BYTES_MAX, SETTINGS_BYTES_MAX, System};
@@ -13,25 +24,30 @@ use margay_wire::admin::{
 use margay_wire::genesis::{NODES_MAX, check_name};
 use serde::{Deserialize, Serialize};
 
-/// Most groups of a cluster, so that its map fits in a frame. More are refused with `BadGroupCount`.
+/// The maximum number of groups in a cluster. It lets the cluster map, which lists all groups for clients, fit in one
+/// frame. A keyspace that would exceed it is refused with `BadGroupCount`.
 /// Test: `a_keyspace_takes_so_many_groups_and_all_together_as_many_as_a_node_may_have`.
 pub(super) const GROUPS_PER_CLUSTER_MAX: usize = 24_576;
 
-/// The nodes that the leader chose for each group, in the order of their replica numbers. `None` in older commands.
+/// The nodes that the leader chose for each group, in the order of their replica numbers. `None` for the older
+/// commands, which name no members.
 type ChosenMembers<'a> = Option<&'a [Vec<NodeId>]>;
 
-/// How a keyspace was created.
+/// The options and settings with which a keyspace was created.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct CreationSettings {
-    /// The options as the user typed them. With them, a repeated request is recognised even if a later version has
-    /// other defaults.
+    /// The options as the user gave them, without defaults. They identify a repeated request even if a later version of
+    /// the keyspace's machine has other defaults.
     asked: Vec<u8>,
-    /// The settings with which its groups started.
+    /// The encoded `Settings` with which the groups of the keyspace started.
     pub(super) settings: Vec<u8>,
 }
 
 impl System {
-    /// With chosen members, the leader has checked the limit of each node.
+    /// Returns the maximum number of groups that a new keyspace may have.
+    ///
+    /// If the leader chose the members, it has already checked the limit of each node, so the limit of the cluster
+    /// applies. Otherwise the whole cluster is held to the limit of a single node.
     pub(super) fn groups_max(&self, chosen: ChosenMembers<'_>) -> u32 {
         let used = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
         let max = chosen.map_or(GROUPS_PER_NODE_MAX, |_| GROUPS_PER_CLUSTER_MAX);
@@ -54,7 +70,7 @@ impl System {
         if wanted.groups == 0 || wanted.groups > max {
             return Err(KeyspaceRefusal::BadGroupCount { max });
         }
-        // A group has no more voters than group 0 can be founded with.
+        // No group may have more voters than group 0 can have when a cluster is formed (`NODES_MAX`).
         let max = u16::try_from(self.nodes.len().min(NODES_MAX)).unwrap_or(u16::MAX);
         let is_fit = |nodes: &Vec<NodeId>| {
             let members = self.chosen_members(nodes);
@@ -68,7 +84,8 @@ impl System {
         Ok(())
     }
 
-    /// The additional checks of version 2, which keep the map from growing too large.
+    /// Checks the size limits on names, options and settings, which version 2 of the machine introduced. The limit on
+    /// names keeps the cluster map from growing too large.
     pub(super) fn check_bounds(
         &self,
         wanted: &KeyspaceCreate,
@@ -90,8 +107,8 @@ impl System {
         Ok(())
     }
 
-    /// The members of a group: consecutive nodes, starting at a different one for each group, so that the replicas are
-    /// spread.
+    /// Chooses the members of a group for a command that names none. They are consecutive nodes, and the starting node
+    /// depends on the group id, so that the replicas are spread over the cluster.
     fn members(&self, group: GroupId, replicas: u16) -> Vec<CreationMember> {
         let first = group.number() as usize;
         let mut members: Vec<CreationMember> = (0..usize::from(replicas))
@@ -109,7 +126,8 @@ impl System {
         members
     }
 
-    /// The members on these nodes. It lacks a node that is gone by now, or is named twice.
+    /// Returns a member for each of the nodes that the leader chose. Leaves out nodes that are no longer in the
+    /// cluster, and nodes that are listed more than once.
     fn chosen_members(&self, nodes: &[NodeId]) -> Vec<CreationMember> {
         let members = (1_u16..).zip(nodes).filter_map(|(number, node)| {
             let known = self.nodes.iter().find(|known| known.node == *node)?;
@@ -123,13 +141,15 @@ impl System {
         members.collect()
     }
 
-    /// The first id that no group ever had. Id 0 is this group.
+    /// Returns the id for the next new group, which is above the ids of all existing and deleted groups. Id 0 belongs
+    /// to the metadata group itself.
     pub(super) fn next_group(&self) -> u32 {
         let last = self.groups.last().map_or(0, |(last, _)| *last);
         last.max(self.deletions.last_group) + 1
     }
 
-    /// Creates a keyspace. Its name must not exist yet.
+    /// Creates a keyspace and its groups, unless `check` refuses the request. The caller must have checked that the
+    /// name is free.
     fn create(
         &mut self,
         created: Index,
@@ -174,7 +194,7 @@ impl System {
         KeyspaceCreated::Created(keyspace)
     }
 
-    /// Creates a keyspace and records its settings, unless its name already exists.
+    /// Creates a keyspace and records its settings, unless a keyspace with that name already exists.
     fn create_with_settings(
         &mut self,
         created: Index,
@@ -220,7 +240,9 @@ impl System {
         created
     }
 
-    /// The same, with the members that the leader chose.
+    /// Creates a keyspace whose groups have the members that the leader chose, and records their placement. If the
+    /// request names no number of replicas and `version` has placement policies, the groups may later grow to the
+    /// default number.
     pub(super) fn create_with_members(
         &mut self,
         index: Index,
@@ -241,8 +263,8 @@ impl System {
         created
     }
 
-    /// The answer when a keyspace with this name exists: whether the same request created it. `None` when the name is
-    /// free.
+    /// Returns the answer to a request whose keyspace name is taken: `Existed` if the existing keyspace matches the
+    /// request, and a refusal otherwise. Returns `None` if the name is free.
     pub(super) fn existing(
         &self,
         wanted: &KeyspaceCreate,
@@ -280,19 +302,19 @@ impl System {
     }
 }
 
-/// The options that a repeated request must have.
+/// Selects how the options of a request are compared with those of an existing keyspace of the same name.
 #[derive(Clone, Copy)]
 pub(super) enum ExpectedOptions<'a> {
-    /// Any options, as in version 1.
+    /// The options are not compared, as in version 1 of the machine.
     Ignored,
-    /// The same as before, either as typed or with the defaults filled in.
+    /// The options must match, either as the user gave them or with the defaults filled in.
     Both {
         asked: &'a [u8],
         with_defaults: &'a [u8],
     },
 }
 
-/// Where the keys of a keyspace are stored.
+/// Selects which groups of a keyspace store its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyDistribution {
     InFirstGroup,
@@ -300,7 +322,8 @@ pub(super) enum KeyDistribution {
 }
 
 impl KeyDistribution {
-    /// With a single group, that group has all slots in any case.
+    /// Returns whether the keys are spread over more than one group. In a keyspace with a single group, both variants
+    /// mean the same.
     pub(super) fn are_spread_over(self, groups: u32) -> bool {
         self == Self::Spread && groups > 1
     }
@@ -308,7 +331,8 @@ impl KeyDistribution {
 
 impl Apply<KeyspaceCreate> for System {
     type Output = KeyspaceCreated;
-    /// The answer has the groups of the keyspace, at up to five bytes each, and the names.
+    /// The output lists the keyspace's group ids, at up to five bytes each, and the names of the keyspace and its
+    /// machine.
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
 
     fn apply(

@@ -1,4 +1,9 @@
-//! Nodes whose data directory was lost, and the ones that took their places.
+//! Applies node replacements in the state machine of group 0 (the metadata group). When a node has lost its data
+//! directory, a node with a new data directory takes over its number. A data directory is identified by its
+//! *incarnation*.
+//!
+//! Before version 6 of the machine, a replacement is stored in `System::replacements`, where it overrides a node of the
+//! genesis (the cluster's initial configuration). Since version 6, a replacement changes the node table in `nodes`.
 
 use super::nodes::Table;
 use super::system::System;
@@ -8,7 +13,7 @@ use margay_wire::admin::system::{PlaceChange, Placed, Places};
 use margay_wire::admin::{CLUSTER_NODES_MAX, MapNode, NodeEnd, NodeRow, NodeState};
 
 impl System {
-    /// Puts the nodes in force that replaced those of the genesis.
+    /// Overwrites each node in `nodes` with its replacement, if `replacements` has one.
     pub(super) fn apply_replacements(&mut self) {
         for (_, placed) in self.replacements.iter() {
             let mut nodes = self.nodes.iter_mut();
@@ -18,7 +23,8 @@ impl System {
         }
     }
 
-    /// The table of a cluster whose nodes have not changed under version 6.
+    /// Builds the node table from the genesis and `replacements`. This table applies until the first change of the
+    /// nodes under version 6.
     pub(super) fn table_from_replacements(&self) -> Table {
         let mut table = Table {
             changed: Index::ZERO,
@@ -39,7 +45,10 @@ impl System {
         table
     }
 
-    /// The table in which another data directory has the number and the zone of a lost one. `None` if it cannot.
+    /// Returns the node table in which the data directory `new` has taken over the number and the zone of `lost`.
+    ///
+    /// Returns `None` if `lost` does not hold the number that `new` asks for, if `new` is already in the table, if
+    /// another live node has that number, or if the cluster is full.
     fn table_with_replacement(
         &self,
         lost: Incarnation,

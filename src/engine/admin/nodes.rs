@@ -1,12 +1,18 @@
-//! The table of nodes in group 0, and the rules by which it changes.
+//! Stores the node table in the state machine of group 0 (the metadata group), and validates and applies changes to it.
 //!
-//! Until its first change under version 6, the table is derived from the genesis and the places. So raising the machine
-//! converts nothing.
+//! The table has a row for each data directory, which is identified by its *incarnation*. When a node leaves or is
+//! removed or replaced, its row stays as a *tombstone*, in the state `Gone`. A replacement inherits the node number, so
+//! several rows can have the same number.
+//!
+//! No table is stored until its first change under version 6 of the machine. Until then it is derived from the genesis
+//! (the cluster's initial configuration) and the recorded replacements. So an upgrade to version 6 needs no conversion
+//! of the state.
 //!
 //! Invariants:
-//! * A data directory has one row, and a tombstone stays one.
-//! * At most one row of a number is not gone, and the greatest number stays in the table. So none is used again.
-//! * At least one row is not gone.
+//! * A data directory has at most one row, and a tombstone never becomes a live row again.
+//! * Each node number has at most one live row.
+//! * The greatest node number stays in the table, so a joining node never gets a number that the table has had before.
+//! * The table has at least one live row.
 
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View};
@@ -18,41 +24,41 @@ use margay_wire::admin::{
 use margay_wire::genesis::{SHARDS_MAX, check_address, check_name};
 use serde::{Deserialize, Serialize};
 
-/// Most rows, so that a table fits in a frame. Beyond it the tombstones of the lowest numbers are forgotten. Such a
-/// node is still refused, but is no longer told to exit.
+/// The maximum number of rows, chosen so that the table fits in one frame. Beyond it, the tombstone with the lowest
+/// node number is dropped. The node of a dropped tombstone is still refused, but is no longer instructed to exit.
 /// Test: `old_tombstones_make_room`.
 const ROWS_MAX: usize = 1024;
 
-/// All rows, with the entry that changed them last.
+/// The node table: all rows, and the index of the entry that last changed them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Table {
     pub(super) changed: Index,
-    /// By number. The rows of one number are oldest first.
+    /// The rows, sorted by node number. Rows with the same number are ordered oldest first.
     pub(super) rows: Vec<NodeRow>,
 }
 
 impl System {
-    /// The row of each node that is not gone, by number.
+    /// Returns the rows of the cluster's current nodes, sorted by node number. Nodes that are gone are left out.
     pub fn rows(&self) -> Vec<NodeRow> {
         let mut rows = self.table().rows;
         rows.retain(|row| !row.is_gone());
         rows
     }
 
-    /// All rows, tombstones included.
+    /// Returns the whole node table, including tombstones.
     pub(super) fn table(&self) -> Table {
         self.table
             .clone()
             .unwrap_or_else(|| self.table_from_replacements())
     }
 
-    /// Puts a table in force. `nodes` follows it.
+    /// Stores `table` as the current node table, and updates `nodes` to match it.
     pub(super) fn put_table(&mut self, table: Table) {
         self.nodes = table.members().map(MapNode::from).collect();
         self.table = Some(table);
     }
 
-    /// The table after a change by the entry at `index`.
+    /// Returns the table that results if the entry at `index` applies `change`. The stored table is not modified.
     fn table_after(&self, change: NodeChange, index: Index) -> Result<Table, NodeRefusal> {
         let before = self.table();
         let mut table = before.clone();
@@ -147,7 +153,7 @@ impl Table {
         Ok(row)
     }
 
-    /// Takes a node from one of some states to another one, unless it is there.
+    /// Moves a node from any of the states `from` to the state `to`. Also succeeds if the node is already in `to`.
     fn step(
         &mut self,
         node: Incarnation,
@@ -162,7 +168,8 @@ impl Table {
         Ok(())
     }
 
-    /// Adds a row under the next number. A repeat may correct the address and the zone, while the node is joining.
+    /// Adds the row of a joining node under the next node number. While the node is still joining, a repeated request
+    /// may correct its address and its zone.
     fn join(&mut self, mut new: NodeRow) -> Result<(), NodeRefusal> {
         check_row(&new)?;
         self.require_free_address(&new.address, new.incarnation)?;
@@ -184,7 +191,7 @@ impl Table {
         Ok(())
     }
 
-    /// Checks that no node but `own` has an address.
+    /// Checks that no live node other than `own` has `address`.
     fn require_free_address(&self, address: &str, own: Incarnation) -> Result<(), NodeRefusal> {
         let mut others = self.members().filter(|row| row.incarnation != own);
         match others.find(|row| row.address == address) {
@@ -193,7 +200,8 @@ impl Table {
         }
     }
 
-    /// Nodes may swap their addresses, so only the result must be free of doubles.
+    /// Changes the addresses of several nodes at once. Nodes may swap addresses, so duplicates are checked only after
+    /// all changes are made.
     fn move_all(&mut self, addresses: &[NodeAddress]) -> Result<(), NodeRefusal> {
         for new in addresses {
             check_address("address", &new.address).map_err(invalid)?;
@@ -207,7 +215,10 @@ impl Table {
         addresses.try_for_each(|new| self.require_free_address(&new.address, new.incarnation))
     }
 
-    /// Tombstones come first, so that a node that replaced another one finds its number free.
+    /// Merges the rows that the surviving nodes know into the table, after a forced recovery of group 0. Then marks the
+    /// data directories in `lost` as given up.
+    ///
+    /// Tombstones are merged first, so that a node that replaced another node finds its number free.
     fn merge(
         &mut self,
         mut rows: Vec<NodeRow>,

@@ -1,7 +1,13 @@
-//! The wanted and the actual members of each group, and the settings of the cluster.
+//! Stores the placement of each group, and the cluster-wide settings, in the state machine of group 0 (the metadata
+//! group).
 //!
-//! A group that an older version created has no record until it has reported. Until then, its first members stand for
-//! both, and are marked as unconfirmed. So raising the machine converts nothing.
+//! A placement has two parts. The *wanted* members are the nodes on which the group should have replicas. The *actual*
+//! members are those that the group's leader last reported. The leader of group 0 moves replicas until the two agree
+//! (see `shard::control::changes`). This file stores its decisions.
+//!
+//! A group that was created before version 6 of the machine initially has no stored placement. Its first members then
+//! count as both wanted and actual, but as unconfirmed (`made_for` is `None`), so the group is asked for its real
+//! members before any replica moves. An upgrade to version 6 therefore needs no conversion of the state.
 
 use super::nodes::Table;
 use super::policies;
@@ -16,17 +22,20 @@ use margay_wire::admin::system::{Creation, DirectoryGroup};
 use margay_wire::admin::{ClusterSetting, Keyspace, NodeRow};
 use serde::{Deserialize, Serialize};
 
-/// The part of group 0's state that says where replicas are and should be.
+/// The part of group 0's state that holds the placements of the groups and the cluster-wide settings.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Placements {
     groups: shared::Map<u32, (Wanted, Actual)>,
-    /// The last entry that gave a node another data directory.
+    /// The index of the last entry that passed a node's number to a new data directory.
     replaced: Index,
     settings: shared::Map<String, u64>,
 }
 
 impl Placements {
-    /// The state of a cluster that was founded under these rules. An upgrade must not start to move replicas.
+    /// Returns the initial state of a cluster that was formed with the rules (cluster version) `founded`.
+    ///
+    /// If those rules could not move replicas, the setting `dead_after` starts as `never`. Otherwise an upgrade would
+    /// start to move replicas off dead nodes although no operator asked for that.
     pub(super) fn new(founded: Rules) -> Self {
         let mut settings = shared::Map::new();
         if founded < Rules::MEMBERS {
@@ -40,13 +49,13 @@ impl Placements {
         }
     }
 
-    /// The group is deleted.
+    /// Removes the placement of a deleted group.
     pub(super) fn forget(&mut self, group: GroupId) {
         self.groups.remove(&group.number());
     }
 }
 
-/// The record of a group that still has its first members.
+/// Returns the unconfirmed placement of a group that still has the members with which it was created.
 fn first_of(creation: &Creation) -> (Wanted, Actual) {
     let (mut wanted, mut actual) = (Wanted::default(), Actual::default());
     let members = creation.members.iter();
@@ -58,7 +67,7 @@ fn first_of(creation: &Creation) -> (Wanted, Actual) {
 }
 
 impl System {
-    /// `None` if there is no such group.
+    /// Returns the wanted and actual members of a group, or `None` if the group does not exist.
     fn record_of(&self, group: GroupId) -> Option<(Wanted, Actual)> {
         let known = self.placements.groups.get(&group.number()).cloned();
         let first = || self.groups.get(&group.number()).map(first_of);
@@ -66,7 +75,7 @@ impl System {
         known.or_else(first).or_else(system)
     }
 
-    /// The most forced recoveries that a group of this keyspace has reported.
+    /// Returns the highest number of forced recoveries that any group of `keyspace` has reported.
     pub(super) fn recoveries_of(&self, keyspace: &Keyspace) -> usize {
         let groups = keyspace.groups.iter();
         let known = groups.filter_map(|group| self.placements.groups.get(&group.number()));
@@ -79,7 +88,8 @@ impl System {
         std::iter::once(GroupId::SYSTEM).chain(others)
     }
 
-    /// The groups of a new keyspace need not be asked for their members.
+    /// Stores the placements of a new keyspace's groups as confirmed, so that these groups need not be asked for their
+    /// members. `replicas` is the wanted number of voters, and `ballot` identifies the last forced recovery of group 0.
     pub(super) fn confirm(&mut self, keyspace: &Keyspace, replicas: u16, ballot: Ballot) {
         for group in &keyspace.groups {
             if let Some((mut wanted, actual)) = self.record_of(*group) {
@@ -91,8 +101,8 @@ impl System {
         }
     }
 
-    /// Puts the table of the entry at `index` in force. A number that has another data directory now has lost all its
-    /// replicas.
+    /// Stores the node table that the entry at `index` has produced. If a node's number has passed to a new data
+    /// directory, all replicas of that node are lost, so they are marked for renewal.
     pub(super) fn change_table(&mut self, table: Table, index: Index) {
         let before = self.table().rows;
         let is_successor = |new: &&NodeRow| {
@@ -122,7 +132,7 @@ impl System {
         }
     }
 
-    /// A group as maps show it: with its actual members.
+    /// Returns a group's entry for the cluster map that clients receive. It lists the actual members.
     pub(super) fn group_of(&self, creation: &Creation) -> DirectoryGroup {
         let known = self.placements.groups.get(&creation.group.number());
         let (mut members, recovery_count): (Vec<NodeId>, _) = match known {

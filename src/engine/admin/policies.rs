@@ -1,8 +1,10 @@
-//! Stores the placement policies of groups: how many voters a group grows to, and which node should lead it.
+//! Stores the placement policies of groups: how many voters a group grows to, and which node should lead it. They are
+//! part of the state machine of group 0 (the metadata group).
 //!
-//! The wanted members alone do not say whether a group has one replica because an operator asked for one, or because
-//! the cluster had one node. Only the second kind may grow, so version 13 records the difference when a keyspace is
-//! created. The leader of group 0 acts on the policies: see `shard::control::changes`.
+//! A group's list of wanted members does not show whether the group has one replica because an operator asked for one,
+//! or because the cluster had only one node. Only a group of the second kind may grow, so version 13 of the machine
+//! records the difference when a keyspace is created. The leader of group 0 acts on the policies: see
+//! `shard::control::changes`.
 
 use super::system::System;
 use crate::limits::REPLICAS_DEFAULT;
@@ -24,7 +26,8 @@ pub(super) struct StoredPolicies {
 }
 
 impl StoredPolicies {
-    /// Called when the entry at `index` has created a keyspace without a number of replicas.
+    /// Lets the groups of `keyspace` grow to the default number of replicas. Called when the entry at `index` has
+    /// created the keyspace from a request that names no number of replicas.
     pub(super) fn set_default_targets(&mut self, keyspace: &Keyspace, index: Index) {
         for group in &keyspace.groups {
             self.set_replica_target(*group, Some(REPLICAS_DEFAULT), index);
@@ -44,10 +47,11 @@ impl StoredPolicies {
         self.changed = index;
     }
 
-    /// Called when the entry at `index` deletes a group.
+    /// Removes the policies of a group that the entry at `index` deletes.
     pub(super) fn forget(&mut self, group: GroupId, index: Index) {
         let number = group.number();
-        // Older versions have no policies, and their checkpoints could not store `changed`.
+        // Leave `changed` alone if the group has no policy. Older versions have no policies, and their checkpoints
+        // could not store `changed`.
         if self.replica_targets.contains_key(&number)
             || self.preferred_leaders.contains_key(&number)
         {

@@ -1,5 +1,8 @@
-//! Creates keyspaces whose groups begin with states from a backup. Each group is told which one, and in which era it
-//! opens. Group 0 does not follow how far they are: only they can know.
+//! Creates keyspaces that are restored from a backup, in the state machine of group 0 (the metadata group).
+//!
+//! Each restored group gets a *seed*: the hash of the state that it must wait for, and the era in which it then opens
+//! for clients. The era is the high part of the group's serial numbers, such as fencing tokens and the versions of
+//! keys. Group 0 does not track the progress of a restore, because only the groups themselves know it.
 
 use super::eras;
 use super::keyspace_creation::KeyDistribution;
@@ -15,7 +18,9 @@ fn keys_of(restore: &KeyspaceRestore) -> KeyDistribution {
 }
 
 impl System {
-    /// `None` if the name is free. A request goes on with an earlier one only if it gets all that it asks for.
+    /// Returns the answer to a request whose keyspace name is taken, or `None` if the name is free. The answer is
+    /// `Existed`, which lets the request resume an earlier restore, only if the existing keyspace satisfies the
+    /// request: in its states, its era, its distribution of keys and its number of replicas.
     fn answer_if_taken(&self, restore: &KeyspaceRestore) -> Option<KeyspaceRestored> {
         let asked = &restore.asked;
         let known = self.keyspaces.get(&asked.name)?;
@@ -49,10 +54,14 @@ impl System {
         )
     }
 
-    /// The era in which a restored keyspace serves. Any keyspace, living or deleted, may have come from the same
-    /// backup, so it is above all. Only those of one command are known to differ.
+    /// Returns the era in which a restored keyspace opens for clients.
     ///
-    /// The eras in which it is closed need not be: no client gets a fence in them.
+    /// Any other keyspace, existing or deleted, may stem from the same backup, so the era is above the eras of all of
+    /// them. The exception is `restore.beside`: keyspaces that one command restores are known to have different
+    /// sources, so they may share an era.
+    ///
+    /// Before it opens, the keyspace runs in the preceding `CLOSED_ERAS` eras. Those may overlap with the eras of other
+    /// keyspaces, because no client gets a fencing token in them.
     fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
         let own = self.eras.next_of(&restore.asked.name).max(restore.era);
         let least = own

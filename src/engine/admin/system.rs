@@ -1,24 +1,35 @@
-//! The machine of group 0. It replicates the list of nodes, keyspaces and groups.
+//! The state machine of group 0, the Raft group that replicates the cluster's own metadata: its nodes, keyspaces and
+//! groups. This file defines the state, lists all operations, and implements the simple ones.
+//!
+//! The machine starts from the *genesis*, the cluster's initial configuration. It does not create replicas itself. It
+//! records each new group, and the nodes query these records:
 //!
 //! ```text
 //!   genesis (options) ──> nodes
 //!   KeyspaceCreate    ──> keyspace ──> n groups with the next n ids, each with its first members
 //!                                          │
-//!   Creations { above } <──────────────────┘   the groups that a node creates, in the same order
+//!   Creations { above } <──────────────────┘   a node creates its replicas of these groups, in the same order
 //! ```
 //!
-//! Version 2 limits the size of a keyspace's settings and names, because every map contains the names. It also records
-//! the settings with which groups start, and the versions of machines that all nodes have. Version 3 can spread the
-//! keys of a keyspace over its groups, by slots. Version 4 stamps groups and deletes keyspaces: see `deletions`.
-//! Version 6 lets nodes and the members of groups change: see `nodes` and `placements`. Version 9 restores
-//! keyspaces: see `restoring`. Version 10 has grants and an audit: see `access` and `audit`. Version 11 shares the
-//! audit among principals, and knows the last backups: see `backup_times`. Version 13 has replica targets
-//! and preferred leaders: see `policies`.
+//! The versions of the machine added the following:
 //!
-//! Invariants:
+//! * Version 2 limits the size of a keyspace's settings, and of the names that every cluster map for clients contains.
+//!   It also records the settings with which groups start, and the machine versions that all nodes support.
+//! * Version 3 can spread the keys of a keyspace over its groups. Each key belongs to a *slot*, and each slot to a
+//!   group.
+//! * Version 4 deletes keyspaces, and gives groups a *stamp* that distinguishes groups with the same id: see
+//!   `deletions`.
+//! * Version 6 lets the nodes and the members of groups change: see `nodes` and `placements`.
+//! * Version 7 keeps the fencing tokens of a re-created keyspace above the earlier ones: see `eras`.
+//! * Version 9 restores keyspaces from backups: see `restoring`.
+//! * Version 10 stores roles and an audit log: see `access` and `audit`.
+//! * Version 11 shares the audit log fairly among operators, and records the times of backups: see `backup_times`.
+//! * Version 13 stores replica targets and preferred leaders: see `policies`.
+//!
+//! Invariants, as long as group 0 loses no committed entries:
 //! * Group ids are assigned in ascending order and never reused.
-//! * The index at which a group was created never changes. So a node that has handled everything up to an index of
-//!   group 0 never creates another group for that index or a lower one.
+//! * The index at which a group was created never changes. So once a node has handled all creations up to an index of
+//!   group 0, no further group appears at that index or a lower one.
 
 use super::access::Grants;
 use super::audit::Audit;
@@ -52,28 +63,31 @@ use margay_wire::admin::{
 
 pub use super::founding::Founding;
 
-/// The state of group 0's machine.
+/// The state machine of group 0, which stores the cluster's metadata: nodes, keyspaces, groups, settings and roles.
 pub struct System {
-    /// The nodes that are not gone, by number.
+    /// The current nodes of the cluster, sorted by node number.
     pub(super) nodes: Vec<MapNode>,
-    /// The nodes of the genesis.
+    /// The nodes with which the cluster was formed.
     pub(super) founders: Vec<MapNode>,
-    /// `None` until the nodes change under version 6.
+    /// The node table. `None` until the first change of the nodes under version 6 or later.
     pub(super) table: Option<Table>,
     pub(super) keyspaces: shared::Map<String, Keyspace>,
     /// The groups by id, which is also the order of creation.
     pub(super) groups: shared::Map<u32, Creation>,
-    /// How each keyspace was created, by name. Keyspaces that version 1 created are missing.
+    /// The options and settings with which each keyspace was created, by name. Keyspaces that version 1 created have no
+    /// entry.
     pub(super) creation_settings: shared::Map<String, CreationSettings>,
-    /// For each machine that keyspaces use, the version that all nodes have.
+    /// The version that all nodes support of each machine that keyspaces use, by the machine's name.
     pub(super) machines: shared::Map<String, u32>,
-    /// The slots of each keyspace, by name. Keyspaces whose first group has all slots are missing.
+    /// The assignment of slots to groups for each keyspace, by name. A keyspace that stores all keys in its first group
+    /// has no entry.
     pub(super) slots: shared::Map<String, Slots>,
-    /// The stamp of each keyspace's groups, by name. Keyspaces that older versions created are missing.
+    /// The stamp of each keyspace's groups, by the keyspace's name. Keyspaces from before version 4 have no entry.
     pub(super) stamps: shared::Map<String, Stamp>,
     pub(super) deletions: Deletions,
     pub(super) eras: Eras,
-    /// The nodes whose data directory is not that of the genesis, by number.
+    /// The nodes whose original data directory was replaced before version 6, by node number. Later replacements are in
+    /// `table`.
     pub(super) replacements: shared::Map<u16, Placed>,
     pub(super) placements: Placements,
     pub(super) grants: Grants,
@@ -121,12 +135,13 @@ operations! { System {
     residual
 } }
 
-/// Size limit of a keyspace's settings, in bytes. Options take up most of it. Larger ones are refused with
-/// `BadOptions`.
+/// The maximum size of a keyspace's encoded settings, in bytes. The machine's options take up most of it. Larger
+/// settings are refused with `BadOptions`.
 /// Test: `options_and_names_have_a_bound`.
 pub const SETTINGS_BYTES_MAX: usize = crate::limits::OPTIONS_BYTES_MAX;
-/// Size limit of the names of all keyspaces and their machines together, in bytes. Every map contains them, and must
-/// fit in a frame together with the groups. More are refused with `BadGroupCount`, with a maximum of 0.
+/// The maximum total size of the names of all keyspaces and their machines, in bytes. The cluster map for clients
+/// contains these names and all groups, and must fit in one frame. A keyspace that would exceed the limit is refused
+/// with `BadGroupCount`, with a maximum of 0.
 /// Test: `options_and_names_have_a_bound`.
 pub const NAMES_BYTES_MAX: usize = 256 << 10;
 
@@ -207,7 +222,7 @@ impl Answer<Creations> for System {
     type Output<'a> = CreationList;
 
     fn answer(&self, query: Creations, _: &View) -> CreationList {
-        // This is asked after each entry, and hardly any creates a group.
+        // Fast path: this query runs after each entry, and few entries create a group.
         if self
             .groups
             .last()

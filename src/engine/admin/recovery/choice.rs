@@ -1,4 +1,7 @@
-//! Which replica a group continues with, or why the operator may not choose it.
+//! Chooses the replica from which a group continues in a forced recovery, or explains why the recovery is refused.
+//!
+//! A forced recovery lets a group go on without its quorum, so it can lose acknowledged writes. The operator must
+//! accept each kind of loss with a flag of `margay recover apply`. If a flag is missing, the refusal names it.
 
 use super::group_survivors::GroupSurvivors;
 use super::nodes::Nodes;
@@ -6,40 +9,41 @@ use crate::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{LogEnd, Survivor};
 
-/// What helps a group that waits for a backup.
+/// The advice to the operator for a group that is being restored, and is still waiting for its state from the backup.
 pub const RESTORE_FIRST: &str = "repeat the restore first, or delete the keyspace";
 
-/// What the operator has said.
+/// The operator's choices for a forced recovery.
 #[derive(Debug, Default)]
 pub struct RecoveryOptions {
-    /// `None` keeps the newest log of each group.
+    /// The node whose log is kept (`--keep`). `None` keeps the newest log of each group.
     pub keep: Option<NodeId>,
-    /// The silent nodes that are given up.
+    /// The unreachable nodes that the operator declares lost for good (`--lost`).
     pub lost: Vec<NodeId>,
-    /// `--lose-committed`.
+    /// Whether the operator accepts the loss of entries that are known to be committed (`--lose-committed`).
     pub may_lose_committed: bool,
-    /// `--empty`.
+    /// Whether a group with no surviving replica may restart without any data (`--empty`).
     pub may_start_empty: bool,
-    /// The nodes on which groups can start again. If none is known, all that answer are taken.
+    /// The nodes on which a group may restart empty. If the list is empty, any reachable node may be chosen.
     pub restart_nodes: Vec<NodeId>,
 }
 
-/// What is done with a group.
+/// The action that a forced recovery takes for one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// It continues with the log of this node, which ends here.
+    /// The group continues from the log on this node. The second field is the last entry of that log.
     Keep(NodeId, LogEnd),
-    /// It starts again on this node, empty.
+    /// The group restarts on this node, without any data.
     Empty(NodeId),
-    /// An earlier run has recovered it.
+    /// No action is needed, because an earlier run of the command has recovered the group.
     Done,
 }
 
 impl RecoveryOptions {
-    /// What follows for a group.
+    /// Decides how to recover the group that `survivors` describes.
     ///
     /// # Errors
-    /// If the group needs no recovery, or this one would lose more than the operator has accepted.
+    /// Fails if the group needs no recovery, if it cannot be recovered from the replicas that answered, or if the
+    /// recovery would lose more than the operator has accepted.
     pub fn choose(&self, survivors: &GroupSurvivors, nodes: &Nodes) -> Result<Choice, Failure> {
         let refused = |reason: &str| refused(survivors.group, reason);
         if survivors.is_forked() {
@@ -135,7 +139,9 @@ impl RecoveryOptions {
         Err(failure.remedy("or accept the loss of answered commands: add --lose-committed"))
     }
 
-    /// Kept entries are given up only if nobody has them or their effect, and the operator accepts that.
+    /// Checks that continuing from the replica `kept` gives up no retained entries without need or consent. Retained
+    /// entries are log entries that a machine keeps as part of its state. They may be given up only if no other
+    /// reachable replica may have them or their effect, and the operator has passed `--lose-committed`.
     fn require_consent(
         &self,
         survivors: &GroupSurvivors,
@@ -186,7 +192,10 @@ impl RecoveryOptions {
     }
 }
 
-/// The refusal for a group of which nothing can be kept, with the ways out. `more` is added to the reason.
+/// Returns the refusal for a group that has no usable replica on any reachable node, with advice on how to proceed. A
+/// new replica that has not yet caught up with its group (is not *filled*) is not usable.
+///
+/// `more` is appended to the reason. `is_gone` returns whether a node has left the cluster for good.
 pub fn unfilled_failure(
     survivors: &GroupSurvivors,
     more: &str,
@@ -226,7 +235,8 @@ fn named_survivor<'a>(
     Err(failure.remedy("leave out --keep, and each group keeps its newest log"))
 }
 
-/// Why nothing was changed.
+/// Returns the error that refuses the recovery of `group` for `reason`. It refers the operator to
+/// `margay recover plan`.
 pub fn refused(group: GroupId, reason: impl Into<String>) -> Failure {
     Failure::new(Code::Refused)
         .with("group", group)
@@ -236,7 +246,8 @@ pub fn refused(group: GroupId, reason: impl Into<String>) -> Failure {
         ))
 }
 
-/// Gives up these nodes.
+/// Returns the command-line flag that declares `nodes` lost, with a leading space: `" --lost 2,3"`. Returns an empty
+/// string if `nodes` is empty.
 pub fn lost_flag(nodes: &[NodeId]) -> String {
     let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
     match names.is_empty() {

@@ -1,4 +1,5 @@
-//! What `recover apply` decides, without its connections, so that the operators of the simulator decide the same.
+//! Exposes the decisions of `margay recover apply` without any network access, so that the simulator's operators decide
+//! as the real command does. That command forces the recovery of groups that have lost their quorum.
 
 use super::choice::{Choice, RecoveryOptions};
 use super::group_survivors::GroupSurvivors;
@@ -7,24 +8,26 @@ use super::nodes::Nodes;
 use margay_types::{ClusterId, GroupId, NodeId, Stamp};
 use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, RecoverStep, Survivor};
 
-/// The nodes that answer, and what the operator has said.
+/// The input of a forced recovery: the reachable nodes, and the operator's options.
 #[derive(Debug)]
 pub struct Decisions {
     nodes: Nodes,
     options: RecoveryOptions,
 }
 
-/// What is done with one group.
+/// The action that a forced recovery takes for one group.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// These nodes are told these steps, one after the other. There are none if an earlier run has recovered it.
+    /// Each step is sent to its node, in this order. The stamp distinguishes groups that were given the same id. The
+    /// list is empty if an earlier run has recovered the group.
     Steps(Vec<(NodeId, Stamp, RecoverStep)>),
-    /// It starts again on this node, empty.
+    /// The group restarts on this node, without any data.
     Empty(NodeId),
 }
 
 impl Decisions {
-    /// For `--empty --lost ..`, and with `keep` for `--keep NODE --lose-committed`.
+    /// Prepares a recovery from the `answers` of the reachable nodes, as if the operator had passed `--empty`, and
+    /// `--lost` with the nodes in `lost`. If `keep` is set, it adds `--keep NODE --lose-committed`.
     #[must_use]
     pub fn new(
         answers: Vec<(NodeInfo, Option<Map>, KnownNodes)>,
@@ -42,46 +45,49 @@ impl Decisions {
         Self { nodes, options }
     }
 
-    /// Takes note of the replicas of group 0, before anything is decided.
+    /// Determines from the surviving replicas of group 0 (the metadata group) on which nodes a group can restart empty.
+    /// Call this before `decide`.
     pub fn learn_system(&mut self, replicas: Vec<Survivor>) {
         self.options.restart_nodes =
             GroupSurvivors::new(GroupId::SYSTEM, replicas, &self.nodes).restart_nodes();
     }
 
-    /// The cluster of the nodes.
+    /// Returns the id of the cluster to which the reachable nodes belong.
     #[must_use]
     pub const fn cluster(&self) -> ClusterId {
         self.nodes.cluster
     }
 
-    /// The members that answer.
+    /// Returns the nodes of the cluster that answered.
     pub fn up(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.up.keys().copied()
     }
 
-    /// The groups in the newest map.
+    /// Returns the groups that are listed in the newest cluster map of any reachable node.
     pub fn mapped(&self) -> impl Iterator<Item = GroupId> {
         let groups = self.nodes.map.iter().flat_map(|map| &map.groups);
         groups.map(|it| it.group)
     }
 
-    /// Were these replicas never filled? `--all` then leaves out their group, until they are dropped.
+    /// Returns whether `replicas` is not empty, and has only new replicas that never caught up with their group.
+    /// `recover apply --all` skips such a group until the operator has dropped these replicas.
     #[must_use]
     pub fn are_all_new(&self, group: GroupId, replicas: &[Survivor]) -> bool {
         GroupSurvivors::new(group, replicas.to_vec(), &self.nodes).has_only_new()
     }
 
-    /// Does the group that has these replicas need an operator's decision?
+    /// Returns whether the group with these surviving replicas cannot continue without a forced recovery. Returns
+    /// `false` for a group that group 0 (the metadata group) does not know.
     #[must_use]
     pub fn is_stuck(&self, group: GroupId, replicas: &[Survivor]) -> bool {
         let survivors = GroupSurvivors::new(group, replicas.to_vec(), &self.nodes);
         survivors.is_stuck() && !survivors.is_unknown()
     }
 
-    /// What is done with the group that has these replicas.
+    /// Decides how to recover the group with these surviving replicas.
     ///
     /// # Errors
-    /// Why the command refuses.
+    /// Returns the reason as text if `margay recover apply` would refuse.
     pub fn decide(&self, group: GroupId, replicas: Vec<Survivor>) -> Result<Decision, String> {
         let survivors = GroupSurvivors::new(group, replicas, &self.nodes);
         match self.options.choose(&survivors, &self.nodes) {
@@ -94,7 +100,9 @@ impl Decisions {
         }
     }
 
-    /// What the leader of a recovered group 0 is told, if it has this table.
+    /// Returns the change to send to the leader of group 0 (the metadata group) after that group was recovered. `table`
+    /// is the leader's node table. The change merges in the rows that the recovery lost, and gives up the nodes that
+    /// the operator declared lost.
     #[must_use]
     pub fn merge(&self, table: &NodeTable) -> NodeChange {
         NodeChange::Merge {

@@ -1,4 +1,16 @@
-//! What all nodes have of one group, and what follows from that.
+//! Collects the surviving replicas of one group from all reachable nodes, as the input of a forced recovery. From their
+//! reports it derives whether the group is stuck, which log is the best to continue from, and which writes could be
+//! lost.
+//!
+//! The file uses these terms:
+//!
+//! * Group 0 is the metadata group, which records all other groups and their members.
+//! * A replica's *history* lists the forced recoveries that its group has been through.
+//! * A *stamp* distinguishes groups to which group 0 gave the same id, which can happen after group 0 has lost entries.
+//! * A new replica is *filled* once it has the entry that made it a member, and so all earlier committed entries.
+//! * A replica is *intact* (`RemainsState::Whole`) if it is undamaged, has forgotten nothing, and has not diverged.
+//! * A replica that is *set aside* keeps its data, but takes no part in its group.
+//! * *Kept entries* are log entries that a machine retains as part of its state. A machine stops if they are lost.
 
 use super::lost_entries::LostEntries;
 use super::nodes::Nodes;
@@ -6,23 +18,24 @@ use margay_types::{GroupId, NodeId, ReplicaNumber, Stamp};
 use margay_wire::admin::{LogEnd, RecoverStep, Remains, RemainsState, Survivor};
 use std::collections::BTreeSet;
 
-/// The replicas of a group that could be asked.
+/// The replicas of one group that were found on the reachable nodes.
 #[derive(Debug)]
 pub struct GroupSurvivors {
-    /// Its number.
+    /// The id of the group.
     pub group: GroupId,
-    /// By node.
+    /// The report of each reachable node that has a replica of the group.
     pub replicas: Vec<Survivor>,
-    /// The nodes that may have a vote, and do not answer.
+    /// The nodes that did not answer, and that may have a voter of the group.
     pub silent: Vec<NodeId>,
-    /// What the replicas say about their kept entries.
+    /// The replicas' reports about lost log entries that the group's machine needs as part of its state.
     pub lost_entries: LostEntries,
-    /// The nodes that have said what they have.
+    /// The nodes that answered, whether or not they have a replica of the group.
     answered: BTreeSet<NodeId>,
 }
 
 impl GroupSurvivors {
-    /// The scene of a group, from the replicas that the nodes have told of.
+    /// Creates the overview of `group` from the `replicas` that the reachable nodes reported, and determines which
+    /// unreachable nodes may have a voter.
     pub fn new(group: GroupId, replicas: Vec<Survivor>, nodes: &Nodes) -> Self {
         let mut survivors = Self {
             group,
@@ -39,7 +52,8 @@ impl GroupSurvivors {
         let voters = self.newest().into_iter();
         let voters = voters.flat_map(|it| it.voters.iter().chain(&it.outgoing));
         let mut suspects: BTreeSet<NodeId> = voters.map(|(_, node)| *node).collect();
-        // The group may have moved while the survivors were away, or an earlier run may have started it again.
+        // If no replica is left, or a known voter's node no longer has one, any node may have a voter. The group may
+        // have moved while the survivors were down, or an earlier recovery may have restarted it elsewhere.
         let has_ended = |node: &NodeId| self.answered.contains(node) && self.at(*node).is_none();
         if self.replicas.is_empty() || suspects.iter().any(has_ended) {
             suspects.extend(nodes.addresses.keys());
@@ -52,7 +66,8 @@ impl GroupSurvivors {
         suspects.into_iter().collect()
     }
 
-    /// What speaks against the replica of this node, though it may look well.
+    /// Returns a warning if group 0 (the metadata group) does not list `node` as a member of the group. The replica on
+    /// that node may then have a very old log, even if it appears healthy.
     pub fn warning(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
         let mapped = nodes.map.as_ref()?.group(self.group)?;
         let (group, name) = (self.group, nodes.name(node));
@@ -61,12 +76,16 @@ impl GroupSurvivors {
         })
     }
 
-    /// The replica of this node.
+    /// Returns the replica on `node`, if that node reported one.
     pub fn at(&self, node: NodeId) -> Option<&Survivor> {
         self.replicas.iter().find(|it| it.remains.node == node)
     }
 
-    /// The replicas that count: group 0 knows their group, and none that could be kept has a later history.
+    /// Returns the replicas on which decisions are based. The following replicas are left out:
+    ///
+    /// * A replica of a group that group 0 (the metadata group) does not know.
+    /// * A new replica of a recovered group, if it has not caught up and does not list itself as a voter.
+    /// * A replica that has missed a forced recovery which one of the remaining replicas has been through.
     pub fn current(&self) -> impl Iterator<Item = &Survivor> {
         let is_usable = |it: &&Survivor| {
             it.is_filled || it.history.is_first() || is_among(&it.remains, &it.remains.voters)
@@ -77,7 +96,8 @@ impl GroupSurvivors {
                 .filter(|it| !it.is_unknown)
                 .filter(is_usable)
         };
-        // A new replica knows the number of its history before it knows the list.
+        // Identify the history of `it` by its number. A new replica learns that number before it learns the list of
+        // recoveries.
         let is_before = |it: &Survivor, other: &Survivor| {
             let since = other.history.recoveries_since(it.history.number());
             since.is_some_and(|since| !since.is_empty())
@@ -85,66 +105,72 @@ impl GroupSurvivors {
         known().filter(move |it| !known().any(|other| is_before(it, other)))
     }
 
-    /// What the longest log says about the members.
+    /// Returns the report of the current replica with the newest log, preferring replicas that know the voters. This
+    /// report is the best source for the group's membership.
     fn newest(&self) -> Option<&Remains> {
         let remains = self.current().map(|it| &it.remains);
         remains.max_by_key(|it| (!it.voters.is_empty(), it.last))
     }
 
-    /// Does group 0 know none of the replicas?
+    /// Returns whether replicas were found, but each belongs to a group that group 0 (the metadata group) does not
+    /// know.
     pub fn is_unknown(&self) -> bool {
         !self.replicas.is_empty() && self.replicas.iter().all(|it| it.is_unknown)
     }
 
-    /// Are only replicas left that were never filled?
+    /// Returns whether replicas were found, but each is a new replica that never caught up with its group, and is set
+    /// aside (takes no part in the group).
     pub fn has_only_new(&self) -> bool {
         let is_new =
             |it: &Survivor| it.is_aside && !it.is_filled && it.remains.state == RemainsState::Whole;
         !self.replicas.is_empty() && self.replicas.iter().all(is_new)
     }
 
-    /// Is the group being restored, and has no replica that answers got its state?
+    /// Returns whether the group is being restored from a backup, and no reachable replica has received its state yet.
     pub fn awaits_restore(&self) -> bool {
         let is_empty = |it: &Survivor| it.remains.last == LogEnd::default();
         self.current().any(Survivor::lacks_first_state) && self.current().all(is_empty)
     }
 
-    /// Does any node know which replicas vote?
+    /// Returns whether any current replica knows the voters of the group.
     pub(super) fn are_voters_known(&self) -> bool {
         self.newest().is_some_and(|it| !it.voters.is_empty())
     }
 
-    /// Have two survivors been recovered, each without the other?
+    /// Returns whether two survivors have been through separate forced recoveries, so that neither continues the other.
     pub fn is_forked(&self) -> bool {
         let numbers: BTreeSet<u32> = self.current().map(|it| it.history.number()).collect();
         numbers.len() > 1
     }
 
-    /// Do the nodes have different groups by this number?
+    /// Returns whether the current replicas have different stamps, and so belong to different groups with the same id.
     pub(super) fn has_two_groups(&self) -> bool {
         let stamps: BTreeSet<Stamp> = self.current().filter_map(|it| it.stamp).collect();
         stamps.len() > 1
     }
 
-    /// Has an earlier run recovered the group? Under older rules, it is only seen that one replica leads alone.
+    /// Returns whether the group appears to have been through a forced recovery. Older cluster versions do not record
+    /// recoveries, so a group with a single voter also counts as recovered.
     pub(super) fn was_recovered(&self) -> bool {
         let is_alone = self.newest().is_some_and(|it| it.voters.len() == 1);
         is_alone || self.current().any(|it| !it.history.is_first())
     }
 
-    /// The greatest number of a replica that any node knows.
+    /// Returns the greatest replica number that any survivor knows.
     pub(super) fn greatest(&self) -> ReplicaNumber {
         let numbers = self.replicas.iter().map(|it| it.remains.greatest);
         numbers.max().unwrap_or_default()
     }
 
-    /// The node that leads the group.
+    /// Returns the node of a current replica that believes it is the leader, if there is one.
     pub fn leader(&self) -> Option<NodeId> {
         let mut remains = self.current().map(|it| &it.remains);
         remains.find(|it| leads(it)).map(|it| it.node)
     }
 
-    /// May the group continue with this replica? A new one may lack anything until it has the entry that names it.
+    /// Returns whether the group may continue from the replica `it`. The replica must be current, and must not be
+    /// waiting for its state from a backup. It must also be filled or be a voter, because any other replica may lack
+    /// any entry.
     pub(super) fn can_keep(&self, it: &Survivor) -> bool {
         let is_current = self.current().any(|other| other == it);
         is_current && !it.lacks_first_state() && (it.is_filled || self.has_vote(it))
@@ -155,7 +181,8 @@ impl GroupSurvivors {
         newest.is_some_and(|newest| is_among(&it.remains, &newest.voters))
     }
 
-    /// How many voters are well, and how many elect a leader. The outgoing ones count if they have no majority.
+    /// Returns the number of intact voters that were found, and the number that an election needs. During a membership
+    /// change, returns the counts for the outgoing voters if too few of those are intact.
     pub fn quorum(&self) -> (usize, usize) {
         let Some(newest) = self.newest() else {
             return (0, 1);
@@ -170,7 +197,7 @@ impl GroupSurvivors {
         }
     }
 
-    /// The nodes on which these voters are well.
+    /// Returns the nodes on which a current, intact replica is one of `voters`.
     fn intact_voters<'a>(
         &'a self,
         voters: &'a [(ReplicaNumber, NodeId)],
@@ -181,8 +208,11 @@ impl GroupSurvivors {
             .map(|it| it.node)
     }
 
-    /// The nodes that may have acknowledged writes without this survivor and those that are no further. Empty if
-    /// no quorum can have done so.
+    /// Returns the nodes that may have acknowledged writes which the log on the node `kept` lacks.
+    ///
+    /// A voter is ruled out if its replica is intact and its log is no newer than the log on `kept`. The remaining
+    /// voters are returned only if they are a majority, because fewer could not have committed anything. The nodes in
+    /// `silent` that are not known as voters are always returned.
     pub fn may_have_had_more(&self, kept: NodeId) -> BTreeSet<NodeId> {
         let last = |node| self.at(node).map(|it| it.remains.last);
         let sets = || {
@@ -206,19 +236,22 @@ impl GroupSurvivors {
                 nodes.extend(others());
             }
         }
-        // The group may have moved to these.
+        // The group may have moved to silent nodes that the survivors do not know as voters.
         let is_voter = |node: &NodeId| sets().flatten().any(|(_, it)| it == node);
         nodes.extend(self.silent.iter().filter(|it| !is_voter(it)));
         nodes
     }
 
-    /// Can the group not go on by itself?
+    /// Returns whether the group cannot continue without a forced recovery. That is the case if it has no leader and
+    /// too few intact voters to elect one, or if lost entries have stopped its machines.
     pub fn is_stuck(&self) -> bool {
         let (intact, needed) = self.quorum();
         self.is_blocked_by_lost_entries() || self.leader().is_none() && intact < needed
     }
 
-    /// Is no machine left that could go on, because kept entries are lost? A leader that does not answer may have one.
+    /// Returns whether a machine has stopped because log entries that it keeps are lost, and no replica has a machine
+    /// that could continue. Returns `false` if a replica names a leader that is not among the current replicas, because
+    /// that leader's machine may still be running.
     pub fn is_blocked_by_lost_entries(&self) -> bool {
         let answers = |leader| self.current().any(|it| it.remains.replica == Some(leader));
         self.lost_entries.first().is_some()
@@ -229,14 +262,18 @@ impl GroupSurvivors {
                 .all(answers)
     }
 
-    /// Has its machine stopped for lack of kept entries?
+    /// Returns whether the machine of the replica `it` has stopped because log entries that it keeps are lost.
     pub fn has_lost_entries(&self, it: &Survivor) -> bool {
         !self.lost_entries.of(it.remains.node).is_empty()
     }
 
-    /// The replica with the longest log of the latest term. Of two equal ones, the one that is well. A log that lacks
-    /// what another replica knows to be committed is not the best: old copies of disks can go on in later terms. A
-    /// replica that has lost kept entries is the best only if no machine runs, and then one whose entries nobody has.
+    /// Returns the best replica for the group to continue from. In general, that is the replica whose log is the newest
+    /// by term and then by index. Between equal logs, an intact replica wins. There are two exceptions:
+    ///
+    /// * A log is not chosen if it ends before an index that another candidate knows to be committed. Replicas on old
+    ///   copies of disks can reach a later term although they lack committed entries.
+    /// * A replica that has lost entries which its machine keeps is chosen only if no machine of the group can
+    ///   continue. In that case, a replica is preferred if no other replica may have its lost entries.
     pub fn best(&self) -> Option<&Survivor> {
         let is_fit = |it: &&Survivor| {
             self.can_keep(it) && self.has_lost_entries(it) == self.is_blocked_by_lost_entries()
@@ -251,8 +288,11 @@ impl GroupSurvivors {
         })
     }
 
-    /// Of group 0: the nodes that have a working replica once it has a leader. Only they can start a group again, and
-    /// one that is set aside stays so until an operator drops it.
+    /// Returns the nodes on which a group can restart empty. Call this on the survivors of group 0 (the metadata
+    /// group).
+    ///
+    /// These are the nodes that will have a working replica of group 0 once it has a leader. A replica that is set
+    /// aside (takes no part in its group) is not working, and stays so until an operator drops it.
     pub fn restart_nodes(&self) -> Vec<NodeId> {
         let kept = self.best().map(|it| it.remains.last);
         let will_work = |it: &&Survivor| match self.is_stuck() {
@@ -263,7 +303,9 @@ impl GroupSurvivors {
         working.map(|it| it.remains.node).collect()
     }
 
-    /// The steps by which the group continues with the log of this node: all others stand aside, then it takes over.
+    /// Returns the steps that let the group continue from the log on `node`, which ends at `last`. First the other
+    /// current replicas of the group stand aside, which means that they never vote again. Then the replica on `node`
+    /// takes over.
     pub fn steps_to_keep(&self, node: NodeId, last: LogEnd) -> Vec<(NodeId, Stamp, RecoverStep)> {
         let (stamp, kept) = self
             .at(node)
@@ -273,7 +315,8 @@ impl GroupSurvivors {
             .current()
             .filter(|it| it.remains.node != node && is_same_group(it.stamp))
             .collect();
-        // Without their leader the others would elect a new one, and the log would grow.
+        // The leader stands aside last. Otherwise the remaining replicas would elect a new leader, and the log would
+        // grow.
         others.sort_by_key(|it| leads(&it.remains));
         let (kept, greatest) = (kept.unwrap_or_default(), self.greatest());
         let steps = others
@@ -284,7 +327,7 @@ impl GroupSurvivors {
         steps.collect()
     }
 
-    /// The nodes that have committed entries which this replica lacks.
+    /// Returns the nodes whose replicas have committed entries that the replica `kept` lacks.
     pub fn ahead_of(&self, kept: &Survivor) -> Vec<NodeId> {
         let others = self
             .current()
@@ -294,7 +337,7 @@ impl GroupSurvivors {
     }
 }
 
-/// Does this replica believe that it leads?
+/// Returns whether the replica that sent the report `remains` believes that it is the leader.
 pub fn leads(remains: &Remains) -> bool {
     remains.leader.is_some() && remains.leader == remains.replica
 }

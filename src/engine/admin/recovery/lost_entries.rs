@@ -1,37 +1,43 @@
-//! A group whose machines have all stopped, because no member has some entries that they keep.
+//! Evaluates the replicas' reports about lost *kept entries*, for a forced recovery.
+//!
+//! A kept entry is a log entry that a state machine retains as part of its state. If no member of a group has a
+//! readable copy, the machines cannot be rebuilt and stop. A forced recovery can give such entries up, but must first
+//! check that no other replica still has them.
 
 use super::nodes::Nodes;
 use margay_types::{Index, NodeId};
 use margay_wire::admin::KeptReport;
 use std::collections::BTreeMap;
 
-/// Most entries that a text names. The others are counted.
+/// The maximum number of entries that a message lists by index. Further entries are only counted.
 const ENTRIES_NAMED_MAX: usize = 8;
 
-/// What the replicas of a group say about their kept entries. Empty unless one has stopped for lack of some.
+/// The reports of a group's replicas about their kept entries (log entries that the machine retains as state), by node.
+/// The map is empty unless a machine has stopped because such entries are lost.
 #[derive(Debug, Default)]
 pub struct LostEntries(pub BTreeMap<NodeId, KeptEntryStatus>);
 
-/// What one replica says.
+/// The report of one replica about its kept entries (log entries that the machine retains as state).
 #[derive(Debug, Default)]
 pub struct KeptEntryStatus {
-    /// The entries for lack of which its machine has stopped.
+    /// The indexes of the lost entries that have stopped the replica's machine.
     pub lost: Vec<Index>,
-    /// Whether it may lack more than it lists.
+    /// Whether the replica may lack more entries than `lost` lists.
     pub may_lack_more: bool,
-    /// How far its machine has come, unless it has stopped.
+    /// The last index that the replica's machine has applied, or `None` if the machine has stopped.
     pub runs_at: Option<Index>,
-    /// What it has of the entries that others have lost. `None` if it cannot say, because it is damaged.
+    /// The entries that other replicas have lost, and of which this replica has a copy or the effect. `None` if the
+    /// replica is damaged and cannot answer.
     pub held: Option<Vec<Index>>,
 }
 
 impl LostEntries {
-    /// The entries for lack of which the machine of this node has stopped.
+    /// Returns the indexes of the lost entries that have stopped the machine on `node`.
     pub fn of(&self, node: NodeId) -> &[Index] {
         self.0.get(&node).map_or(&[], |it| &it.lost)
     }
 
-    /// The first entry that a machine lacks.
+    /// Returns the lowest index that any replica reports as lost.
     pub fn first(&self) -> Option<Index> {
         self.0
             .values()
@@ -40,7 +46,8 @@ impl LostEntries {
             .copied()
     }
 
-    /// The nodes whose machines have not stopped, and have come as far as the lost entries.
+    /// Returns the nodes whose machines are still running, and have applied the log at least up to the first lost
+    /// entry.
     pub fn running(&self) -> Vec<NodeId> {
         let running = self
             .0
@@ -49,7 +56,7 @@ impl LostEntries {
         running.map(|(node, _)| *node).collect()
     }
 
-    /// The other nodes that have, or may have, an entry that this one has lost.
+    /// Returns the other nodes that have, or may have, an entry that `node` has lost.
     pub(super) fn holders(&self, node: NodeId) -> Vec<NodeId> {
         let is_lost = |index: &Index| self.of(node).binary_search(index).is_ok();
         let holds =
@@ -61,7 +68,8 @@ impl LostEntries {
         holders.map(|(node, _)| *node).collect()
     }
 
-    /// Why the entries that this node has lost must not be given up yet.
+    /// Returns a message for the operator if the entries that `node` has lost must not be given up yet, because another
+    /// node may still have some of them.
     pub fn objection(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
         let holders = Some(self.holders(node)).filter(|it| !it.is_empty())?;
         Some(format!(
@@ -72,7 +80,7 @@ impl LostEntries {
         ))
     }
 
-    /// Names the entries that this node has lost.
+    /// Returns a phrase that lists the entries that `node` has lost, such as `kept entries 5, 9`.
     pub fn describe(&self, node: NodeId) -> String {
         let more = match self.0.get(&node).is_some_and(|it| it.may_lack_more) {
             true => ", and later ones that no member has sent either",
@@ -94,7 +102,8 @@ impl From<KeptReport> for KeptEntryStatus {
     }
 }
 
-/// `entry 5`, or `entries 5, 9 and 20 more`.
+/// Formats entry indexes for a message, as in `entry 5` or `entries 5, 9`. A long list is cut short, and ends like
+/// `and 20 more`.
 pub fn format_entries(entries: &[Index]) -> String {
     let named = entries.iter().take(ENTRIES_NAMED_MAX).map(Index::to_string);
     let named = named.collect::<Vec<_>>().join(", ");

@@ -1,8 +1,12 @@
-//! Combines the tables of nodes that several nodes have.
+//! Combines the copies of the node table that several nodes hold.
+//!
+//! Group 0 (the metadata group) owns the table, but may have no quorum when a forced recovery needs it. A recovery of
+//! group 0 itself can also lose changes of the table that the nodes' copies still have.
 
 use margay_wire::admin::{KnownNodes, NodeAddress, NodeRow, NodeTable};
 
-/// The newest of the tables, with the newest address that any node has for each row.
+/// Returns the newest of the `known` node tables. Each of its rows gets the newest address that any of the tables has
+/// for that data directory.
 pub fn newest_table(known: &[KnownNodes]) -> NodeTable {
     let tables = known.iter().map(|it| &it.table);
     let newest = tables.clone().reduce(|newest, table| {
@@ -18,7 +22,11 @@ pub fn newest_table(known: &[KnownNodes]) -> NodeTable {
     newest
 }
 
-/// The rows of earlier histories that say more than `table`, each in its latest form. Forks have no say.
+/// Returns the rows that the `survivors` know from before a forced recovery of group 0 (the metadata group), and that
+/// the recovered `table` lacks or has in a different form.
+///
+/// If a data directory has several such rows, the latest is taken: a row that marks the node as gone wins, and then the
+/// row with the newest address. A survivor is ignored if its table went through a recovery that `table` did not.
 pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
     let history = &table.revision.history;
     let has_survived = |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
@@ -28,7 +36,8 @@ pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow>
             rows.extend(&known.table.rows);
         }
         if known.table.revision.history <= *history {
-            // A former row may be from long ago, and must not end a node that has been a member since.
+            // `former` holds the rows that earlier recoveries dropped. Such a row may be very old, so it must not mark
+            // a node as gone that is among the survivors.
             let former = known.former.iter();
             rows.extend(former.filter(|row| !(row.is_gone() && has_survived(row))));
         }

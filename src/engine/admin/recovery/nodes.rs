@@ -1,29 +1,33 @@
-//! The nodes of a cluster that answer, and what they know together.
+//! Tracks which nodes of a cluster are reachable during a forced recovery, and combines their knowledge of the cluster.
+//!
+//! Group 0 (the metadata group) may have no quorum, so it cannot be asked. Instead each node supplies its own cluster
+//! map (the nodes, keyspaces and groups, as clients see them) and its copy of the node table.
 
 use super::node_tables::newest_table;
 use margay_types::{ClusterId, GroupId, Incarnation, NodeId, Revision};
 use margay_wire::admin::{Formation, KnownNodes, Map, NodeInfo};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The nodes of one cluster.
+/// The reachable nodes of one cluster, and their combined knowledge of that cluster.
 #[derive(Debug, Default)]
 pub struct Nodes {
-    /// The id that the first member has told.
+    /// The id of the cluster. Unless it is set beforehand, it is taken from the first member that answers.
     pub cluster: ClusterId,
-    /// Those that answer, and where.
+    /// The nodes that answered, each with the address at which it was reached.
     pub up: BTreeMap<NodeId, String>,
-    /// The newest map that one of them has. There is none if group 0 is damaged on all.
+    /// The newest cluster map that any reachable node has. `None` if no node supplied a map, as when group 0 (the
+    /// metadata group) is damaged on all of them.
     pub map: Option<Map>,
-    /// The last address of each node that any of them knows.
+    /// The latest known address of each node, reachable or not.
     pub addresses: BTreeMap<NodeId, String>,
-    /// The table of each node that answers.
+    /// The copy of the node table from each node that answered.
     pub tables: Vec<KnownNodes>,
-    /// Nodes that have left, or that the cluster has given up already.
+    /// The nodes that the newest table marks as gone, for example because they have left or were given up.
     pub gone: BTreeSet<NodeId>,
 }
 
 impl Nodes {
-    /// The nodes that have given these answers.
+    /// Combines the answers of the reachable nodes. Answers from outside the cluster are ignored.
     pub(super) fn of_answers(answers: Vec<(NodeInfo, Option<Map>, KnownNodes)>) -> Self {
         let (mut nodes, mut admitted) = (Self::default(), Vec::new());
         for (info, map, table) in answers {
@@ -39,7 +43,8 @@ impl Nodes {
         nodes
     }
 
-    /// Is this a node of the cluster? Without a map, the first member says which cluster is meant.
+    /// Returns whether the node that sent `info` belongs to this cluster. If `cluster` is still zero, the first node
+    /// that belongs to any cluster sets it.
     pub fn admit(&mut self, info: &NodeInfo) -> bool {
         let Formation::Member { cluster, .. } = info.formation else {
             return false;
@@ -50,7 +55,7 @@ impl Nodes {
         cluster == self.cluster
     }
 
-    /// Takes a map, unless a newer one is known.
+    /// Stores a cluster map, unless the stored map is at least as new.
     pub fn learn(&mut self, map: Map) {
         if self
             .map
@@ -66,13 +71,15 @@ impl Nodes {
         self.map = Some(map);
     }
 
-    /// Does a table say more than the maps? Under older rules, nothing says which of two tables is newer.
+    /// Returns whether any node table has a revision, in which case the tables take precedence over the maps. Under
+    /// older cluster versions, tables have no revision, so the newer of two tables cannot be determined.
     fn has_table(&self) -> bool {
         let mut revisions = self.tables.iter().map(|it| &it.table.revision);
         revisions.any(|it| *it != Revision::default())
     }
 
-    /// Takes the table of a node that answers.
+    /// Adds the node table of a reachable node. Once any table has a revision, updates `addresses` and `gone` from the
+    /// newest table.
     pub fn learn_table(&mut self, known: KnownNodes) {
         self.tables.push(known);
         if !self.has_table() {
@@ -86,7 +93,8 @@ impl Nodes {
         }
     }
 
-    /// The data directories that these nodes have, according to any survivor.
+    /// Returns the incarnations (the ids of the data directories) that any reachable node's table lists as live for
+    /// `nodes`.
     pub fn incarnations_of(&self, nodes: &[NodeId]) -> Vec<Incarnation> {
         let rows = self.tables.iter().flat_map(|it| it.table.members());
         let rows = rows.filter(|row| nodes.contains(&row.node));
@@ -94,7 +102,10 @@ impl Nodes {
         incarnations.into_iter().collect()
     }
 
-    /// Counts a node as up if it is a member. A data directory that was replaced may run beside its successor.
+    /// Records that the node that sent `info` is reachable at `address`.
+    ///
+    /// Does nothing if the node belongs to no cluster or is gone, or if the cluster knows a different data directory
+    /// under its number. A data directory that was replaced may still be running beside its successor.
     pub fn add(&mut self, address: String, info: &NodeInfo) {
         let Formation::Member { node, .. } = info.formation else {
             return;
@@ -115,7 +126,7 @@ impl Nodes {
         }
     }
 
-    /// `node 2 (10.0.0.2:7400)`.
+    /// Formats a node for a message, with its address if that is known: `node 2 (10.0.0.2:7400)`.
     pub fn name(&self, node: NodeId) -> String {
         match self.addresses.get(&node) {
             Some(address) => format!("node {node} ({address})"),
@@ -123,7 +134,7 @@ impl Nodes {
         }
     }
 
-    /// Several nodes, or a dash.
+    /// Formats several nodes for a message, joined by `and`. Returns `-` if `nodes` is empty.
     pub fn names(&self, nodes: &[NodeId]) -> String {
         let names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
         match names.is_empty() {
@@ -132,7 +143,7 @@ impl Nodes {
         }
     }
 
-    /// Was any group recovered, as far as the map says?
+    /// Returns whether the cluster map shows that any group has been through a forced recovery.
     pub fn has_recovered(&self) -> bool {
         let is_recovered = |map: &Map| {
             map.version.number() >> 56 > 0 || map.groups.iter().any(|it| it.incarnation > 0)
@@ -140,7 +151,7 @@ impl Nodes {
         self.map.as_ref().is_some_and(is_recovered)
     }
 
-    /// The keyspace of a group, if it is known.
+    /// Returns the name of the keyspace to which `group` belongs, if the cluster map lists the group.
     pub fn keyspace_of(&self, group: GroupId) -> Option<String> {
         let mut keyspaces = self.map.iter().flat_map(|map| &map.keyspaces);
         let found = keyspaces.find(|it| it.groups.binary_search(&group).is_ok());

@@ -1,12 +1,13 @@
-//! Carries the commands of operators from the journal into group 0.
+//! Delivers audit records to group 0 (the metadata group), which stores the cluster's audit log. A record describes one
+//! command of an operator. The *journal*, which writes such commands to the node's text log, creates the records.
 //!
 //! ```text
-//!   journal of any shard ──> waits at shard 0 ──> leader of group 0 ──> its log
-//!                                 └── until the replica here has it; sent again meanwhile
+//!   journal of any shard ──> queue on shard 0 ──> leader of group 0 ──> Raft log of group 0
+//!                                └── a record is resent until the local replica of group 0 has applied it
 //! ```
 //!
-//! A command does not wait for its record: otherwise no command could repair a cluster that has no quorum. So a record
-//! is lost if its process is killed first, or stops without a quorum.
+//! A command does not wait until its record is stored, because otherwise no command could repair a cluster that has no
+//! quorum. So a record is lost if its process is killed first, or stops while group 0 has no quorum.
 
 use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
 use crate::shard::control::SystemGroup;
@@ -21,25 +22,26 @@ use margay_wire::admin::decode;
 use margay_wire::refusal::Refusal;
 use std::collections::VecDeque;
 
-/// The records of this process that group 0 does not have yet.
+/// The queue of this process's audit records that group 0 has not stored yet.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     waiting: VecDeque<AuditRecord>,
     count: u64,
     /// The number of records that did not fit into `waiting`, and the time of the last one.
     dropped: (u64, u64),
-    /// The last record that was sent, and when.
+    /// The sequence number of the last record that was sent, and the time of sending in nanoseconds.
     sent: (u64, u64),
 }
 
-/// A text from the network must not forge a line, or fill the audit.
+/// Replaces control characters and truncates `text`. The text comes from the network, and must not be able to forge a
+/// line of output or to fill the audit log.
 fn sanitize(text: &mut String) {
     *text = text.replace(char::is_control, "\u{fffd}");
     text.truncate(text.floor_char_boundary(AUDIT_TEXT_BYTES_MAX));
 }
 
 impl Audit {
-    /// Takes the records of the commands that a call of the journal finds to be over.
+    /// Runs `call`, which is a function of the journal, and queues the records that it produces for finished commands.
     pub(crate) fn collect<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -50,7 +52,8 @@ impl Audit {
         records.into_iter().for_each(|it| self.record(context, it));
     }
 
-    /// A command of an operator is over.
+    /// Queues the record of a finished operator command. Other shards forward the record to shard 0. If the queue is
+    /// full, the record is dropped and counted.
     pub(crate) fn record<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -74,7 +77,8 @@ impl Audit {
         self.waiting.push_back(record);
     }
 
-    /// Periodic: forgets the records that group 0 has, and sends it the others.
+    /// Removes the records that group 0 has stored from the queue, and sends the oldest remaining ones to its leader.
+    /// Called periodically.
     pub(crate) fn send<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
         if self.waiting.is_empty() || system.context.rules() < Rules::ACCESS {
             return;
@@ -95,7 +99,8 @@ impl Audit {
         if last <= sent && now_ns < sent_ns + AUDIT_REPEAT_NS {
             return;
         }
-        // A node has no number yet when it is asked to form a cluster.
+        // Fill in the node number only here, because a node has no number yet when it records the command that forms
+        // its cluster.
         for record in &mut append.records {
             record.node = system.context.node;
         }
@@ -112,7 +117,7 @@ impl Audit {
         self.sent = (last, now_ns);
     }
 
-    /// Are there records that group 0 could still get before this process ends?
+    /// Returns whether this shard has records that it should still deliver to group 0 before the process stops.
     pub(crate) fn has_to_send<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let waits = !self.waiting.is_empty() || journal::has_commands_to_record(context);
         waits && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
@@ -130,7 +135,7 @@ impl Audit {
     }
 }
 
-/// Another node sends its records.
+/// Proposes the records that another node has sent, if this node leads group 0.
 pub(crate) fn on_peer_records<S: Environment>(system: &mut SystemGroup<'_, S>, body: &[u8]) {
     if let Ok(append) = decode::<AuditAppend>("records of the audit", body) {
         store(system, &append);
@@ -139,12 +144,12 @@ pub(crate) fn on_peer_records<S: Environment>(system: &mut SystemGroup<'_, S>, b
 
 fn store<S: Environment>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) {
     if append.is_valid() && system.require_rules(Rules::ACCESS).is_ok() {
-        // If the log does not take them, they come again.
+        // Ignore a failure: the node that has the records sends them again.
         let _ = system.propose(None, append);
     }
 }
 
-/// A page of the audit, for an operator.
+/// Returns one page of the audit log for an operator. Only the leader of group 0 answers.
 pub(crate) fn page<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: AuditRequest,

@@ -1,11 +1,13 @@
-//! From a data directory to the parts that its shards start with: manifest, logs, replicas.
+//! Reads a data directory at startup, and produces the state that each shard starts with: the node's manifest, the
+//! shard's log, and its replicas. The manifest is the file that says who the node is and which logs it has.
 //!
 //! ```text
-//!   prepare, once     node manifest ──> first start? make the logs ──> write this process's life
-//!   boot, per shard                                                      └──> recover ──> read checkpoints
+//!   prepare, once per process   read the manifest ──> create the logs (first start only) ──> record the boot id
+//!   boot, once per shard        read the node table ──> recover the log ──> read the replicas' checkpoints
 //! ```
 //!
-//! The node promises nothing before the restart batch of a log is durable. `recover` ends with that batch.
+//! The recovery of a log ends by durably writing a *restart batch*, which marks the restart in the log. The node grants
+//! no vote and acknowledges no entry before that.
 
 use crate::shard::control::nodes::NodeTableCopy;
 use crate::shard::stored::recovery::{RecoveredReplicas, ReplicaError};
@@ -18,10 +20,10 @@ use margay_types::{ProcessLife, ShardId};
 use std::io;
 use std::path::Path;
 
-/// Why a node cannot start from a data directory.
+/// The reason why a node cannot start from its data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
-    /// The disk or a manifest failed.
+    /// A disk operation failed, or a manifest is unusable.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The log cannot be recovered by this node alone.
@@ -30,7 +32,7 @@ pub enum BootError {
     /// A replica cannot be read.
     #[error(transparent)]
     Restore(#[from] ReplicaError),
-    /// The directory was made for another number of shards. Groups cannot be moved between logs yet.
+    /// The directory was created for a different number of shards. Groups cannot be moved between the logs of shards.
     #[error(
         "the number of shards is {made_for} in the data directory, but {wanted} in the settings"
     )]
@@ -42,22 +44,22 @@ pub enum BootError {
     },
 }
 
-/// The process that a node is prepared for.
+/// The properties of the server process that is about to use a data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
-    /// Identifies the process among all processes of this node.
+    /// The id that distinguishes this run of the process from all other runs on this node.
     pub boot_id: ProcessLife,
-    /// The number of shards that it runs.
+    /// The number of shards that the process runs.
     pub shard_count: u16,
-    /// Random, and known only to this node.
+    /// A random number that is known only to this node. The ids of new logs are derived from it.
     pub secret: u64,
 }
 
-/// The input that all shards of a node boot from.
+/// The result of `prepare`: the node-wide state from which all shards boot.
 pub struct Node<D: Disk> {
     /// The current manifest of the node.
     pub manifest: NodeManifest,
-    /// The files of the manifest. They go to shard 0.
+    /// The files that store the manifest. They are passed to shard 0, the only shard that writes them.
     pub files: ManifestFiles<D>,
 }
 
@@ -70,10 +72,12 @@ pub struct BootTarget<'a> {
     pub shard: ShardId,
 }
 
-/// Opens a formatted data directory for a new life of the process. The first life makes a log for each shard.
+/// Opens a formatted data directory for a new run of the server, and records the run's boot id in the node's manifest.
+/// The first run also creates a log for each shard.
 ///
 /// # Errors
-/// See [`BootError`]. Everything that was durable stays as it is.
+/// Returns a [`BootError`] if the disk fails or is too small, if the manifest is unusable, or if the directory was
+/// created for a different number of shards. No durable data is lost.
 pub async fn prepare<D: Disk>(
     disk: &D,
     data: &Path,
@@ -111,10 +115,11 @@ pub async fn prepare<D: Disk>(
     Ok(Node { manifest, files })
 }
 
-/// Recovers the log of one shard of a prepared node. The files of the manifest go to shard 0 only.
+/// Recovers the log and the replicas of one shard, after `prepare` has opened the data directory. The caller passes the
+/// manifest's files only for shard 0.
 ///
 /// # Errors
-/// See [`BootError`]. Everything that was durable stays as it is.
+/// Returns a [`BootError`] if the disk fails, or if the log or a replica cannot be recovered. No durable data is lost.
 pub async fn boot<D: Disk>(
     disk: &D,
     target: BootTarget<'_>,
@@ -143,14 +148,15 @@ pub async fn boot<D: Disk>(
     })
 }
 
-/// The id that the log writes into all its headers. The log's number would identify it as well, but clients could then
-/// write data that looks like a part of the log. So the id depends on a secret.
+/// Returns the id that a log writes into all its headers. The log's number would be unique too, but clients could guess
+/// it, and could then store data that looks like a header of the log. So the id depends on a secret.
 fn log_name(secret: u64, id: u32) -> u32 {
     let drawn = u32::try_from(secret >> 32).expect("32 bits are left");
     drawn.wrapping_add(id)
 }
 
-/// Makes the logs. The manifest does not list them yet, so leftovers of an interrupted start have no meaning.
+/// Creates an empty log for each shard. The manifest does not list the logs yet, so any files that an interrupted first
+/// start has left behind can be deleted.
 async fn make_logs<D: Disk>(
     disk: &D,
     data: &Path,
@@ -170,7 +176,7 @@ async fn make_logs<D: Disk>(
     Ok(())
 }
 
-/// Makes the directory of a log if it does not exist, and removes everything in it.
+/// Creates the directory of a log if it does not exist, and removes all files in it.
 async fn clear<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> {
     let failed = |action, path: &Path, error| StorageError::io(action, path, error);
     disk.create_directory(directory)
@@ -189,8 +195,8 @@ async fn clear<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> 
     Ok(())
 }
 
-/// Refuses to make the logs if the disk is too small for them. A new log allocates most of its space later, while it
-/// serves, so a shortage would show only then.
+/// Fails if the disk has fewer than `needed` free bytes. A new log allocates most of its space later, while it serves,
+/// so without this check a shortage would show only then.
 async fn require_space<D: Disk>(disk: &D, data: &Path, needed: u64) -> Result<(), StorageError> {
     let failed = |error| StorageError::io("create the logs in", data, error);
     let free = disk.free_bytes(data).await.map_err(failed)?;
@@ -202,16 +208,16 @@ async fn require_space<D: Disk>(disk: &D, data: &Path, needed: u64) -> Result<()
     Err(failed(io::Error::new(io::ErrorKind::StorageFull, text)))
 }
 
-/// The result of recovery that a shard starts with.
+/// The state with which one shard starts, as read from the data directory.
 pub struct RecoveredShard<D: Disk> {
     /// The log, ready for appends.
     pub log: Log<D>,
-    /// The replicas in the log.
+    /// The replicas that were found in the log.
     pub found: RecoveredReplicas,
     /// The current manifest of the node.
     pub manifest: NodeManifest,
-    /// The files of the manifest, for shard 0 only.
+    /// The files that store the manifest. `None` on all shards but shard 0.
     pub manifest_files: Option<ManifestFiles<D>>,
-    /// The node's copy of the table of nodes.
+    /// The node's own copy of the table that lists the cluster's nodes.
     pub nodes: NodeTableCopy<D>,
 }

@@ -1,7 +1,9 @@
-//! A blank node becomes part of a cluster, or is reserved for one that is about to be formed.
+//! Handles the requests that form a new cluster from *blank* nodes, which belong to no cluster yet. Each request
+//! carries the *genesis*: the cluster's name and its first nodes. The hash of the genesis is the cluster's id.
 //!
-//! If two bootstraps want this node at the same time, only one may have it. So a bootstrap first claims all its nodes,
-//! and forms the cluster only if every node has agreed. The other attempt then changes nothing anywhere.
+//! If two bootstrap attempts want the same node at the same time, only one may get it. So an attempt first *claims* all
+//! its nodes, which reserves them for a limited time, and forms the cluster only if every node has agreed. The losing
+//! attempt then changes nothing durable on any node.
 
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_FOUNDERS_MAX};
 use crate::shard::control::manifest::Manifest;
@@ -14,16 +16,16 @@ use margay_wire::client::ResponseHead;
 use margay_wire::genesis::Genesis;
 use margay_wire::refusal::Refusal;
 
-/// A blank node on its way into a cluster.
+/// The state of a blank node while it forms or joins a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Founding {
-    /// The attempt that this node is reserved for.
+    /// The cluster for which this node is reserved. The reservation may have expired.
     claimed: Option<Reservation>,
-    /// Operators that wait until the cluster is formed.
+    /// The bootstrap requests that wait for their answer until the cluster is formed.
     founders: Vec<Requester>,
 }
 
-/// The attempt for which a blank node is reserved.
+/// The reservation of a blank node for one cluster.
 #[derive(Clone, Debug)]
 struct Reservation {
     cluster: ClusterId,
@@ -32,7 +34,8 @@ struct Reservation {
 }
 
 impl Founding {
-    /// This node joins a cluster. Until the manifest says so, nobody may form another cluster with it.
+    /// Reserves this node, without a time limit, for an existing cluster that it is joining. This keeps a bootstrap
+    /// from taking the node before its manifest (the file with the node's identity) names that cluster.
     pub(crate) fn reserve_for_joining(&mut self, cluster: ClusterId, name: String) {
         let until_ns = u64::MAX;
         self.claimed = Some(Reservation {
@@ -42,7 +45,8 @@ impl Founding {
         });
     }
 
-    /// Forms a cluster. Returns whether this request has begun that: the shard then creates group 0.
+    /// Handles a request to form a cluster. Returns `true` if this request has started the formation. The shard must
+    /// then create its replica of group 0, the metadata group.
     pub(crate) fn on_bootstrap<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -64,8 +68,8 @@ impl Founding {
         Ok(false)
     }
 
-    /// Reserves this node for an attempt. Nothing is written to disk: the reservation ends after its time, or with the
-    /// process.
+    /// Reserves this node for a bootstrap attempt, or ends that attempt's reservation if `hold_ms` is 0. Nothing is
+    /// written to disk, so the reservation ends when it expires or when the process exits.
     pub(crate) fn claim<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -103,7 +107,7 @@ impl Founding {
         Claimed::Yours
     }
 
-    /// The attempt that this node is reserved for, if it is a different one.
+    /// Returns the current reservation if it has not expired, and is for a cluster other than `cluster`.
     fn other_reservation<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -113,7 +117,8 @@ impl Founding {
         held.filter(|held| held.cluster != cluster && held.until_ns > context.now_ns)
     }
 
-    /// Another cluster that this node is becoming part of, or is reserved for.
+    /// Returns the id and name of any cluster other than `cluster` that this node belongs to, is forming, or is
+    /// reserved for.
     pub(super) fn conflicting_cluster<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -125,7 +130,10 @@ impl Founding {
         other_cluster(manifest, cluster).or(held)
     }
 
-    /// Forms a cluster. Returns `None` if the request was refused, or is answered later when everything is durable.
+    /// Validates a bootstrap request, and starts to form the cluster. Returns the answer if it is known at once.
+    ///
+    /// Returns `None` if the request was queued, to be answered when the formation is durable. Also returns `None` if
+    /// too many requests are queued, in which case this function has already sent a refusal.
     fn bootstrap<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -167,7 +175,7 @@ impl Founding {
         None
     }
 
-    /// The formation is durable. Answers all requests that wait for it.
+    /// Answers all queued bootstrap requests. Called when the formation of the cluster is durable.
     pub(crate) fn answer_founders<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for to in std::mem::take(&mut self.founders) {
             if context
@@ -180,7 +188,7 @@ impl Founding {
     }
 }
 
-/// The cluster that this node belongs to or is joining, if it is a different one.
+/// Returns the id and name of the cluster that this node belongs to or is forming, unless that is `cluster`.
 fn other_cluster<D: Disk>(
     manifest: &Manifest<D>,
     cluster: ClusterId,

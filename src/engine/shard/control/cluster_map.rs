@@ -1,4 +1,7 @@
-//! The map of the cluster, from which clients learn the nodes, the keyspaces, and who leads each group.
+//! Builds and sends the cluster map, from which clients learn the nodes, the keyspaces, and the leader of each group.
+//!
+//! Group 0 (the metadata group) knows the nodes, the keyspaces and the members of the groups. It does not know the
+//! leaders. Those are gathered from all shards of this node, each of which knows the leaders of its own replicas.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
@@ -12,8 +15,8 @@ use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
-/// together.
+/// Starts to answer a request for the map. The local replica of group 0 first tries to catch up with its leader. If
+/// that fails, the map is later sent from the local state, and marked as unconfirmed.
 pub(crate) fn confirm<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
@@ -52,7 +55,8 @@ pub(crate) fn send_maps<S: Environment>(
     Ok(())
 }
 
-/// Sends the same bytes to all requesters.
+/// Encodes `map` once with the given `fields`, and sends it to all requesters. A requester gets a refusal instead if
+/// the map is too large, or if its connection has no capacity for it.
 pub(crate) fn send_map<S: Environment>(
     context: &mut ShardContext<S>,
     to: &[Requester],
@@ -76,7 +80,7 @@ pub(crate) fn send_map<S: Environment>(
     }
 }
 
-/// The map as group 0 has it here, with these leaders.
+/// Builds the map from the state of the local replica of group 0, and from the given `leaders`.
 pub(crate) fn map<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     leaders: &BTreeMap<GroupId, LeaderHint>,
@@ -91,7 +95,8 @@ pub(crate) fn map<S: Environment>(
         incarnation: u32::try_from(applied.history.recoveries().len()).unwrap_or(u32::MAX),
         members: members.into_iter().collect(),
     };
-    // A node that is gone stays a member until another one has its replica, but nobody can ask it.
+    // A node that is gone from the cluster stays a member of its groups until its replicas are replaced. Leave it out,
+    // because clients cannot reach it.
     let is_listed = |node: &NodeId| {
         let found = directory.nodes.binary_search_by_key(node, |it| it.node);
         found.is_ok()
@@ -113,7 +118,7 @@ pub(crate) fn map<S: Environment>(
     })
 }
 
-/// The leaders that this shard knows.
+/// Returns the leader of each group on this shard, as far as the local replica knows it.
 pub(crate) fn leader_hints(groups: &Groups) -> Vec<(GroupId, LeaderHint)> {
     let hints = groups.iter().filter_map(|(id, group)| {
         let term = group.replica.term();

@@ -1,5 +1,12 @@
-//! Operators create, restore, delete and list keyspaces. The leader of group 0 checks a request, and the machine of
-//! group 0 (`src/engine/admin/keyspace_creation.rs`) decides it.
+//! Handles operators' requests to create, restore, delete and list keyspaces, and records their backups. A keyspace is
+//! a named set of Raft groups that run the same state machine.
+//!
+//! The leader of group 0 (the metadata group) checks a request against facts that only a running node has, such as the
+//! machines in its binary and the reachable nodes. It then proposes a command, and the state machine of group 0
+//! (`src/engine/admin/keyspace_creation.rs`) makes the final decision.
+//!
+//! Many checks depend on the *rules*, the cluster version that is in force. Until an upgrade is finalized, only the
+//! commands of the older rules may be proposed.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::{self, Changes};
@@ -22,11 +29,11 @@ use margay_wire::admin::{
 };
 use margay_wire::refusal::Refusal;
 
-/// How a keyspace is created.
+/// The command that is proposed to create a keyspace.
 enum CreationCommand {
-    /// On the nodes that this leader chose.
+    /// The command names the members of each group, which this leader has chosen.
     Placed(KeyspacePlace),
-    /// Under older rules: apply takes consecutive nodes.
+    /// The command names no members, and group 0's machine takes consecutive nodes. Used before `Rules::MEMBERS`.
     Consecutive(KeyspaceFound),
 }
 
@@ -49,8 +56,8 @@ pub(crate) fn create<S: Environment>(
     }
 }
 
-/// The same for a keyspace whose keys are spread. Under older rules, the machine of group 0 does not know this
-/// command.
+/// Proposes the creation of a keyspace whose keys are spread over all its groups. Before `Rules::SLOTS`, the machine of
+/// group 0 does not know this command, so the request is answered with `RulesNeeded`.
 pub(crate) fn create_spread<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -80,7 +87,8 @@ pub(crate) fn create_spread<S: Environment>(
         .send_answer::<KeyspaceCreateSpread>(to, &answer)
 }
 
-/// Proposes a keyspace whose groups wait for the states of a backup, unless it is there already.
+/// Proposes the creation of a keyspace whose groups wait for their states from a backup. Answers without proposing if
+/// the name is taken, or if the request is refused or is a dry run.
 pub(crate) fn restore<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -121,7 +129,8 @@ pub(crate) fn restore<S: Environment>(
     system.context.send_answer::<KeyspaceRestore>(to, &answer)
 }
 
-/// The settings of a restored keyspace. It has the version of its backup, which must not be ahead of the cluster.
+/// Returns the encoded settings for a restored keyspace. The keyspace gets the machine version of its backup, which
+/// must not be newer than the version in force in the cluster.
 fn restored_settings<S: Environment>(
     context: &ShardContext<S>,
     request: &KeyspaceCreate,
@@ -153,8 +162,9 @@ pub(crate) fn delete<S: Environment>(
     system.context.send_answer::<KeyspaceDelete>(to, &needed)
 }
 
-/// The command for a new keyspace. Refuses if the nodes cannot hold its groups, or if a different keyspace has the
-/// same name.
+/// Validates a request for a new keyspace, and returns the command to propose. The inner error rejects the request, for
+/// example if the nodes cannot hold its groups, or if a different keyspace has the same name. The outer error means
+/// that this node cannot answer at present.
 fn plan_creation<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -165,7 +175,8 @@ fn plan_creation<S: Environment>(
         Err(refusal) => return Ok(Err(refusal)),
     };
     system.require_leader()?;
-    // Its kept commands would be refused. Binaries of these rules lack `kv`, and may still be put back.
+    // Refuse a machine that keeps log entries as part of its state, because its commands would be rejected before
+    // `Rules::KEEPING`. Refuse `kv` too: a node may still be rolled back to a binary that lacks it.
     let version = Settings::decode(&settings).map_or(1, |it| it.machine_version);
     if system.context.rules() < Rules::KEEPING
         && (request.machine == "kv" || system.context.registry.keeps(&request.machine, version))
@@ -177,7 +188,8 @@ fn plan_creation<S: Environment>(
     }
     let known = options_of_keyspace(system, &request.name)?;
     if known.is_none() {
-        // The answer has no place for them, so the command line asks for the flaws.
+        // Refuse a machine with types that the encoding cannot represent. The refusal has no field for these flaws, so
+        // the command line asks for them separately.
         if system
             .context
             .registry
@@ -188,7 +200,8 @@ fn plan_creation<S: Environment>(
         }
         propose_first_shape(system, &request.machine)?;
     }
-    // Under the first rules, the machine does not compare the options if the keyspace exists already.
+    // Under the first rules, the machine of group 0 does not compare the options of an existing keyspace, so compare
+    // them here.
     if system.context.rules() == Rules::FIRST
         && known.as_ref().is_some_and(|it| *it != request.options)
     {
@@ -210,7 +223,7 @@ fn plan_creation<S: Environment>(
         });
     }
     let log = &system.context.log;
-    // The groups of a keyspace are spread over the shards evenly.
+    // The groups of a keyspace are spread evenly over the shards, so estimate the node's capacity from this shard's.
     let free_slots =
         (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
     let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
@@ -222,8 +235,8 @@ fn plan_creation<S: Environment>(
     Ok(checked.map(|()| CreationCommand::Consecutive(found)))
 }
 
-/// The settings for the groups of a new keyspace: the requested version or else the one that groups of this machine
-/// have, and the options with their defaults.
+/// Returns the encoded settings for the groups of a new keyspace: the machine version, and the options with their
+/// defaults filled in. If the request names no version, the version in force for that machine is used, if there is one.
 fn settings_of<S: Environment>(
     context: &ShardContext<S>,
     request: &KeyspaceCreate,
@@ -233,13 +246,15 @@ fn settings_of<S: Environment>(
         .registry
         .versions(&request.machine)
         .map_err(unknown)?;
-    // Under older rules, releases have let an operator name any version.
+    // Before `Rules::TRUST`, an operator may name any version that this binary has, as the releases with those rules
+    // allowed.
     let newest = match context.rules() >= Rules::TRUST {
         true => context.versions.offered(&request.machine, (oldest, newest)),
         false => newest,
     };
     let in_force = context.versions.of(&request.machine);
-    // Other nodes may have an older binary. A caller that has checked them names a version that all have.
+    // Other nodes may have an older binary, so prefer the oldest version as the default. A caller that has checked the
+    // nodes names a version that all of them support.
     let is_safe = context.registry.can_begin_with(&request.machine, oldest);
     let first = if is_safe { oldest } else { newest };
     // Clients send 1 if no version was named.
@@ -259,14 +274,15 @@ fn settings_of<S: Environment>(
         settings.map_err(unknown)
     };
     let settings = match settings_of(version)? {
-        // Only a newer version may have these options.
+        // The options may be valid only in a newer version, so try the newest if no version was named or is in force.
         None if request.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
         settings => settings,
     };
     settings.ok_or(KeyspaceRefusal::BadOptions)
 }
 
-/// Does a keyspace of this name exist whose groups have a different number of members than requested?
+/// Returns whether the keyspace already exists with a different number of replicas than the request names. Returns
+/// `false` if the request names no number.
 fn find_other_replicas<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -286,7 +302,8 @@ fn find_other_replicas<S: Environment>(
     Ok(group.is_some_and(|group| group.members.len() != usize::from(request.replicas)))
 }
 
-/// All keyspaces. Only the leader answers, so that the list contains a keyspace that was just created.
+/// Returns all keyspaces. Only the leader of group 0 answers, so that the list contains a keyspace that was just
+/// created.
 pub(crate) fn list<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: KeyspaceListRequest,
@@ -300,7 +317,7 @@ pub(crate) fn list<S: Environment>(
     Ok(list)
 }
 
-/// One keyspace, with the options that its groups were created with.
+/// Returns one keyspace with the options that its groups were created with, or `None` if it does not exist.
 pub(crate) fn details<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: &KeyspaceDetailsRequest,
@@ -326,7 +343,8 @@ pub(crate) fn details<S: Environment>(
     }))
 }
 
-/// The options that a keyspace was created with under the first rules. `None` if it does not exist.
+/// Returns the options that are stored with the first group of a keyspace, or `None` if the keyspace does not exist.
+/// These are the machine's options only if the keyspace was created under the first rules.
 fn options_of_keyspace<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     name: &str,
@@ -343,7 +361,7 @@ fn options_of_keyspace<S: Environment>(
     Ok(first.map(|first| first.options))
 }
 
-/// The query for the list of keyspaces. It gives the operator's request type to the machine of group 0.
+/// Wraps the operator's `KeyspaceListRequest`, so that it can be sent as a query to the machine of group 0.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct KeyspaceListQuery(KeyspaceListRequest);
 
@@ -352,7 +370,8 @@ impl SystemQuery for KeyspaceListQuery {
     type Output = KeyspaceList;
 }
 
-/// A backup is whole. A wrong clock on its host must not put off the alert about its age.
+/// Proposes to record that a backup is complete. The time of the backup is capped at this node's clock, so that a fast
+/// clock on the backup's host cannot delay the alert about an old backup.
 pub(crate) fn note_backup<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
@@ -368,7 +387,8 @@ pub(crate) fn note_backup<S: Environment>(
     system.propose(Some(to), &backup)
 }
 
-/// The last backup of each keyspace, if the shard has group 0. Older rules store none, so nothing is known.
+/// Returns the time of the last backup of each keyspace. The list is empty if this shard has no replica of group 0, or
+/// if the rules are too old to record backups.
 pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
     let system = groups
         .get(&GroupId::SYSTEM)
@@ -378,7 +398,8 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
         .unwrap_or_default()
 }
 
-/// The first keyspace of a machine begins with the shape of this binary, so that is in force.
+/// Proposes to put the *shape* of a machine in force when its first keyspace is created. The shape describes the
+/// machine's serialised types in this binary, and the first keyspace starts with it.
 fn propose_first_shape<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,

@@ -1,7 +1,11 @@
-//! The node's manifest: its cluster, its number, its peers, and how far it has carried out the creations of group 0.
+//! Holds the node's manifest in memory, and writes changes of it to disk.
 //!
-//! Shard 0 writes it as cold work, one write at a time. A caller that finds a write under way tries again later. The
-//! other shards have a copy.
+//! The manifest is the file that says who the node is: its cluster, its node number, and how to find its peers. It also
+//! records up to which entry of group 0 (the metadata group) the node has created its replicas of new groups, so that
+//! no replica is created twice.
+//!
+//! Only shard 0 writes the manifest, in a background task, and one write at a time. A caller that finds a write in
+//! progress tries again later. The other shards have a copy in memory.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::Environment;
@@ -13,14 +17,16 @@ use margay_types::{Index, Rules, Stamp, Ticks};
 use margay_wire::admin::Formation;
 use margay_wire::genesis::Genesis;
 
-/// The manifest that is durable, and what the next write adds to it.
+/// The durable manifest, and the changes that wait for its next write.
 pub(crate) struct Manifest<D: Disk> {
     current: NodeManifest,
-    /// Only shard 0 has them, and not while it writes them.
+    /// The manifest's files. `None` on all shards but shard 0, and while a write is in progress.
     files: Option<ManifestFiles<D>>,
-    /// The genesis of the cluster that is being formed.
+    /// The genesis (initial configuration) of the cluster that this node is forming, until the manifest names that
+    /// cluster.
     forming: Option<Genesis>,
-    /// Places that the manifest does not have yet, encoded.
+    /// The encoded list of nodes whose data directory was replaced, if the manifest does not have that list yet. Only
+    /// clusters without a node table need it.
     unwritten_replacements: Option<Vec<u8>>,
 }
 
@@ -34,12 +40,12 @@ impl<D: Disk> Manifest<D> {
         }
     }
 
-    /// What is durable.
+    /// Returns the manifest as it is on disk.
     pub(crate) fn current(&self) -> &NodeManifest {
         &self.current
     }
 
-    /// Is this node blank, or of which cluster is it a member?
+    /// Returns the cluster to which this node belongs, or `Blank` if it belongs to none.
     pub(crate) fn formation(&self) -> Formation {
         let manifest = &self.current;
         if manifest.cluster.is_zero() {
@@ -52,38 +58,42 @@ impl<D: Disk> Manifest<D> {
         }
     }
 
-    /// The format on the disk. `None` on other shards than the first, and during a write.
+    /// Returns the format version of the manifest's files. Returns `None` on all shards but shard 0, and during a
+    /// write.
     pub(crate) fn format(&self) -> Option<u16> {
         self.files.as_ref().map(ManifestFiles::format)
     }
 
-    /// Is this shard 0, with no write under way?
+    /// Returns whether this is shard 0, and no write is in progress.
     pub(crate) fn can_write(&self) -> bool {
         self.files.is_some()
     }
 
-    /// The genesis of the cluster that is being formed.
+    /// Returns the genesis of the cluster that this node is forming, if any.
     pub(crate) fn forming(&self) -> Option<&Genesis> {
         self.forming.as_ref()
     }
 
-    /// The next write of creations makes this node a member of this cluster.
+    /// Starts to form a cluster. The next call of `write_creations` makes this node a member of it.
     pub(crate) fn begin_forming(&mut self, genesis: Genesis) {
         self.forming = Some(genesis);
     }
 
-    /// The manifest names the cluster. Returns its genesis, if it was being formed.
+    /// Ends the formation of a cluster, and returns its genesis if one was being formed. Called once the manifest names
+    /// the cluster.
     pub(crate) fn end_forming(&mut self) -> Option<Genesis> {
         self.forming.take()
     }
 
-    /// The next write has these places, unless they are too many.
+    /// Sets the encoded list of replaced nodes for the next write. A list that is too large for the manifest is
+    /// dropped.
     pub(crate) fn set_replacements(&mut self, encoded: Option<Vec<u8>>) {
         let bytes_max = self.current.replacements_bytes_max();
         self.unwritten_replacements = encoded.filter(|bytes| bytes.len() <= bytes_max);
     }
 
-    /// Begins to write a changed manifest. Returns `false` if another write is under way.
+    /// Starts a background write of the manifest with `change` applied. Returns `false` if another write is in
+    /// progress, or if this is not shard 0.
     pub(crate) fn try_write<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,
@@ -120,7 +130,7 @@ impl<D: Disk> Manifest<D> {
         true
     }
 
-    /// The same, in a newer format.
+    /// Raises the format version of the manifest's files to `format`, and starts a write as `try_write` does.
     pub(crate) fn try_write_in_format<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,
@@ -133,7 +143,9 @@ impl<D: Disk> Manifest<D> {
         self.try_write(system, change)
     }
 
-    /// Writes that the creations up to this entry of group 0 are carried out. That of group 0 itself forms the cluster.
+    /// Starts a write which records that the node has created its replicas for all entries of group 0 up to `created`.
+    /// `stamp` identifies the groups that this entry created. If a cluster is being formed, the same write makes the
+    /// node a member.
     pub(crate) fn write_creations<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,
@@ -158,7 +170,8 @@ impl<D: Disk> Manifest<D> {
         });
     }
 
-    /// Writes the manifest if it lacks something that the node needs to find its peers without group 0.
+    /// Starts a write if the manifest lacks the genesis or the latest replaced nodes. The node needs both to find its
+    /// peers when group 0 is unavailable.
     pub(crate) fn persist_peers<S: Environment<Disk = D>>(&mut self, system: &SystemGroup<'_, S>) {
         let lacks_genesis =
             || self.current.genesis.is_empty() && self.genesis_known(system).is_some();
@@ -169,12 +182,12 @@ impl<D: Disk> Manifest<D> {
         }
     }
 
-    /// A write has ended, and the next one may begin.
+    /// Takes the files back from a finished write, so that the next write can start.
     pub(crate) fn on_write_ended(&mut self, files: ManifestFiles<D>) {
         self.files = Some(files);
     }
 
-    /// This manifest is durable: a write of this shard has ended, or shard 0 has sent it.
+    /// Adopts a manifest that is durable, either because this shard has written it or because shard 0 has sent it.
     pub(crate) fn set<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -184,18 +197,20 @@ impl<D: Disk> Manifest<D> {
         self.current = manifest;
     }
 
-    /// Shard 0 says that its manifest covers this entry of group 0.
+    /// Records that the durable manifest on shard 0 covers the creations of replicas up to the entry `created` of group
+    /// 0.
     pub(crate) fn on_covered(&mut self, created: Index) {
         self.current.created_up_to = created.max(self.current.created_up_to);
     }
 
-    /// The election timeout in the manifest. `None` on other shards than the first, and during a write.
+    /// Returns the election timeout that is stored in the manifest. Returns `None` on all shards but shard 0, and
+    /// during a write.
     pub(crate) fn durable_timeout(&self) -> Option<Ticks> {
         self.can_write()
             .then_some(self.current.sticky_election_timeout)
     }
 
-    /// The genesis, for the manifest.
+    /// Returns the encoded genesis, if it is known and is small enough for the manifest.
     fn genesis_known<S: Environment>(&self, system: &SystemGroup<'_, S>) -> Option<Vec<u8>> {
         let own = system
             .replica()
@@ -204,7 +219,8 @@ impl<D: Disk> Manifest<D> {
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
 
-    /// The shard acts as the node that the manifest names.
+    /// Asserts that the shard acts as the node that the manifest names, and that a member of a cluster is not forming
+    /// one.
     pub(crate) fn check_invariants<S: Environment>(&self, context: &ShardContext<S>) {
         let NodeManifest { cluster, node, .. } = self.current;
         assert!(

@@ -1,33 +1,39 @@
-//! The control plane: what a node does for itself and for the cluster, mostly on shard 0. Only `access` sees the
-//! commands of clients.
+//! The control plane: the work that a node does for itself and for the cluster, as opposed to serving the data of
+//! keyspaces. Most of it runs on shard 0, which has the node's replica of group 0, the metadata group. Of the parts
+//! here, only `access` sees the commands of clients.
 //!
 //! ```text
-//!   operators ─┬─> bootstrap ──────────────> manifest     who this node is, on its disk
+//!   operators ─┬─> bootstrap ──────────────> manifest      the file with the node's identity
 //!              ├─> nodes ───────────────┐        ^
-//!              ├─> keyspaces ─> changes ┼─> system_group  asks group 0, and proposes commands to it
+//!              ├─> keyspaces ─> changes ┼─> system_group   queries group 0, and proposes commands to it
 //!              └─> audit ───────────────┤
 //!   clients ─────> cluster_map ─────────┘
 //! ```
 //!
-//! | part | state | what it decides |
+//! | part | state | responsibility |
 //! | --- | --- | --- |
-//! | `bootstrap` | `Founding` | which cluster a blank node is reserved for, and when that is formed |
-//! | `manifest` | `Manifest` | what the node's manifest says, and when it is written |
-//! | `nodes` | `NodeTableCopy`, `Leaving` | which nodes there are, and how one joins, is replaced or leaves |
-//! | `keyspaces` | | whether a keyspace may be created, restored or deleted |
-//! | `changes` | `Changes` | on which nodes the replicas of each group should be, and which groups move now |
-//! | `audit` | `Audit` | how the commands of operators get into group 0 |
-//! | `access` | `Access` | what principals may do |
-//! | `boot` | | what a start reads, before there is a shard |
-//! | `options` | | whether the options of a keyspace may change |
-//! | `recovery` | `Promise` | which run of a forced recovery the node follows |
-//! | `timeouts` | `Timeouts` | when the election timeout changes, and whether leaders use leases |
-//! | `twins` | `Twins` | which of two processes with the same data directory is let in |
-//! | `upgrade` | | which rules and machine versions are in force |
-//! | `cluster_map` | | what clients learn of nodes, keyspaces and leaders |
+//! | `bootstrap` | `Founding` | reserves a new node for a cluster, and forms that cluster |
+//! | `manifest` | `Manifest` | holds the node's manifest, and writes its changes |
+//! | `nodes` | `NodeTableCopy`, `Departure` | tracks the cluster's nodes; lets a node join, be replaced or leave |
+//! | `keyspaces` | | checks requests to create, restore and delete keyspaces |
+//! | `changes` | `Changes` | chooses the nodes for each group's replicas, and schedules their moves |
+//! | `audit` | `Audit` | delivers the records of operators' commands to group 0 |
+//! | `access` | `Access` | checks requests against the roles of their senders |
+//! | `boot` | | reads the data directory at startup, before the shards exist |
+//! | `options` | | changes the options of a group's state machine |
+//! | `recovery` | `PromisedBallot` | does the node's part of a forced recovery after a lost quorum |
+//! | `timeouts` | `Timeouts` | changes the election timeout, and whether leaders use leases |
+//! | `twins` | `Twins` | admits only one of two processes that run on copies of a data directory |
+//! | `upgrade` | | raises the cluster version and the versions of state machines |
+//! | `cluster_map` | | builds the map of nodes, keyspaces and leaders for clients |
 //!
-//! No part knows the shard. Each gets what it needs as parameters, most often a [`SystemGroup`], and returns a value
-//! if the shard must act. The machine of group 0 is in `admin`.
+//! The state machine of group 0 is in `admin`.
+//!
+//! Invariants:
+//! * No part depends on the `Shard` type. Each gets its inputs as parameters, most often a [`SystemGroup`], and returns
+//!   a value if the shard must act.
+//! * Once the shards run, only shard 0 writes the node's manifest and its copy of the node table.
+//! * Commands are proposed to group 0 only on a leader that has applied all entries of earlier terms.
 
 pub(crate) mod access;
 pub(crate) mod audit;
@@ -50,7 +56,7 @@ use margay_wire::refusal::Refusal;
 
 pub(crate) use system_group::SystemGroup;
 
-/// Tells the sender to retry: what it asks for is under way, or cannot be decided yet.
+/// The refusal that asks the sender to retry later, because its request is in progress or cannot be decided yet.
 pub(crate) const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };

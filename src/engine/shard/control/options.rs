@@ -1,5 +1,7 @@
-//! An operator changes the options of a group. They are part of its settings, so one entry changes them on all
-//! replicas, and checkpoints and backups have them.
+//! Handles an operator's request to read or change the options of a group's state machine.
+//!
+//! The options are part of the group's replicated settings. So one log entry changes them on all replicas at the same
+//! index, and checkpoints and backups include them.
 
 use crate::limits::OPTIONS_BYTES_MAX;
 use crate::shard::control::NOT_READY;
@@ -10,13 +12,14 @@ use margay_types::{GroupId, Rules};
 use margay_wire::admin::{GroupOptions, OptionsAnswer, OptionsRequest};
 use margay_wire::refusal::Refusal;
 
-/// Answers with the options in force. A change shows when it is applied, so the operator asks again.
+/// Returns the options that are in force, and proposes the requested change if there is one. A change shows in the
+/// answer only once it is applied, so the operator repeats the request.
 pub(crate) fn answer<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
     request: OptionsRequest,
 ) -> Result<OptionsAnswer, Refusal> {
-    // Other settings may be under way, which these would undo.
+    // Append nothing while another settings entry may be unapplied, because the new entry would undo it.
     let may_append = group.may_maintain();
     let mut leader = group.require_serving()?;
     if !leader.has_applied_own_term() {
@@ -30,7 +33,8 @@ pub(crate) fn answer<S: Environment>(
     else {
         return Ok(Ok(in_force));
     };
-    // A node whose replica of group 0 is damaged knows the rules only from its groups.
+    // Also consider the group's own rules (cluster version). If the node's replica of group 0, the metadata group, is
+    // damaged, the node knows the rules only from its other groups.
     if context.rules().max(host.rules()) < Rules::TRUST {
         return Ok(Err(format!(
             "that needs rules {}; see `margay upgrade finalize`",

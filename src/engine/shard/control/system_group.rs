@@ -1,4 +1,5 @@
-//! How a shard uses its replica of group 0, for queries and to propose commands. The machine is in `admin`.
+//! Gives the control plane access to this node's replica of group 0 (the metadata group), to query its state and to
+//! propose commands. The state machine of group 0 is in `admin`.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::parts::{Environment, Requester};
@@ -11,7 +12,7 @@ use margay_wire::refusal::Refusal;
 
 /// Borrows this node's replica of group 0 and the shard's context. The replica may be absent.
 pub(crate) struct SystemGroup<'a, S: Environment> {
-    /// Private: no other group is reached this way.
+    /// All replicas of the shard. The field is private, so that users of this type can reach only group 0.
     groups: &'a mut Groups,
     pub(crate) context: &'a mut ShardContext<S>,
 }
@@ -21,7 +22,8 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         Self { groups, context }
     }
 
-    /// The replica as it is. Unlike [`Self::enter`], this makes it send nothing.
+    /// Returns the replica of group 0, if this shard has one. Unlike [`Self::enter`], this does not advance the
+    /// replica's timers, so it sends no messages.
     pub(crate) fn replica(&self) -> Option<&Group> {
         self.groups.get(&GroupId::SYSTEM).map(|group| &**group)
     }
@@ -32,13 +34,14 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
             .map(|group| &mut **group)
     }
 
-    /// The last entry in the log of the replica.
+    /// Returns the index of the last entry in the replica's log, or zero if there is no replica.
     pub(crate) fn last_index(&self) -> Index {
         self.replica()
             .map_or(Index::ZERO, |group| group.replica.last_index())
     }
 
-    /// The replica, after it has caught up with the time.
+    /// Returns the replica and the shard's context, after advancing the replica's timers to the current tick. That may
+    /// send messages. Fails if the shard has no usable replica of group 0.
     pub(crate) fn enter(&mut self) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
         self.groups.for_request(self.context, GroupId::SYSTEM)
     }
@@ -48,7 +51,8 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         self.enter()?.0.query_system_group(query)
     }
 
-    /// Proposes a command to group 0. The request, if there is one, is answered when the command is applied.
+    /// Proposes a command to group 0, which this node must lead. If `to` is set, that requester is answered when the
+    /// command is applied.
     pub(crate) fn propose<C: SystemCommand>(
         &mut self,
         to: Option<Requester>,
@@ -74,7 +78,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         }
     }
 
-    /// Has the replica here applied all that its leader has called committed?
+    /// Returns whether the local replica knows a leader, and has applied all entries that it knows to be committed.
     pub(crate) fn is_current(&self) -> bool {
         self.replica().is_some_and(|it| {
             let applied = it.machine.host.applied_index();
@@ -95,7 +99,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         })
     }
 
-    /// Checks that this replica leads group 0, and that the group has these rules.
+    /// Checks that this replica leads group 0, and that the group's rules (its cluster version) are at least `needed`.
     pub(crate) fn require_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
         self.require_leader()?;
         let rules = self.enter()?.0.machine.host.rules();

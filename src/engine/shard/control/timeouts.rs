@@ -1,15 +1,19 @@
-//! Changes the election timeout of a node, and whether its leaders use leases.
+//! Applies the cluster settings for the election timeout and for leader leases to this node. Shard 0 reads the settings
+//! from group 0 (the metadata group), and sends them to the other shards.
 //!
-//! Shard 0 reads the settings from group 0 and tells the other shards. A leader's lease relies on the timeout that its
-//! followers have promised, so a change takes steps:
+//! A follower that has heard its leader *promises* not to vote or campaign for one election timeout, even across a
+//! restart. The leader's lease relies on that promise. If the timeout were simply lowered, a new leader could be
+//! elected while the old one still serves reads from its lease. So a change takes several steps:
 //!
 //! ```text
-//!   raised    replicas wait longer ──> the manifest has it ──> they promise it
-//!   lowered   they promise less ──> the old timeout passes ──> they wait less, on all shards ──> the manifest has it
+//!   raised    replicas wait longer ──> the manifest file stores the timeout ──> replicas promise it
+//!   lowered   replicas promise less ──> the old timeout passes ──> replicas wait less, on all shards
+//!                                                                    └──> the manifest file stores the timeout
 //! ```
 //!
-//! A node starts with the timeout in its manifest, so its silent start outlasts all that it has promised. Heartbeats
-//! keep the faster of both paces during a change, because nodes learn of it at different times.
+//! After a restart, a node stays silent for the timeout in its manifest, which is at least as long as any promise that
+//! it has made. During a change, heartbeats use the shorter of the old and the new interval, because nodes learn of the
+//! change at different times.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -23,24 +27,26 @@ use margay_wire::admin::{ClusterSetting, Leases};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What shard 0 knows of the last change.
+/// The state with which shard 0 coordinates changes of the election timeout.
 #[derive(Debug, Default)]
 pub(crate) struct Timeouts {
-    /// The shards on which it has ended.
+    /// The shards that have completed the latest change.
     changed: BTreeSet<ShardId>,
-    /// How far group 0 was when its settings were read.
+    /// The applied index of group 0 when its settings were last read.
     read: Option<Index>,
 }
 
 impl Timeouts {
-    /// A shard keeps no longer timeout than that of this change.
+    /// Records that `shard` has completed the change with the number `change`, and so no longer uses a longer timeout.
+    /// A report for an earlier change is ignored.
     pub(crate) fn on_changed(&mut self, timing: &Timing, shard: ShardId, change: u64) {
         if change == timing.order().change {
             self.changed.insert(shard);
         }
     }
 
-    /// Periodic: takes the next step of a change, or begins one.
+    /// Completes a change on this shard when it is due. On shard 0, also starts a change if the settings differ, and
+    /// updates the manifest. Called periodically.
     pub(crate) fn follow<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -69,7 +75,7 @@ impl Timeouts {
         }
     }
 
-    /// Reads the settings, if group 0 has applied something since the last time.
+    /// Updates `order` from the settings in group 0, if the local replica has applied entries since the last read.
     fn read_timing<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -80,7 +86,8 @@ impl Timeouts {
         };
         let (replica, host) = (&group.replica, &group.machine.host);
         let applied = host.applied_index();
-        // After a start or a refill, group 0 passes through old settings, with which it may never find a leader.
+        // After a restart, or after the replica's state was rebuilt, wait until the replica has caught up. It first
+        // replays old settings, with which group 0 might never elect a leader.
         let is_new = match self.read {
             Some(read) if read <= applied => read < applied,
             Some(_) | None => {
@@ -110,14 +117,16 @@ impl Timeouts {
         };
     }
 
-    /// Brings the manifest to the timeout: up at once, and down when no shard keeps a longer one.
+    /// Writes the new timeout to the manifest. A longer timeout is written at once, and a shorter one only after all
+    /// shards have completed the change.
     fn persist_timeout<S: Environment>(
         &self,
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
         order: &mut TimingOrder,
     ) {
-        // Under older rules nothing relies on a promise, and nothing new is written.
+        // Do nothing until the settings have been read. Under older cluster versions they never are: no lease relies on
+        // a promise there, and nothing new may be written to the manifest.
         let Some(kept) = manifest.durable_timeout().filter(|_| self.read.is_some()) else {
             return;
         };
@@ -132,7 +141,7 @@ impl Timeouts {
     }
 }
 
-/// Shard 0 has decided anew.
+/// Applies the timing that shard 0 has decided to the replicas of this shard.
 pub(crate) fn on_order<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

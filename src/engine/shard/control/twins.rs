@@ -1,21 +1,29 @@
-//! One node, one process: which of two processes with the same data directory a shard lets in.
+//! Decides which process a shard admits as a peer when two processes (*twins*) claim to be the same node.
+//!
+//! Twins arise when a data directory is copied and both copies are started. If both took part, the node could vote
+//! twice in one term. Each process has its own *boot id*, and sends it in its *hello* (the handshake of a connection).
+//! The hello also has the number of moves to a new address that the directory has confirmed.
 //!
 //! ```text
-//!   hello ─┬─ fewer moves than a directory has confirmed ─────> refused for good
+//!   hello ─┬─ fewer moves than the node has confirmed ──────────> refused for good
 //!          ├─ a known copy ─────────────────────────────────────> refused until it answers at the node's address
-//!          ├─ another life, with an unknown move or recovery ──> refused until it answers at the node's address
-//!          ├─ another life, while the link to the node answers ─> refused; a restarted node is let in a little later
-//!          └─ otherwise ───────────────────────────────────────> let in, and reminded
+//!          ├─ new boot id, claims an unknown move or recovery ──> refused until it answers at the node's address
+//!          ├─ new boot id, but the old process is still heard ──> refused; a restarted node gets in soon after
+//!          └─ otherwise ────────────────────────────────────────> admitted
 //! ```
 //!
-//! While two processes dial, the driver asks who answers at the node's address. The other one is a known copy from then
-//! on: it loses its link, and does not get it back while the node restarts.
+//! While two processes keep connecting, the network layer *probes* the node's address to see which of them answers
+//! there. The other process is a *known copy* from then on. It loses its connection, and does not get it back while the
+//! real node restarts.
 //!
-//! A refused hello fences nothing, so copies of all nodes cannot stop the originals. A process that returns after
-//! another has acted in its name was never restarted, and asks nobody. So each process that connects is told what its
-//! members remember, and is fenced like an older disk if that is more than it has.
+//! Refusing a hello has no effect on any replica, so even copies of all nodes cannot stop the originals.
 //!
-//! Not done: two copies that no node sees together cannot be told apart.
+//! A process may also return after its twin has acted in its name. It has not restarted, so it would not run the
+//! startup check for lost votes and entries. Therefore the members of its groups send each process that connects the
+//! promises that they remember of it. If its replica has less, it is *fenced* like a replica on a rolled-back disk: it
+//! stops voting until it has caught up.
+//!
+//! Limitation: two copies that no node sees at the same time cannot be distinguished.
 
 use crate::codes::Code;
 use crate::shard::parts::reason::reason;
@@ -27,40 +35,44 @@ use margay_wire::AnyCode;
 use margay_wire::admin::{HealthReason, NodeRow};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long `health` names a twin after its last hello, in ticks.
+/// How long the health report names a refused process after its last hello, in ticks.
 const REPORT_TICKS: u64 = 500;
 
-/// How long a probe may take, and a given-up node to end after it, in ticks.
+/// The time that is allowed for a probe, and for a node that a recovery gave up to exit after it was probed, in ticks.
 const PROBE_TICKS: u64 = 150;
-/// The copies that are remembered of each node. An older one that still dials is found out again.
+/// The maximum number of known copies that are remembered for each node. If a forgotten copy keeps connecting, it is
+/// detected again.
 const COPIES_MAX: usize = 8;
 
-/// The refused processes that are remembered. The one that has been silent longest makes room.
+/// The maximum number of refused processes that are remembered. Beyond it, the process that has been silent longest is
+/// forgotten.
 const REFUSED_MAX: usize = 256;
 
-/// Stands for all nodes that a recovered copy has admitted.
+/// The placeholder boot id under which `on_successor` records all its refusals for one node.
 const SUCCESSORS: ProcessLife = ProcessLife::new(0);
 
-/// The processes of peers that a shard has met.
+/// A shard's records of the peer processes that it has admitted or refused.
 #[derive(Debug, Default)]
 pub(crate) struct Twins {
     peers: BTreeMap<PeerId, AdmittedProcess>,
     refused: BTreeMap<(NodeId, ProcessLife), RefusedProcess>,
-    /// The processes of each node in whose place another one has answered at the node's address. The newest is last.
+    /// The known copies of each node, oldest first. A process is a known copy if a different process has answered at
+    /// the node's address.
     copies: BTreeMap<NodeId, Vec<ProcessLife>>,
-    /// The process that has answered last at the address of each contested node.
+    /// For each probed node, the process that last answered at the node's address.
     answering: BTreeMap<NodeId, ProcessLife>,
-    /// The ticks of the first and the last answer of each given-up node that runs, by its address.
+    /// The ticks of the first and the last answer from each node that a forced recovery gave up but that still runs, by
+    /// its address.
     given_up: BTreeMap<String, (u64, u64)>,
 }
 
-/// A process that wants to be a peer.
+/// A process that asks to be admitted as a peer.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller {
     boot_id: ProcessLife,
-    /// The moves that its directory has confirmed.
+    /// The number of moves that the process's data directory has confirmed.
     move_count: u32,
-    /// It claims a move or a recovery that is unknown here.
+    /// Whether the process claims a move or a forced recovery that this node does not know, and so may be a copy.
     is_suspect: bool,
 }
 
@@ -74,11 +86,11 @@ impl Caller {
     }
 }
 
-/// The process that was let in last as one peer.
+/// The process that was last admitted for one shard of a peer node.
 #[derive(Debug, Default)]
 struct AdmittedProcess {
     boot_id: Option<ProcessLife>,
-    /// The moves that its directory had confirmed at its hello.
+    /// The number of confirmed moves that the process stated in its hello.
     move_count: u32,
 }
 
@@ -87,15 +99,16 @@ struct AdmittedProcess {
 struct RefusedProcess {
     first_tick: u64,
     last_tick: u64,
-    /// What operators are told. `None` while it may be the node itself, after a restart.
+    /// The warning for operators. `None` while the process may just be the real node after a restart.
     text: Option<String>,
 }
 
 impl Twins {
-    /// Decides on the hello of a peer that is otherwise welcome.
+    /// Decides whether to admit a process whose hello has passed the other checks.
     ///
     /// # Errors
-    /// The code of its refusal.
+    /// Returns `MovedAway` if the node has moved to another copy of the directory. Returns `TwinConnected` if the
+    /// process is, or may be, a twin of the real node.
     pub(crate) fn admit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -130,7 +143,7 @@ impl Twins {
             let text = format!(
                 "a process claims a move or a recovery of node {node}, and is refused until it answers at its address"
             );
-            // The node itself answers there within a moment.
+            // Warn only after a probe has had time to finish, because the real node soon answers at its address.
             let is_late = |tick: u64, first_tick| tick > first_tick + PROBE_TICKS;
             let tick = context.alarms.tick();
             self.refuse(context, node, boot_id, |first_tick| {
@@ -144,7 +157,8 @@ impl Twins {
             && admitted.boot_id.is_some_and(|it| it != boot_id)
             && !mutant::is(Mutant::TwinAdmitted)
         {
-            // The last beats of a process may arrive after its end, but not for so long.
+            // Warn only if the admitted process was still heard a whole timeout after the first refusal. Heartbeats may
+            // arrive after their sender has exited, but not that late.
             let are_two = |first_tick| heard_tick > first_tick + timeout_ticks;
             self.refuse(context, node, boot_id, |first_tick| {
                 are_two(first_tick).then(|| two_processes(node))
@@ -156,7 +170,7 @@ impl Twins {
         Ok(())
     }
 
-    /// A node has dialed that belongs to a copy of this node, which was recovered.
+    /// Records the refusal of a caller whose node table stems from a forced recovery of a copy of `node`.
     pub(crate) fn on_successor<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -169,7 +183,8 @@ impl Twins {
         self.refuse(context, node, SUCCESSORS, |_| Some(text));
     }
 
-    /// Notes a refusal. `text` gets the tick of the first one of this life.
+    /// Records a refusal, and logs its warning if that has changed. `text` receives the tick at which this process was
+    /// first refused, and returns the warning, if any.
     fn refuse<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -198,7 +213,8 @@ impl Twins {
         }
     }
 
-    /// The nodes in whose name a process was refused lately. One refusal counts: a node may dial a shard only once.
+    /// Returns the nodes in whose name a process was refused recently. A single refusal counts, because a node may try
+    /// to connect to a shard only once.
     pub(crate) fn contested<S: Environment>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
         let processes = self
             .recent(context)
@@ -206,8 +222,11 @@ impl Twins {
         processes.map(|((node, _), _)| *node).collect()
     }
 
-    /// This process answers at the address of a node. A late answer of an earlier life marks the node itself as a copy,
-    /// but the node goes on dialing, and the next answer is its own.
+    /// Records that the process `boot_id` has answered a probe at the address of `node`. The node's other admitted or
+    /// recently refused processes become known copies.
+    ///
+    /// A late answer from before a restart marks the real node as a copy. That corrects itself: the node keeps
+    /// connecting, and answers the next probe.
     pub(crate) fn on_probed<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -228,7 +247,8 @@ impl Twins {
         copies.drain(..copies.len().saturating_sub(COPIES_MAX));
     }
 
-    /// A node that a recovery gave up answers at its address. Normally it ends right after that.
+    /// Records that a node which a forced recovery gave up has answered a probe. Normally that node exits right
+    /// afterwards.
     pub(crate) fn on_given_up_answered(&mut self, row: &NodeRow, tick: u64) {
         self.given_up
             .retain(|_, (_, last_tick)| tick < *last_tick + REPORT_TICKS);
@@ -244,8 +264,9 @@ impl Twins {
             .is_some_and(|it| it.contains(&boot_id))
     }
 
-    /// The connected peers that are known copies, or whose directories lack a move that was confirmed after their
-    /// hellos. The moved one is among those, and shows its new count when it connects again.
+    /// Returns the connected peers that must be disconnected: known copies, and processes whose hello had fewer moves
+    /// than the node has confirmed since. The latter include the moved node itself, which states its new count when it
+    /// reconnects.
     pub(crate) fn displaced<S: Environment>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
         let is_displaced = |peer: &PeerId, admitted: &AdmittedProcess| {
             let is_copy = admitted
@@ -261,7 +282,7 @@ impl Twins {
         displaced.map(|(peer, _)| *peer).collect()
     }
 
-    /// The twins that still knock, and the given-up nodes that still answer.
+    /// Returns health warnings for twins that still try to connect, and for given-up nodes that still answer probes.
     pub(crate) fn reasons<S: Environment>(&self, context: &ShardContext<S>) -> Vec<HealthReason> {
         let texts: BTreeSet<String> = self
             .recent(context)

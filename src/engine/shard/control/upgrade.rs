@@ -1,4 +1,9 @@
-//! Puts versions in force in the cluster, and raises the format of the manifest. `replica::versions` has the steps.
+//! Finalizes upgrades. It raises the *rules* (the cluster version) and the versions of state machines in group 0, the
+//! metadata group, and passes them on to all shards.
+//!
+//! It also raises the format of the node's manifest file before the first record of a newer version is written. From
+//! then on, older binaries refuse the data directory. `replica::versions` describes the whole procedure, and raises the
+//! other groups.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -14,7 +19,8 @@ use margay_wire::admin::system::{Directory, MachineVersions, MachinesRaise};
 use margay_wire::admin::{Raise, Upgrade, UpgradeRequest};
 use margay_wire::refusal::Refusal;
 
-/// Group 0 applied an entry, which may have raised versions.
+/// Adopts the versions that are in force in the local replica of group 0, and sends them to the other shards. Called
+/// after that replica has applied entries.
 pub(crate) fn learn<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -32,14 +38,15 @@ pub(crate) fn learn<S: Environment>(
         .ask(&MachineVersions)
         .unwrap_or_default();
     let versions = Versions::new(rules, machines);
-    // A new replica of group 0 begins with the versions of its creation.
+    // Ignore older versions. A new replica of group 0 starts with the versions with which the group was created.
     if *context.versions != versions && !versions.are_before(&context.versions) {
         context.notify_siblings(|| SiblingPayload::Versions(versions.clone()));
         adopt(groups, context, space, repairs.damaged(), versions);
     }
 }
 
-/// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
+/// Starts to write the manifest in a newer format, if a record is waiting for that format. Other shards forward the
+/// request to shard 0, which notifies them when the write is durable.
 pub(crate) fn raise_format<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     manifest: &mut Manifest<S::Disk>,
@@ -53,12 +60,13 @@ pub(crate) fn raise_format<S: Environment>(
         return;
     }
     if !manifest.try_write_in_format(system, wanted, |_| ()) {
-        // A later turn checks again.
+        // Another write is in progress, so keep the request for a later call.
         system.context.format.want(wanted);
     }
 }
 
-/// Another shard waits for this format of the manifest.
+/// Handles another shard's request for the manifest format `wanted`. If the manifest already has that format, the other
+/// shards are notified at once.
 pub(crate) fn on_format_wanted<S: Environment>(context: &mut ShardContext<S>, wanted: u16) {
     let written = context.format.written();
     if written >= wanted {
@@ -67,14 +75,15 @@ pub(crate) fn on_format_wanted<S: Environment>(context: &mut ShardContext<S>, wa
     context.format.want(wanted);
 }
 
-/// The number of replicas on this shard whose versions are behind.
+/// Returns the number of replicas on this shard whose versions are older than those in force in the cluster.
 pub(crate) fn count_behind<S: Environment>(groups: &Groups, context: &ShardContext<S>) -> u32 {
     let behind = groups.values();
     let behind = behind.filter(|group| group.has_outdated_versions(context));
     u32::try_from(behind.count()).unwrap_or(u32::MAX)
 }
 
-/// Answers with the versions of this node.
+/// Answers an operator with the versions that this node supports, and the rules that are in force. `lacking` lists the
+/// nodes that prevent an upgrade.
 pub(crate) fn answer<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,
@@ -102,8 +111,9 @@ pub(crate) fn answer<S: Environment>(
     context.send_answer::<UpgradeRequest>(to, &answer)
 }
 
-/// Raises versions, one step per request. Returns the nodes that prevent it, because they do not know the rules or
-/// are not connected.
+/// Takes one step of an upgrade on the leader of group 0: it raises first the rules, and on a later request the
+/// versions of the machines. Returns the nodes that prevent the upgrade, because they do not support the rules or are
+/// not connected.
 pub(crate) fn raise<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     raise: &Raise,
@@ -136,7 +146,7 @@ pub(crate) fn raise<S: Environment>(
         return Err(Refusal::BadRequest);
     }
     let (group, context) = system.enter()?;
-    // The version of group 0's machine follows the rules.
+    // The version of group 0's own machine equals the number of the rules.
     let version = u32::from(raise.rules.number());
     if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
         if context.format.request(raise.rules)

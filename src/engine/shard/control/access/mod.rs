@@ -1,14 +1,21 @@
-//! What principals may do. Every frame of one that has roles is checked here, before its subject sees it.
+//! Enforces role-based access control. A *principal* is the name in a TLS certificate, and a *grant* gives it a role in
+//! some keyspaces. Each request is checked here before its handler sees it, unless its principal is exempt from roles,
+//! as nodes and the principals in `security.admin` are.
+//!
+//! Group 0 (the metadata group) stores the grants. Shard 0 reads them from its replica, and sends them to the other
+//! shards:
 //!
 //! ```text
-//!   group 0 ── grants ──> shard 0 ──> all shards: frame ── needs ──> allowed, denied, or not known yet
-//!                                                 replica::owners: a session serves only its own principal
+//!   group 0 ── grants ──> shard 0 ──> all shards: request ── required_role ──> allowed, denied, or retry later
 //! ```
 //!
+//! In addition, `replica::owners` lets a session serve only the principal that owns it.
+//!
 //! Invariants:
-//! * After a start, a node knows no grants until its replica of group 0 has caught up with a leader. A checkpoint may
-//!   have roles that were taken away since, and lack some that were given. Meanwhile principals are told to wait.
-//! * The grants never go back because that replica is replaced, and begins again.
+//! * After a start, a node knows no grants until its replica of group 0 has caught up with a leader. The replica's
+//!   checkpoint may have roles that were revoked since, and lack roles that were granted since. Meanwhile, requests
+//!   that need a role are refused with `NotReady`.
+//! * The grants do not revert to an older state when the node's replica of group 0 is replaced and replays the log.
 
 mod required_role;
 
@@ -27,11 +34,11 @@ use margay_wire::refusal::Refusal;
 use required_role::RequiredRole;
 use std::sync::Arc;
 
-/// What a shard knows of the security of its cluster and of its node.
+/// A shard's view of the cluster's grants, and of its node's TLS setup.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     table: Option<Arc<AccessTable>>,
-    /// Only the first shard has these two.
+    /// How the node protects its connections. Only shard 0 has this report and `problems`.
     report: SecurityReport,
     problems: Vec<(Code, String)>,
 }
@@ -41,7 +48,8 @@ impl Access {
         &self.report
     }
 
-    /// What is wrong with the certificates of the node, and whether principals wait for the grants.
+    /// Returns the security problems of the node: those of its certificates, and that it does not know the grants yet.
+    /// `is_formed` says whether the node belongs to a cluster.
     pub(crate) fn problems(&self, is_formed: bool) -> Vec<(Code, String)> {
         let mut problems = self.problems.clone();
         if is_formed && self.lacks_grants() {
@@ -51,12 +59,14 @@ impl Access {
         problems
     }
 
-    /// Does the node have TLS, and not know yet what its principals may do?
+    /// Returns whether the node uses TLS, but does not know the grants yet.
     pub(crate) fn lacks_grants(&self) -> bool {
         self.table.is_none() && self.report.expiry_seconds.is_some()
     }
 
-    /// The grants for the callers of a door. A door with roles of its own learns nothing of other keyspaces.
+    /// Returns the grants with which a door (the etcd proxy) or a gateway checks its own callers. The grants are left
+    /// out if the requester already has their current revision. A requester that is itself limited by roles sees only
+    /// the grants that overlap with its own keyspaces.
     pub(crate) fn callers<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -86,17 +96,18 @@ impl Access {
         Ok(callers)
     }
 
-    /// The grants, for an operator.
+    /// Returns a copy of all grants, or `NOT_READY` if they are not known yet.
     pub(crate) fn table(&self) -> Result<AccessTable, Refusal> {
         self.table.as_deref().cloned().ok_or(NOT_READY)
     }
 
-    /// The driver tells the first shard how the node protects its connections.
+    /// Stores the runtime's report on how the node protects its connections, and the problems that it has found.
     pub(crate) fn on_security(&mut self, report: SecurityReport, problems: Vec<(Code, String)>) {
         (self.report, self.problems) = (report, problems);
     }
 
-    /// Takes newer grants from the replica of group 0, if this shard has it.
+    /// Adopts newer grants from the replica of group 0, and sends them to the other shards. Does nothing if this shard
+    /// has no such replica.
     pub(crate) fn learn<S: Environment>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
         let Some(system) = groups.get(&GroupId::SYSTEM) else {
             return;
@@ -107,7 +118,8 @@ impl Access {
         if !has_caught_up && !is_ahead {
             return;
         }
-        // Not by way of `enter`: a look at the grants must not make a group send anything.
+        // Query the replica directly. `SystemGroup::enter` would advance its timers, and reading the grants must not
+        // make it send messages.
         let read = system.query_system_group(&AccessRead::new(known));
         if let Ok(Some(table)) = read
             && (has_caught_up || known < Some(table.revision))
@@ -118,8 +130,11 @@ impl Access {
         }
     }
 
-    /// Goes by these grants from now on. Events need no request, and an opening may be under way: so the connections of
-    /// a principal that has lost a grant are closed. Its clients connect again, with the roles that are left.
+    /// Enforces the grants in `table` from here on, and closes the connections of each principal that has lost a grant.
+    /// Lowering a role closes nothing as long as the principal may still read.
+    ///
+    /// Checking future requests would not be enough: sessions receive events without a request, and the opening of a
+    /// session may already be in flight. The clients reconnect, and then have only their remaining roles.
     pub(crate) fn follow<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -137,7 +152,7 @@ impl Access {
         let limited = context.origins.limited();
         let revoked = limited.filter(|(_, principal)| has_lost(&principal.name));
         for connection in revoked.map(|it| it.0).collect::<Vec<ConnectionId>>() {
-            // At once, or a client that does not read could keep its sessions alive.
+            // Detach the sessions at once. Otherwise a client that stops reading could keep its sessions alive.
             context.attachments.on_closed(connection);
             context.outbox.close(connection);
         }
@@ -167,7 +182,8 @@ impl Access {
             None => return Err(NOT_READY),
         };
         if need.is_met(table, &principal.name) {
-            // Or a flood of commands would hide one of them from the log and the audit.
+            // Throttle the administrators of keyspaces once operator commands have used half of their rate limit in the
+            // node's text log. Otherwise a flood of commands could hide one of them from that log and from the audit.
             let must_wait = matches!(need, RequiredRole::In(_, Role::Admin))
                 && journal::has_many_commands(context)
                 && !RequiredRole::Cluster.is_met(table, &principal.name);
@@ -179,7 +195,8 @@ impl Access {
     }
 }
 
-/// An administrator grants or revokes a role.
+/// Proposes an administrator's request to grant or revoke a role to group 0. The request is answered when the entry is
+/// applied.
 pub(crate) fn change<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,

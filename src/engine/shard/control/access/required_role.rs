@@ -1,4 +1,5 @@
-//! The role that each request needs. A request that is not named here needs an administrator of the cluster.
+//! Determines which role a principal (the name in a TLS certificate) needs for each request. An operator request that
+//! is not listed here needs the role `admin` in all keyspaces.
 
 use crate::shard::parts::requests::requester_kind::DecodedRequest;
 use crate::shard::parts::{ConnectionId, Environment};
@@ -11,18 +12,19 @@ use margay_wire::client::ClientRequest;
 use margay_wire::refusal::Refusal;
 use std::fmt;
 
-/// What a principal must have.
+/// The permission that a request requires of its principal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequiredRole<'a> {
-    /// Nothing more: the request finds the way, or is refused in any case.
+    /// A valid certificate, but no role. Used for requests that only discover the cluster, for those that will be
+    /// refused anyway, and for keep-alives.
     Certificate,
     /// Any role in any keyspace.
     SomeRole,
-    /// This role in this keyspace.
+    /// At least the given role in the named keyspace.
     In(&'a str, Role),
-    /// `backup` or `admin` in all keyspaces.
+    /// The role `backup` or `admin` in all keyspaces.
     Backup,
-    /// `admin` in all keyspaces.
+    /// The role `admin` in all keyspaces.
     Cluster,
 }
 
@@ -55,8 +57,11 @@ impl fmt::Display for RequiredRole<'_> {
     }
 }
 
+/// Returns the permission that a request requires.
+///
 /// # Errors
-/// If the group of the request is not here. Its keyspace is unknown then, and the asker must look elsewhere.
+/// Fails if an operator's request needs a role in the keyspace of a group that has no replica on this shard. The
+/// keyspace is then unknown, and the requester must try another node.
 pub(super) fn required_role<'a, S: Environment>(
     groups: &'a Groups,
     context: &ShardContext<S>,
@@ -72,7 +77,8 @@ pub(super) fn required_role<'a, S: Environment>(
     }
 }
 
-/// For a request of a client. One for a group that is not here is refused by its subject.
+/// Returns the requirement of `role` in the keyspace of `group`, for a client's request. A request for group 0 (the
+/// metadata group), or for a group that is not on this shard, needs no role, because its handler refuses it.
 fn role_in_group(groups: &Groups, group: GroupId, role: Role) -> RequiredRole<'_> {
     let keyspace = keyspace_of(groups, group);
     keyspace.map_or(RequiredRole::Certificate, |it| RequiredRole::In(it, role))
@@ -83,7 +89,10 @@ fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
     Some(group?.identity.description().keyspace())
 }
 
-/// A keep-alive names no group, but a connection has no session that it may not read.
+/// Returns the permission that a client's request requires.
+///
+/// A keep-alive names no group, so it needs no role. That is safe because a connection only has sessions in keyspaces
+/// that its principal may read.
 fn role_for_client<'a, S: Environment>(
     groups: &'a Groups,
     context: &ShardContext<S>,

@@ -1,4 +1,13 @@
-//! The changes that the cluster makes by itself, because of the states of its nodes.
+//! Plans the membership changes that the cluster makes by itself when nodes join, leave or die.
+//!
+//! Group 0 (the metadata group) stores a placement for each group. Its *wanted* members are the nodes on which the
+//! group should have replicas, and its *actual* members are those that the group last reported. Members are voters or
+//! *passive* (non-voting), and `counts` gives the desired number of each kind. A change is *open* until the group
+//! reports that it has the wanted members. A placement is *confirmed* if the wanted members were chosen since the last
+//! forced recovery of group 0 and of the group.
+//!
+//! The functions here only compute new wanted members. The leader of group 0 writes them, and `step_queue` then sends
+//! the groups their *steps*: the messages that ask them to change their members.
 
 use super::layout::{Layout, Liveness};
 use super::mirror::PlacementMirror;
@@ -8,16 +17,19 @@ use margay_wire::admin::placement::{Actual, Placement, Wanted};
 use margay_wire::admin::{Cause, Members, NodeState};
 use std::collections::BTreeSet;
 
-/// More voters make group 0 slower, and hardly safer.
+/// The usual maximum number of voters in group 0. More voters would make the group slower, and hardly safer.
 const SYSTEM_VOTERS: u16 = 5;
 
-/// Most voters of group 0.
+/// Returns the maximum number of voters in group 0. A cluster that was formed with more than `SYSTEM_VOTERS` nodes
+/// keeps that many voters.
 pub(super) fn system_voters_max(founder_count: u16) -> u16 {
     founder_count.max(SYSTEM_VOTERS)
 }
 
-/// What is wanted of a group whose reported members must be taken as they are. The counts never fall, so what follows
-/// from this only adds replicas. `ballot` is that of group 0.
+/// Returns new, confirmed wanted members that match the members which a group has reported. Used when the stored wanted
+/// members (`known`) may be out of date. The counts are never lowered, so the group can only gain replicas as a result.
+///
+/// `ballot` identifies the last forced recovery of group 0.
 pub(super) fn adopted(
     known: &Wanted,
     actual: &Actual,
@@ -38,20 +50,23 @@ pub(super) fn adopted(
     wanted.counts.1 = known.counts.1.max(count(&wanted.members.passive));
     wanted.renew.retain(|node| wanted.members.has(*node));
     wanted.made_for = Some((ballot, actual.rank().0));
-    // A step ends what the group may still be doing for another history of group 0.
+    // Open the change if the group may still be following an order from before a forced recovery. An open change causes
+    // a step, which supersedes that order.
     wanted.is_open = known.is_open || known.made_for.is_some() || ballot != Ballot::default();
     wanted.undo = None;
     wanted
 }
 
-/// Wants other members of a group. With a cause, an operator can cancel that.
+/// Returns the group's `Wanted` record with `members` as an open change. With a `cause`, the record also remembers the
+/// earlier members, so that the change can be undone.
 pub(super) fn wanted_with(placement: &Placement, members: Members, cause: Option<Cause>) -> Wanted {
     let mut wanted = placement.wanted.clone();
     if let Some(cause) = cause {
         let before = (cause, wanted.members.clone(), wanted.counts);
         wanted.undo.get_or_insert(before);
     }
-    // A lost replica that the group still counts may be wanted again.
+    // `renew` lists the nodes whose replica was lost with their data directory. Keep a node listed as long as it is an
+    // actual member, because it may become wanted again.
     let is_counted = |node: NodeId| placement.actual.nodes().any(|it| it == node);
     wanted
         .renew
@@ -60,7 +75,8 @@ pub(super) fn wanted_with(placement: &Placement, members: Members, cause: Option
     wanted
 }
 
-/// Wants what was wanted before the change that an operator can cancel, if there is one.
+/// Returns a `Wanted` record that restores the members and counts from before the current change. Returns `None` if no
+/// change can be undone.
 pub(super) fn undone(placement: &Placement) -> Option<Wanted> {
     let (_, members, counts) = placement.wanted.undo.as_ref()?;
     let mut wanted = wanted_with(placement, members.clone(), None);
@@ -68,13 +84,14 @@ pub(super) fn undone(placement: &Placement) -> Option<Wanted> {
     Some(wanted)
 }
 
-/// Has the group other members than the wanted ones, as far as it has reported?
+/// Returns whether the members that the group last reported differ from the wanted members.
 pub(super) fn differs(placement: &Placement) -> bool {
     let (wanted, actual) = (&placement.wanted.members, &placement.actual);
     actual.members() != *wanted || actual.learners.iter().any(|it| !wanted.has(*it))
 }
 
-/// The groups whose wanted members must change. The layout counts the new ones.
+/// Returns the groups whose wanted members must change, each with its new record. Updates `layout` to count the new
+/// members.
 pub(super) fn plan_all(
     mirror: &PlacementMirror,
     layout: &mut Layout,
@@ -83,7 +100,7 @@ pub(super) fn plan_all(
     let mut needs = Vec::new();
     for placement in mirror.all().filter(|it| mirror.is_confirmed(it)) {
         let (group, before) = (placement.group, &placement.wanted.members);
-        // The node has been undrained.
+        // Undo the group's part of a leave if the operator has called the leave off.
         if let Some((Cause::Leave(node), ..)) = placement.wanted.undo
             && matches!(
                 layout.state(node),
@@ -115,7 +132,8 @@ pub(super) fn plan_all(
     needs
 }
 
-/// The nodes that may have a replica of another group than group 0.
+/// Returns the nodes that may have a replica of any group other than group 0. If an unconfirmed group is still expected
+/// to report its members, that could be any node, so all nodes are returned.
 pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     let mut is_unknown = false;
@@ -129,7 +147,7 @@ pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSe
     nodes
 }
 
-/// Should the replica that is wanted on this node be elsewhere?
+/// Returns whether the replica that is wanted on `node` should be wanted on another node instead.
 pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
     let is_named = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
@@ -143,7 +161,8 @@ pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) ->
         }
 }
 
-/// A node for one more replica. One that has a replica of the group already needs no copy.
+/// Chooses a node outside `taken` for one more replica. Prefers a node that already has a replica of the group, because
+/// no data has to be copied there. Otherwise avoids the zones of `others` if possible.
 pub(super) fn target(
     placement: &Placement,
     layout: &Layout,
@@ -155,8 +174,10 @@ pub(super) fn target(
     known.or_else(|| layout.choose(placement.group, taken, others))
 }
 
-/// The members that a group should have. A replica stays wanted where it is until another node can take it. Voters that
-/// are lost or missing get a node first, so one that leaves stays until the group is whole without it.
+/// Returns the members that a group other than group 0 should have.
+///
+/// In general, a replica stays wanted on its node until another node can take it. Voters that are lost or missing get
+/// the free nodes first. So a leaving node keeps its replica until the group has all its voters without that node.
 pub(super) fn group_members(placement: &Placement, layout: &Layout) -> Members {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     let mut members = wanted.members.clone();
@@ -185,14 +206,15 @@ pub(super) fn group_members(placement: &Placement, layout: &Layout) -> Members {
     filled(placement, layout, members, wanted.counts)
 }
 
-/// These members with another node in the place of this one, if there is any.
+/// Returns `members` with another node in place of `node`. If no substitute is found, `node` usually stays.
 fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeId) -> Members {
     let mut others = members.voters.clone();
     others.retain(|other| *other != node);
     let is_dead_voter = members.voters.contains(&node) && layout.liveness(node) == Liveness::Dead;
     let new = target(placement, layout, &members, &others)
         .or_else(|| substitute_voter(placement, layout, &members).filter(|_| is_dead_voter));
-    // A node that leaves takes no new replica, so the group and the node would wait for each other.
+    // Drop the node even without a substitute if it has no replica yet and will never accept one. Otherwise the group
+    // would wait for the replica, and a leaving node would wait for the group.
     let takes_none = layout.is_gone(node) || layout.state(node) == Some(NodeState::Leaving);
     let is_void = takes_none && !placement.actual.members().has(node);
     match new.is_some() || (is_void && !others.is_empty()) {
@@ -201,7 +223,8 @@ fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeI
     }
 }
 
-/// A replica that can vote while no node can take a new one: a voter that was about to go, or else a passive member.
+/// Returns an actual member that can fill a vacancy among the voters while no node can take a new replica. That is a
+/// voter that was about to be removed, or else a passive member.
 fn substitute_voter(placement: &Placement, layout: &Layout, members: &Members) -> Option<NodeId> {
     let actual = placement.actual.members();
     actual.nodes().find(|node| {
@@ -212,7 +235,7 @@ fn substitute_voter(placement: &Placement, layout: &Layout, members: &Members) -
     })
 }
 
-/// These members, with `new` in the role of `old`.
+/// Returns `members` with `new` in the role of `old`. If `new` is `None`, `old` is only removed.
 pub(super) fn exchanged(members: &Members, old: NodeId, new: Option<NodeId>) -> Members {
     let exchange = |nodes: &[NodeId]| {
         let exchange = |node: &NodeId| if *node == old { new } else { Some(*node) };
@@ -221,7 +244,7 @@ pub(super) fn exchanged(members: &Members, old: NodeId, new: Option<NodeId>) -> 
     Members::new(exchange(&members.voters), exchange(&members.passive))
 }
 
-/// Adds members up to these counts, as far as nodes can take them.
+/// Adds voters and passive members until `counts` is reached, or until no node can take another replica.
 pub(super) fn filled(
     placement: &Placement,
     layout: &Layout,
@@ -242,8 +265,10 @@ pub(super) fn filled(
     Members::new(members.voters, members.passive)
 }
 
-/// The members of group 0: all nodes, of which some vote. A node begins as a passive member, and one that leaves
-/// becomes one again once it is not `busy` with other groups.
+/// Returns the members that group 0 should have. Every node is a member, but only some vote.
+///
+/// A new node begins as a passive member. A leaving node gives up its vote once it is not in `busy`, the set of nodes
+/// that may still have replicas of other groups.
 pub(super) fn system_members(
     system: &Placement,
     layout: &Layout,
@@ -293,10 +318,11 @@ pub(super) fn system_members(
     )
 }
 
-/// As many of these voters as survive the loss of any zone. `None` if no choice of them does.
+/// Returns the largest subset of `voters` that keeps a majority after the loss of any one zone, or `None` if there is
+/// no such subset.
 ///
-/// Within a zone, a wanted voter is kept rather than an actual one. The actual voters lag, so a choice by them would
-/// undo the step that is under way.
+/// Within a zone, a wanted voter is kept in preference to an actual voter. The actual voters lag behind, so preferring
+/// them would undo a change that is in progress.
 fn surviving_any_zone(
     layout: &Layout,
     voters: &[NodeId],
@@ -310,7 +336,7 @@ fn surviving_any_zone(
             (
                 in_zone(*node),
                 !layout.answers(*node),
-                // A full node cannot become a voter.
+                // A node that is out of space cannot become a voter.
                 layout.liveness(*node) == Liveness::Full && !actual.voters.contains(node),
                 !wanted.voters.contains(node),
                 !actual.voters.contains(node),

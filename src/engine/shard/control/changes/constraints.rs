@@ -1,7 +1,10 @@
-//! What a node lacks for a replica of a certain group, although it answers and has space.
+//! Tracks why a node cannot take a replica of a particular group, although the node is reachable and has disk space.
+//! The leader of group 0 (the metadata group) needs this when it chooses the members of groups. There are two reasons:
 //!
-//! Each node names its machines when it connects. Group 0 does not know the tombstones of a shard, so a shard says that
-//! it has no slot when it is invited.
+//! * The node's binary lacks the group's state machine, or the required version of it. Each node lists its machines
+//!   when it connects.
+//! * The node's shard has no free *slot*: its log can hold no more groups. Group 0 cannot compute that, because removed
+//!   replicas leave tombstones that still occupy slots. So the shard reports it when it is invited to create a replica.
 
 use super::layout::{Constraint, Layout};
 use super::{Offers, PlacementDriver};
@@ -16,7 +19,7 @@ use std::collections::BTreeMap;
 const NO_SLOT_TICKS: u64 = 1_000;
 
 impl Changes {
-    /// A peer names the machines of its binary.
+    /// Records the machines and versions that a peer's binary supports, and requests a new plan.
     pub(crate) fn on_machine_offers(&mut self, node: NodeId, offers: Vec<MachineOffer>) {
         self.offers.insert(node, offers);
         if let Some(driver) = &mut self.driver {
@@ -24,7 +27,7 @@ impl Changes {
         }
     }
 
-    /// A node has no slot for a group that has invited it.
+    /// Records that `node` was invited to create a replica of `group`, but has no free slot.
     pub(crate) fn on_no_slot<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -40,8 +43,9 @@ impl Changes {
     }
 }
 
-/// Keeps these groups from the nodes that lack their machine, or the version that they have or will be raised to.
-/// Version 0 stands for any.
+/// Marks in `layout` that `groups` cannot be placed on the nodes whose binary lacks the machine `name` in the required
+/// version. That is `version` or the version in force in the cluster, whichever is higher. If the required version is
+/// 0, any version will do.
 pub(super) fn exclude_without_machine<S: Environment>(
     context: &ShardContext<S>,
     offers: &Offers,
@@ -65,7 +69,7 @@ pub(super) fn exclude_without_machine<S: Environment>(
 }
 
 impl PlacementDriver {
-    /// A shard that has been quiet about its slots may have one again.
+    /// Drops the expired reports of missing slots, because those shards may have a free slot again.
     pub(super) fn forget_slotless(&mut self, tick: u64) {
         let count = self.slotless.len();
         self.slotless.retain(|_, until_tick| tick < *until_tick);
@@ -74,7 +78,7 @@ impl PlacementDriver {
         }
     }
 
-    /// The nodes with their wanted replicas, and with all that they are known to lack.
+    /// Returns a `Layout` of the nodes and their replicas that includes all known constraints.
     pub(super) fn constrained_layout<S: Environment>(
         &self,
         context: &ShardContext<S>,

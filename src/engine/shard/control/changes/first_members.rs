@@ -1,4 +1,7 @@
-//! Chooses the first members of the groups of a new keyspace.
+//! Chooses the nodes for the first members of the groups of a new keyspace.
+//!
+//! The leader of group 0 (the metadata group) makes this choice, because it knows which nodes are reachable. It writes
+//! the members into the command that creates the keyspace.
 
 use super::constraints::exclude_without_machine;
 use super::layout::Layout;
@@ -15,10 +18,11 @@ use margay_wire::admin::system::{Directory, KeyspaceFound};
 use margay_wire::admin::{CensusRequest, KeyspaceCreate, KeyspaceRefusal, NodeState};
 use margay_wire::refusal::Refusal;
 
-/// The number of voters that the groups should have, and the first members of each.
+/// The number of voters that each group should eventually have, and the nodes of each group's first members.
 pub(super) type FirstMembers = (u16, Vec<Vec<NodeId>>);
 
-/// Places the groups from the id `first` on. Each gets a quorum of nodes that answer.
+/// Chooses the members for `groups` new groups, whose ids start at `first`. A majority of each group's members is on
+/// reachable nodes. If `replicas` is 0, the default number is used, capped by the size of the cluster.
 pub(super) fn first_members(
     mirror: &PlacementMirror,
     layout: &mut Layout,
@@ -34,7 +38,8 @@ pub(super) fn first_members(
     let max = node_count.min(VOTERS_MAX);
     let max = max.min((2 * live_count).saturating_sub(1).max(live_count));
     let (wanted, count) = match usize::from(replicas) {
-        // A cluster that has lost nodes is not a smaller one. Its new groups are filled up like the others.
+        // A cluster that has lost nodes does not count as smaller, so the existing groups' numbers of voters also count
+        // towards its size. The new groups then get their missing replicas later, like the existing ones.
         0 => {
             let lacking = mirror.ordinary().map(|it| usize::from(it.wanted.counts.0));
             let stays = |state| !matches!(state, NodeState::Gone | NodeState::Leaving);
@@ -63,7 +68,8 @@ pub(super) fn first_members(
 }
 
 impl Changes {
-    /// The command that creates a keyspace which does not exist yet. The caller proposes it at once.
+    /// Builds the command that creates a new keyspace, with the members of its groups. The caller must propose the
+    /// command at once, because the members are recorded under the next log index.
     pub(crate) fn place_keyspace<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -94,10 +100,12 @@ impl Changes {
             version,
             &ids,
         );
-        // If too few nodes have the machine, others get stopped replicas, which wait for another binary.
+        // If too few nodes have the keyspace's state machine, use other nodes too. Their replicas stay stopped until
+        // the node gets a binary that has the machine.
         let place = |it| first_members(&driver.mirror, it, first, groups, replicas);
         let placed = place(&mut fit).or_else(|_| place(&mut layout));
-        // In a cluster that has just begun, some nodes are about to connect.
+        // A new leader, as in a newly formed cluster, may not have heard from all nodes yet. Let the requester retry,
+        // unless the groups get a replica on every candidate node anyway.
         let is_new = system.context.alarms.tick() < driver.since_tick + DOWN_TICKS;
         let has_all = |(_, members): &FirstMembers| {
             members[0].len() == layout.first_member_candidates().count()
@@ -119,7 +127,7 @@ impl Changes {
         }))
     }
 
-    /// The number of voters that a group should have.
+    /// Returns the number of voters that a group should have, or `None` if the group does not exist.
     pub(crate) fn wanted_replicas<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -130,7 +138,9 @@ impl Changes {
     }
 }
 
-/// Under older rules, apply takes consecutive nodes. Refuses if that would give a group no quorum that answers.
+/// Checks a new keyspace under the rules (cluster versions) before 6. There, the state machine of group 0 places each
+/// group on consecutive nodes, whether or not they are reachable. Refuses the keyspace if a group would have no
+/// reachable quorum.
 pub(crate) fn check_consecutive_placement<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     request: &KeyspaceCreate,
@@ -159,7 +169,7 @@ pub(crate) fn check_consecutive_placement<S: Environment>(
         return Ok(Ok(()));
     }
     require_live_quorum(system)?;
-    // A node that has never been heard may be about to connect.
+    // Shortly after this node's start, the other nodes may simply not have connected yet.
     if system.context.alarms.tick() < 3 * DOWN_TICKS {
         return Err(NOT_READY);
     }

@@ -1,14 +1,15 @@
 //! Adds voters to groups whose number of replicas is a default, as nodes join.
 //!
 //! A keyspace that is created in a cluster of one node gets one replica. Without this module it would keep that single
-//! copy in a cluster of any size. Group 0 stores a replica target for such groups, and they grow towards it.
+//! copy in a cluster of any size. Group 0 (the metadata group) stores a replica target for such groups, and they grow
+//! towards it.
 //!
 //! A group grows only to an odd number of voters, or to its target. An even number survives no more failures than the
-//! odd number below it, and a count never falls by itself. So a second node adds no replica, and a cluster of one node
-//! can still move to another host by a join and a leave.
+//! odd number below it, and the number of voters never falls by itself. So a second node adds no replica, and a cluster
+//! of one node can still move to another host: a new node joins, and the old one leaves.
 //!
-//! The change has the cause [`Cause::Refill`] and remembers the earlier counts. Therefore `health` does not report the
-//! new replicas as lost ones while they catch up.
+//! The change has the cause [`Cause::Refill`] and remembers the earlier number of voters. Therefore `margay health`
+//! does not report the new replicas as missing while they catch up.
 
 use super::automatic::{filled, wanted_with};
 use super::layout::Layout;
@@ -18,7 +19,8 @@ use margay_types::GroupId;
 use margay_wire::admin::placement::{Edit, Placement, Wanted};
 use margay_wire::admin::{Cause, ChangeRefusal, Members};
 
-/// Returns the groups that can grow now. The layout counts their new replicas.
+/// Returns the groups that can grow, each with the members that it should get. Updates `layout` to count the new
+/// replicas.
 pub(super) fn plan(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
     let mut plan = Vec::new();
     for placement in mirror.ordinary() {
@@ -32,7 +34,8 @@ pub(super) fn plan(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupI
     plan
 }
 
-/// Returns the largest number of voters that a group can grow to now, and its members then.
+/// Returns the largest number of voters that a group can currently grow to, and the members that it would then have.
+/// Returns `None` if the group cannot grow.
 pub(super) fn next_voters(
     mirror: &PlacementMirror,
     layout: &Layout,
@@ -53,18 +56,18 @@ pub(super) fn next_voters(
     })
 }
 
-/// Returns whether an edit gives a group a higher number of voters than the mirror has.
+/// Returns whether an edit raises a group's number of voters above the number in `mirror`.
 pub(super) fn raises_count(mirror: &PlacementMirror, group: GroupId, edit: &Edit) -> bool {
     let known = mirror.get(group).map(|it| it.wanted.counts.0);
     matches!(edit, Edit::Want(wanted) if known.is_some_and(|it| it < wanted.counts.0))
 }
 
-/// Returns whether a group is still filling the replicas that [`plan`] gave it.
+/// Returns whether the replicas that [`plan`] added to a group are still catching up.
 pub(super) fn is_growing(placement: &Placement) -> bool {
     matches!(placement.wanted.undo, Some((Cause::Refill, ..)))
 }
 
-/// Returns the edits that raise the targets of these groups. A group without a target keeps its number.
+/// Returns the edits that raise the replica targets of `groups` to `replicas`. A group without a target is left alone.
 pub(super) fn raise_targets(
     mirror: &PlacementMirror,
     groups: &[GroupId],

@@ -1,7 +1,12 @@
-//! The nodes with the replicas that they should have, and the choice of a node for one more.
+//! Models the load of each node, and chooses the node for a new replica. The leader of group 0 (the metadata group)
+//! builds a `Layout` whenever it plans membership changes. The model counts each group's *wanted* members: the nodes on
+//! which the group should have replicas, whether or not they exist yet.
 //!
-//! A group lives on the shard whose number is its id modulo the node's number of shards. Counting by nodes alone would
-//! leave shards idle whenever the choice follows the id.
+//! Load is counted per shard (core), not only per node. On each node, a group lives on the shard whose number is the
+//! group id modulo the node's number of shards. If only nodes were balanced, a node could get just the groups with even
+//! ids, for example, and half of its shards would be idle.
+//!
+//! Nodes in the same *zone* may fail together, so the members of a group go to different zones where possible.
 
 use super::mirror::PlacementMirror;
 use crate::limits::GROUPS_PER_NODE_MAX;
@@ -11,16 +16,16 @@ use margay_wire::admin::placement::Placement;
 use margay_wire::admin::{Members, NodeRow, NodeState};
 use std::collections::BTreeMap;
 
-/// What the leader of group 0 hears of a node.
+/// The condition of a node as the leader of group 0 observes it, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Liveness {
     Live,
-    /// It answers, but its log accepts no commands.
+    /// The node is reachable, but is out of log space or memory.
     Full,
     Down,
-    /// It has been down for longer than a restart takes.
+    /// The node has been down for longer than a restart takes.
     Away,
-    /// It has been down for `dead_after`.
+    /// The node has been down for the time in the setting `dead_after`, or is gone from the cluster.
     Dead,
 }
 
@@ -30,24 +35,24 @@ impl Liveness {
     }
 }
 
-/// Why a node cannot get a replica of one group.
+/// The reason why a node cannot get a replica of a particular group.
 #[derive(Clone, Debug)]
 pub(super) enum Constraint {
-    /// Its binary lacks this machine, in this version.
+    /// The node's binary lacks the named state machine in the given version.
     Machine(String, u32),
-    /// The log of its shard can hold no more groups.
+    /// The log of the shard on which the group would live can hold no more groups.
     Slot,
 }
 
-/// One node.
+/// The state and the load of one node.
 #[derive(Clone, Debug)]
 struct HostLoad {
     node: NodeId,
-    /// Equal for the nodes of one zone. A node without a zone is a zone of its own.
+    /// An id that is equal for all nodes of one zone. A node without a zone gets an id of its own.
     zone: usize,
     state: NodeState,
     liveness: Liveness,
-    /// For each shard, the number of its replicas, and of those that should lead.
+    /// For each shard, the number of its replicas, and how many of them are their group's preferred leader.
     shards: Vec<(usize, usize)>,
     replica_count: usize,
 }
@@ -61,16 +66,19 @@ impl HostLoad {
         self.shards[self.shard_of(group)].0
     }
 
-    /// Grows with the replicas for each shard, if the node had this many halves of one.
+    /// Returns the load per shard, as a fixed-point number, for a node-wide load of `halves`. The unit of `halves` is
+    /// half a replica or half a leader.
     fn weight(&self, halves: usize) -> usize {
         (halves << 16) / self.shards.len()
     }
 }
 
-/// How badly a node suits a group: the members in its zone, the replicas on the group's shard, and on the node.
+/// How badly a node suits a replica; lower is better. In order of importance, the fields are the group's other members
+/// in the node's zone, the replicas on the group's shard, and the node's replicas per shard.
 type PlacementCost = (usize, usize, usize);
 
-/// The nodes, by number. Of a number, it has the row that is not gone if there is one.
+/// The nodes of the cluster with their loads, sorted by node number. If a node was replaced, only its replacement
+/// appears under that number.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     hosts: Vec<HostLoad>,
@@ -80,7 +88,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// The nodes with their wanted replicas. Each shard can have `shard_groups_max`.
+    /// Builds the layout from the nodes and the wanted members in `mirror`. `shard_groups_max` is the maximum number of
+    /// replicas on one shard.
     pub(super) fn new(
         mirror: &PlacementMirror,
         liveness: impl Fn(NodeId) -> Liveness,
@@ -132,12 +141,13 @@ impl Layout {
         self.hosts.get(self.position(node)?)
     }
 
-    /// All nodes that have a row.
+    /// Returns all nodes in the node table with their states, including nodes that are gone.
     pub(super) fn nodes(&self) -> impl Iterator<Item = (NodeId, NodeState)> {
         self.hosts.iter().map(|host| (host.node, host.state))
     }
 
-    /// `None` if the table has no row of it. After a recovery, the table may lack nodes that groups know.
+    /// Returns the state of a node, or `None` if the node table lacks it. After a forced recovery of group 0, other
+    /// groups may have members on nodes that the table lacks.
     pub(super) fn state(&self, node: NodeId) -> Option<NodeState> {
         self.host(node).map(|host| host.state)
     }
@@ -154,19 +164,19 @@ impl Layout {
         self.state(node) == Some(NodeState::Gone)
     }
 
-    /// Lets a plan see what happens if this node leaves.
+    /// Marks a node as leaving in this layout only, so that a plan can show the consequences.
     pub(super) fn suppose_leaving(&mut self, node: NodeId) {
         if let Some(at) = self.position(node) {
             self.hosts[at].state = NodeState::Leaving;
         }
     }
 
-    /// Do most of these voters answer?
+    /// Returns whether a majority of `voters` is reachable.
     pub(super) fn has_quorum(&self, voters: &[NodeId]) -> bool {
         voters.iter().filter(|node| self.answers(**node)).count() > voters.len() / 2
     }
 
-    /// Keeps a group from a node.
+    /// Records that `node` cannot take a replica of `group`.
     pub(super) fn exclude(&mut self, group: GroupId, node: NodeId, constraint: Constraint) {
         self.constraints.insert((group, node), constraint);
     }
@@ -181,20 +191,21 @@ impl Layout {
             && self.constraint(group, host.node).is_none()
     }
 
-    /// Can this node get a replica of the group now?
+    /// Returns whether `node` can currently take a replica of `group`.
     pub(super) fn can_take(&self, node: NodeId, group: GroupId) -> bool {
         let host = self.host(node);
         host.is_some_and(|host| is_ready(host) && self.has_slot(host, group))
     }
 
-    /// The number of these other nodes that are in the zone of a node.
+    /// Returns how many of `others` are in the same zone as `node`, not counting `node` itself.
     pub(super) fn neighbour_count(&self, node: NodeId, others: &[NodeId]) -> usize {
         let zone = |node: NodeId| self.host(node).map(|host| host.zone);
         let others = others.iter().filter(|other| **other != node);
         others.filter(|other| zone(**other) == zone(node)).count()
     }
 
-    /// How badly the replica on this node is placed beside these others.
+    /// Returns the cost of the group's existing replica on `node`. `others` are the members whose zones it should
+    /// avoid.
     pub(super) fn cost(&self, node: NodeId, group: GroupId, others: &[NodeId]) -> PlacementCost {
         self.host(node).map_or((0, 0, 0), |host| {
             let weight = host.weight((2 * host.replica_count).saturating_sub(1));
@@ -202,8 +213,10 @@ impl Layout {
         })
     }
 
-    /// The burden that a node would have with one more replica. A move to a lower one than its source has evens the
-    /// cluster out, so moves of that kind come to an end.
+    /// Returns the cost that a new replica of the group would have on `node`.
+    ///
+    /// If this is lower than the `cost` on the replica's current node, moving the replica makes the cluster more even.
+    /// A series of such moves therefore terminates.
     pub(super) fn next_cost(
         &self,
         node: NodeId,
@@ -217,8 +230,8 @@ impl Layout {
         })
     }
 
-    /// The best node for one more replica, if any can take it. It is none of `taken`, and if possible in no zone of
-    /// `others`.
+    /// Returns the best node for one more replica of `group`, or `None` if no node can take it. The node is not in
+    /// `taken`, and if possible shares no zone with `others`.
     pub(super) fn choose(
         &self,
         group: GroupId,
@@ -238,7 +251,7 @@ impl Layout {
     ) -> Option<NodeId> {
         let zones = others.iter().filter_map(|node| self.host(*node));
         let zones: Vec<usize> = zones.map(|host| host.zone).collect();
-        // Among equals, each group begins with another node.
+        // Break ties by starting at a node that depends on the group id.
         let first = group.number() as usize % self.hosts.len().max(1);
         let hosts = self.hosts[first..].iter().chain(&self.hosts[..first]);
         let hosts = hosts.filter(|host| may(host) && self.has_slot(host, group));
@@ -251,14 +264,16 @@ impl Layout {
         best.map(|host| host.node)
     }
 
-    /// The nodes that can be first members of a group: a joining one creates nothing, and a leaving one should not.
+    /// Returns the nodes that can be first members of a new group. A joining node does not create replicas of new
+    /// groups yet, and a leaving node should not get any.
     pub(super) fn first_member_candidates(&self) -> impl Iterator<Item = NodeId> {
         let hosts = self.hosts.iter().filter(|host| can_be_first_member(host));
         hosts.map(|host| host.node)
     }
 
-    /// Chooses and counts the first members of a group, in the order of their replica numbers. Nodes that drain or are
-    /// down are taken only if too few others are left. `None` if too few have a place.
+    /// Chooses `count` nodes for a new group, in the order of their replica numbers, and adds their replicas to the
+    /// load. Nodes that are draining or down are taken only if too few others are left. Returns `None` if too few nodes
+    /// have capacity.
     pub(super) fn place(&mut self, group: GroupId, count: usize) -> Option<Vec<NodeId>> {
         let mut nodes = Vec::new();
         while nodes.len() < count {
@@ -267,7 +282,9 @@ impl Layout {
             nodes.push(best);
         }
         nodes.sort_unstable();
-        // Where all groups have the same nodes, their ids spread the leaders.
+        // The preferred leader is a position in the list, derived from the group id. Put the node whose shard leads the
+        // fewest groups at that position. This is unnecessary if every group is on all nodes, because the group ids
+        // then spread the leaders.
         if self.first_member_candidates().count() > count {
             let preferred = self.preferred(group, &nodes);
             let leads = |at: &usize| {
@@ -282,7 +299,7 @@ impl Layout {
         Some(nodes)
     }
 
-    /// Counts a new group with these first members.
+    /// Adds a new group with the voters `nodes` to the load.
     pub(super) fn count_first(&mut self, group: GroupId, nodes: &[NodeId]) {
         let members = Members::new(nodes.to_vec(), Vec::new());
         self.shift(group, &Members::default(), &members);
@@ -291,7 +308,7 @@ impl Layout {
         }
     }
 
-    /// Which of these voters should lead.
+    /// Returns the position in `voters` of the group's default preferred leader.
     fn preferred(&self, group: GroupId, voters: &[NodeId]) -> usize {
         let counts = voters
             .iter()
@@ -314,13 +331,13 @@ impl Layout {
             })
     }
 
-    /// Returns whether the leader of a group would hand over to this node now.
+    /// Returns whether `node` is currently fit to take over the leadership of `group`.
     pub(super) fn can_lead(&self, node: NodeId, group: GroupId) -> bool {
         self.host(node).is_some_and(is_ready) && self.constraint(group, node).is_none()
     }
 
-    /// Returns how many groups a node should lead if it got `added` more: first on the shard of this group, and then
-    /// on the whole node, weighted by its number of shards.
+    /// Returns the leader load that `node` would have if it were the preferred leader of `added` more groups. The first
+    /// value counts the leaders on the shard of `group`. The second is the node's leaders per shard.
     pub(super) fn leader_load(&self, node: NodeId, group: GroupId, added: usize) -> (usize, usize) {
         self.host(node).map_or((0, 0), |host| {
             let on_node: usize = host.shards.iter().map(|(_, leads)| leads).sum();
@@ -329,7 +346,7 @@ impl Layout {
         })
     }
 
-    /// Counts the preferred leader of a group on another node from now on.
+    /// Moves the preferred leader of a group to another node, in this layout's counts.
     pub(super) fn shift_leader(&mut self, group: GroupId, from: NodeId, to: NodeId) {
         self.count_leader(group, from, -1);
         self.count_leader(group, to, 1);
@@ -343,7 +360,7 @@ impl Layout {
         }
     }
 
-    /// Counts the replicas of a group on other nodes from now on.
+    /// Updates this layout's counts for a change of a group's members from `before` to `after`.
     pub(super) fn shift(&mut self, group: GroupId, before: &Members, after: &Members) {
         let before = before.nodes().map(|node| (node, -1));
         for (node, by) in after.nodes().map(|node| (node, 1)).chain(before) {
@@ -356,7 +373,7 @@ impl Layout {
         }
     }
 
-    /// The numbers of replicas and of preferred leaders on each shard of the nodes that are active.
+    /// Returns the numbers of replicas and of preferred leaders on each shard of the active nodes.
     #[cfg(test)]
     pub(super) fn loads(&self) -> Vec<(usize, usize)> {
         let active = self.hosts.iter().filter(|it| it.state == NodeState::Active);

@@ -1,9 +1,11 @@
-//! Evens out the preferred leaders of groups, as the last part of a rebalancing.
+//! Evens out the preferred leaders of groups, as the last part of a rebalancing. A group's preferred leader is the
+//! member to which its leadership returns, so that leaders are spread over the nodes.
 //!
-//! By default the preferred leader is a position among the voters, ordered by replica number. Only the first placement
-//! arranges that order. A moved replica gets the highest number, so after moves some nodes would lead several times as
-//! many groups as others. This module chooses leaders by name instead. Group 0 stores the choices, and
-//! `replica::leader_balance` transfers the leadership. No data is copied for that.
+//! By default the preferred leader is a position in the list of voters, ordered by replica number. That order is
+//! arranged only when the group is created. A moved replica gets the highest number, so after moves some nodes would
+//! lead several times as many groups as others. This module chooses each leader explicitly, by node. Group 0 (the
+//! metadata group) stores the choices, and `replica::leader_balance` transfers the leadership. No data is copied for
+//! that.
 
 use super::layout::Layout;
 use super::mirror::PlacementMirror;
@@ -12,7 +14,8 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::Wanted;
 use std::collections::BTreeMap;
 
-/// Most passes over all groups in one request. The operator repeats the request until it finds nothing to do.
+/// The maximum number of passes over all groups in one request. The operator repeats the request until it finds nothing
+/// to do.
 const PASSES_MAX: usize = 6;
 
 /// One group whose preferred leader may change.
@@ -21,11 +24,12 @@ struct LeaderChoice<'a> {
     /// The voters after the planned moves.
     voters: &'a [NodeId],
     leader: NodeId,
-    /// The node that would be preferred after the moves without a new entry in group 0, if that is known.
+    /// The node that would be the preferred leader after the moves if no new choice were stored, or `None` if that is
+    /// unknown.
     implied: Option<NodeId>,
 }
 
-/// Returns the groups that need another preferred leader once these moves are done, each with its node.
+/// Returns the groups that need a new preferred leader once the replica `moves` are done, each with the chosen node.
 pub(super) fn even_out(
     mirror: &PlacementMirror,
     layout: &mut Layout,
@@ -65,8 +69,8 @@ pub(super) fn even_out(
 }
 
 impl LeaderChoice<'_> {
-    /// Returns the voter with the lowest load, if the present leader loses its vote or has a higher load. Each such
-    /// step makes the cluster more even, so the steps come to an end.
+    /// Returns the voter with the lowest load if that load is lower than the current leader's, or if the current leader
+    /// is no longer a voter. Each change for load makes the cluster more even, so the changes terminate.
     fn better_leader(&self, layout: &Layout) -> Option<NodeId> {
         let loads = self.voters.iter().map(|node| {
             let is_unfit = !layout.can_lead(*node, self.group);

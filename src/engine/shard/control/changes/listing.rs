@@ -1,4 +1,9 @@
-//! The changes that are under way. They follow from the rows and the placements, so none needs a record of its own.
+//! Lists the membership changes that are in progress, and explains why any of them is stuck. `margay change list` and
+//! `margay health` show the result.
+//!
+//! A change has no record of its own. It is derived from the node table and the placements in group 0 (the metadata
+//! group). A placement holds a group's *wanted* members, which it should have, and the *actual* members that it last
+//! reported. A change is identified by its `Cause`, such as the leave of one node, and can involve many groups.
 
 use super::automatic::{busy_nodes, differs, group_members, system_members};
 use super::growth;
@@ -10,7 +15,7 @@ use margay_wire::admin::placement::Placement;
 use margay_wire::admin::{Cause, Change, Members, NodeState, Obstacle};
 use std::collections::BTreeMap;
 
-/// All changes, also those that the next plan begins.
+/// Returns all changes that are in progress, including those that the next round of planning will start.
 pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQueue) -> Vec<Change> {
     let mut all: BTreeMap<Cause, Change> = BTreeMap::new();
     let mut count = |cause: Cause, group: GroupId, obstacle: Option<Obstacle>| {
@@ -48,14 +53,15 @@ pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQue
         }
         count(cause, GroupId::SYSTEM, obstacle);
     }
-    // A successor gets group 0 first, so all other groups are stuck while that one is.
+    // A joining or replacement node gets its replica of group 0 first. While that is stuck, all other groups of the
+    // change are stuck too.
     for (cause, obstacle) in first_steps {
         all.entry(cause).and_modify(|it| {
             it.stuck_count = it.left_count;
             it.stuck = Some((GroupId::SYSTEM, obstacle));
         });
     }
-    // A node leaves group 0 last, so that group is stuck while all others are.
+    // A leaving node leaves group 0 last. So group 0 is stuck if all other groups of the change are stuck.
     for cause in last_steps {
         let change = all
             .get_mut(&cause)
@@ -65,7 +71,8 @@ pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQue
     all.into_values().collect()
 }
 
-/// Why the members of group 0 change, each with the node that must answer for it.
+/// Returns the reasons why the members of group 0 are changing. Each comes with the node that must be reachable for the
+/// change to proceed, if there is one.
 fn system_causes(
     mirror: &PlacementMirror,
     layout: &Layout,
@@ -103,8 +110,8 @@ fn is_short(members: &Members, counts: (u16, u16)) -> bool {
     members.voters.len() < counts.0.into() || members.passive.len() < counts.1.into()
 }
 
-/// Has a group fewer voters on nodes that are not gone than it should have? Voters that an alteration or a growth
-/// is only just adding do not count.
+/// Returns whether a group has fewer voters than it should have. Voters on nodes that are gone count as missing. Voters
+/// that are only just being added, because the group's number of replicas was raised, do not.
 pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bool {
     let wanted = &placement.wanted;
     let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
@@ -118,12 +125,13 @@ pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bo
     mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(before).into()
 }
 
-/// Such a node can still be wanted: a successor that was removed, while no other node can take its replica.
+/// Returns whether a node is gone from the cluster. Such a node can still be a wanted member, for example a replacement
+/// node that was removed again while no other node can take its replica.
 fn is_gone(layout: &Layout, node: NodeId) -> bool {
     layout.state(node) == Some(NodeState::Gone)
 }
 
-/// The changes that a group has not finished.
+/// Returns the causes of the changes that a group has not finished.
 fn causes(mirror: &PlacementMirror, layout: &Layout, placement: &Placement) -> Vec<Cause> {
     let wanted = &placement.wanted;
     let renewed = wanted.renew.iter().filter(|it| !is_gone(layout, **it));
@@ -150,7 +158,7 @@ fn causes(mirror: &PlacementMirror, layout: &Layout, placement: &Placement) -> V
     causes
 }
 
-/// Why a step would be of no use now.
+/// Returns the obstacle that currently makes it useless to ask the group to change its members, if there is one.
 pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Obstacle> {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     if !layout.has_quorum(&actual.voters) {
@@ -179,7 +187,7 @@ pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Ob
     }))
 }
 
-/// Why a group cannot finish a change, as far as that can be seen without asking it.
+/// Returns why a group cannot finish the change `cause`, as far as that is visible without asking the group.
 fn obstacle(
     mirror: &PlacementMirror,
     layout: &Layout,

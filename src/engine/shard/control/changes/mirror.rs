@@ -1,7 +1,10 @@
-//! The leader's copy of the placements in group 0.
+//! Caches the placements of all groups on the leader of group 0 (the metadata group). A placement holds a group's
+//! *wanted* members, which it should have, and the *actual* members that it last reported. The `PlacementDriver` plans
+//! membership changes from this cache.
 //!
-//! Only the leader edits placements. So it reads again just the groups that it has edited, and all of them only after
-//! a keyspace was created or deleted, or a node replaced.
+//! Only the leader edits placements, so the cache does not have to be reloaded after each entry. The driver rereads
+//! just the groups that it has edited. It rereads all groups only after a keyspace was created or deleted, or a node
+//! was replaced.
 
 use super::PlacementDriver;
 use super::automatic::{adopted, system_voters_max};
@@ -17,19 +20,20 @@ use margay_wire::admin::{ClusterSetting, NodeRow, NodeState};
 use margay_wire::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The state of group 0 that the driver goes by.
+/// The driver's cached copy of the nodes, settings, placements and policies in group 0.
 #[derive(Default)]
 pub(super) struct PlacementMirror {
-    /// How far group 0 was when this was read. `None` before that.
+    /// The applied position of group 0 at the last read, or `None` before the first read.
     read: Option<Revision>,
-    /// Without its placements.
+    /// The last answer of group 0. Its placements have been moved to `placements`.
     list: PlacementList,
     placements: BTreeMap<GroupId, Placement>,
     policies: Policies,
-    /// The groups that entries up to `written` edit.
+    /// The groups that the driver's proposed entries edit. The set is cleared once the last of these entries, at index
+    /// `written`, is applied.
     edited: BTreeSet<GroupId>,
     written: Index,
-    /// Placements have changed since the last plan.
+    /// Whether placements or policies may have changed since the last plan.
     is_changed: bool,
 }
 
@@ -54,7 +58,7 @@ impl PlacementMirror {
         self.placements.get(&group)
     }
 
-    /// Returns the number of voters to which a group grows, or `None` if its number stays.
+    /// Returns the number of voters to which a group grows as nodes join, or `None` if the group does not grow.
     pub(super) fn replica_target(&self, group: GroupId) -> Option<u16> {
         self.policies.replica_targets.get(&group).copied()
     }
@@ -68,12 +72,12 @@ impl PlacementMirror {
         (self.policies, self.is_changed) = (policies, true);
     }
 
-    /// All groups, with group 0.
+    /// Returns the placements of all groups, including group 0.
     pub(super) fn all(&self) -> impl Iterator<Item = &Placement> {
         self.placements.values()
     }
 
-    /// The groups of keyspaces.
+    /// Returns the placements of all groups except group 0.
     pub(super) fn ordinary(&self) -> impl Iterator<Item = &Placement> {
         self.all().filter(|it| it.group != GroupId::SYSTEM)
     }
@@ -82,30 +86,30 @@ impl PlacementMirror {
         self.read.as_ref().map_or(Index::ZERO, |read| read.index)
     }
 
-    /// The history of group 0.
+    /// Returns the history of group 0: the list of its forced recoveries.
     pub(super) fn history(&self) -> History {
         let read = self.read.as_ref();
         read.map_or(History::FIRST, |read| read.history.clone())
     }
 
-    /// The last ballot of group 0.
+    /// Returns the ballot (the unique number) of the last forced recovery of group 0, or the default if there was none.
     pub(super) fn ballot(&self) -> Ballot {
         let read = self.read.as_ref();
         read.map_or_else(Ballot::default, |read| last_ballot(&read.history))
     }
 
-    /// Were its wanted members chosen in the present histories of group 0 and of the group? If not, they may have gone
-    /// back, and nothing must be moved or removed for them.
+    /// Returns whether a group's wanted members were chosen since the last forced recovery of group 0 and of the group
+    /// itself. If not, the wanted members may be stale, and no replica may be moved or removed because of them.
     pub(super) fn is_confirmed(&self, placement: &Placement) -> bool {
         placement.wanted.made_for == Some((self.ballot(), placement.actual.rank().0))
     }
 
-    /// Has the driver written something that is not applied yet?
+    /// Returns whether the driver has proposed an entry that is not applied yet.
     pub(super) fn is_behind(&self) -> bool {
         self.applied() < self.written
     }
 
-    /// Is an edit of this group on its way?
+    /// Returns whether an edit of `group` has been proposed, and may not be applied yet.
     pub(super) fn is_edited(&self, group: GroupId) -> bool {
         self.edited.contains(&group)
     }
@@ -118,13 +122,16 @@ impl PlacementMirror {
         self.is_changed = false;
     }
 
-    /// The entry at `index` edits these groups.
+    /// Records that the driver has proposed the entry at `index`, which edits `groups`.
     pub(super) fn on_written(&mut self, index: Index, groups: impl IntoIterator<Item = GroupId>) {
         (self.written, self.is_changed) = (index, true);
         self.edited.extend(groups);
     }
 
-    /// Takes what was read, with the configuration of group 0. Returns whether more than edits have happened.
+    /// Updates the cache with a `list` that was read from group 0. `system` holds the actual members of group 0 itself.
+    ///
+    /// Returns `true` on the first read, and whenever anything other than the placements has changed, such as the
+    /// nodes, the settings or the set of groups.
     pub(super) fn take(&mut self, read: Revision, mut list: PlacementList, system: Actual) -> bool {
         let placements = std::mem::take(&mut list.placements);
         let is_new = self.read.is_none() || self.list != list;
@@ -145,7 +152,8 @@ impl PlacementMirror {
         is_new
     }
 
-    /// The leader knows the members of its own group, so a cluster that never changes writes nothing about them.
+    /// Fills in the placement of group 0 from its Raft configuration. The leader knows the members of its own group, so
+    /// a cluster whose nodes never change writes no entry about them.
     fn complete_system(&self, system: &mut Placement, actual: Actual) {
         system.actual = actual;
         system.wanted.counts = (system_voters_max(self.list.founder_count), 0);
@@ -163,7 +171,7 @@ impl PlacementMirror {
     }
 }
 
-/// The configuration that a replica has applied.
+/// Returns the members in the Raft configuration that a replica has applied last.
 fn actual_of(group: &Group) -> Actual {
     let (index, configuration) = &group.machine.applied_configuration;
     let mut actual = Actual::default();
@@ -181,7 +189,7 @@ fn actual_of(group: &Group) -> Actual {
 }
 
 impl PlacementDriver {
-    /// Reads what group 0 has applied since the last call.
+    /// Updates the cache with the entries that group 0 has applied since the last call.
     pub(super) fn refresh_mirror<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,

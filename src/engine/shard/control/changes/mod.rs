@@ -1,14 +1,26 @@
-//! The driver: the leader of group 0 chooses the members of all groups, and moves each group to those members.
+//! The placement driver, which decides on which nodes the replicas of each group live. It runs on the leader of group 0
+//! (the metadata group).
+//!
+//! Nodes join, leave and die, and operators order moves, so the members of groups must change. Group 0 stores the
+//! *wanted* members of each group, and the *actual* members that the group's leader last reported. The driver *plans*
+//! the wanted members. Where the actual members differ, it sends the group's leader a *step*: a message that asks the
+//! group to move towards the wanted members, and to report back.
 //!
 //! ```text
-//!   keyspaces ─> first_members ─┐
-//!   operators ─> orders ────────┼─> wanted members ──> step_queue ──> leader of each group
-//!   rows of nodes ─> needs ─────┘     in group 0                             │
-//!                                   actual members <── reports <─────────────┘
+//!   new keyspaces ─> first_members ─────┐
+//!   operators ─> requests ─> orders ────┼─> wanted members ──> step_queue ──> leader of each group
+//!   node states ─> automatic, growth ───┘     in group 0                              │
+//!                                           actual members <── reports <──────────────┘
 //! ```
 //!
-//! `layout`, `automatic`, `growth`, `orders`, `leaders` and `listing` are pure. All that lasts is in group 0, so the
-//! next leader goes on from there. While wanted equals actual, the driver only watches which nodes answer.
+//! `mirror` caches the state of group 0, `layout` models the load of the nodes, and `constraints` tracks which nodes
+//! cannot take a group. `layout`, `automatic`, `growth`, `orders`, `leaders` and `listing` only compute, and send
+//! nothing. While the wanted and the actual members agree, the driver only watches which nodes are reachable.
+//!
+//! Invariants:
+//! * All durable state is in group 0, so the next leader continues where this one stopped.
+//! * After a forced recovery, the wanted members may be stale. A group is first asked for its actual members, and no
+//!   replica of it is moved or removed until it has answered.
 
 mod automatic;
 mod constraints;
@@ -42,70 +54,79 @@ use step_queue::StepQueue;
 
 pub(crate) use first_members::check_consecutive_placement;
 
-/// A node without a beat for this long is down.
+/// The time without a shard heartbeat after which a node counts as down. A longer election timeout extends it.
 const DOWN_TICKS: u64 = 100;
-/// After this long, a move that the cluster began by itself gives up a target that is down.
+/// The time of silence after which a node counts as away. A move to such a node then gets another target, unless an
+/// operator named the node.
 const AWAY_TICKS: u64 = 3_000;
-/// A plan looks at all groups, so while they change, plans are at least this far apart.
+/// The minimum interval between plans while groups are changing their members. A plan visits all groups, so it is
+/// expensive.
 const PLAN_TICKS: u64 = 100;
-/// Most edits in one entry, so that it stays far below the size of a command.
+/// The maximum number of placement edits in one log entry. It keeps the entry far below the size limit of a command.
 const EDITS_PER_ENTRY: usize = 256;
 
-/// The driver of this shard. Only the leader of group 0 has one.
+/// A shard's state for membership changes. It has a placement driver only while the shard leads group 0.
 #[derive(Default)]
 pub(crate) struct Changes {
     driver: Option<Box<PlacementDriver>>,
-    /// The machines that each peer has named last.
+    /// The state machines that each peer last announced.
     offers: Offers,
 }
 
-/// The machines of each node's binary.
+/// The state machines, with their versions, that each node's binary supports.
 type Offers = BTreeMap<NodeId, Vec<MachineOffer>>;
 
-/// What the leader of group 0 knows in one term.
+/// The in-memory state of the placement driver. It lasts for one term of the leader of group 0.
 #[derive(Default)]
 struct PlacementDriver {
     term: Term,
     since_tick: u64,
     mirror: PlacementMirror,
-    /// For each data directory, when it was last heard, and what follows from that. Each leader counts anew.
+    /// For each node's data directory, the tick at which the node was last reachable, and its resulting liveness. Each
+    /// new leader starts counting the silence from zero.
     liveness_by_node: BTreeMap<Incarnation, (u64, Liveness)>,
     steps: StepQueue,
-    /// What the next entry says about the reports.
+    /// The edits that result from the groups' reports, and that wait for the next log entry.
     noted: BTreeMap<GroupId, Vec<Edit>>,
-    /// The groups for which a fork with a lower ballot than the known one has sent a report.
+    /// The groups that have diverged in two forced recoveries, and for which the side with the lower ballot has sent a
+    /// report. See `reports`.
     fork_probes: BTreeMap<GroupId, reports::ForkProbe>,
-    /// The nodes that have no slot for a group, and until when that is believed.
+    /// The nodes whose shard can hold no more groups and has refused a group, each with the tick at which that report
+    /// expires.
     slotless: BTreeMap<(GroupId, NodeId), u64>,
-    /// The last entry that an operator caused, or that lets groups grow. Requests wait until it is applied.
+    /// The index of the last entry that an operator's request caused, or that lets groups grow. Further requests are
+    /// refused with `NOT_READY` until it is applied.
     ordered: Index,
     order_lock: order_lock::OrderLock,
-    /// The first members of groups whose creation is not applied yet, with its entry.
+    /// The first members of new keyspaces' groups, with the index of the entry that creates each keyspace. They count
+    /// towards the load of the nodes until that entry is applied.
     placed: Vec<(Index, Vec<Vec<NodeId>>)>,
-    /// The tick of the last plan. `None` if the next one must not wait.
+    /// The tick of the last plan. `None` requests a new plan without delay.
     planned_tick: Option<u64>,
-    /// The changes that could not go on at the last plan.
+    /// The changes that were stuck at the last plan.
     stuck: Vec<Change>,
-    /// The groups that lacked a voter then.
+    /// The groups that lacked a voter at the last plan.
     short: Vec<GroupId>,
 }
 
 impl Changes {
-    /// Periodic: notes reports, plans if anything has changed, and hands out steps.
+    /// Runs one round of the driver, if this shard leads group 0: sends steps, plans if anything has changed, and
+    /// writes the groups' reports to the log. Called periodically.
     pub(crate) fn drive<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
         if !system.replica().is_some_and(Group::is_leading) {
             self.driver = None;
         } else if system.context.rules() >= Rules::MEMBERS
             && let Ok(driver) = PlacementDriver::current(&mut self.driver, system)
         {
-            // What cannot be done now is still to do at the next visit.
+            // Ignore a refusal, because the next call retries the remaining work.
             let _ = driver.advance(system, &self.offers);
         }
     }
 }
 
 impl PlacementDriver {
-    /// The driver of this term, up to date with all that group 0 has applied. A new leader gets a new one.
+    /// Returns the driver of the current term, with its mirror refreshed from group 0. Creates a new driver on the
+    /// first call in a term. Fails unless this replica is a leader that is ready to serve.
     fn current<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,
@@ -150,7 +171,7 @@ impl PlacementDriver {
         self.watch_nodes(system.context);
         self.forget_slotless(tick);
         self.hand_out_steps(system.context);
-        // One entry at a time: what comes meanwhile shares the next one.
+        // Propose nothing until the previous entries are applied. Edits that arrive meanwhile are batched.
         if self.mirror.is_behind() {
             return Ok(());
         }
@@ -171,7 +192,8 @@ impl PlacementDriver {
             .any(|(group, edit)| growth::raises_count(&self.mirror, *group, edit));
         let written = self.write_edits(system, noted.chain(edits).collect());
         if is_growth {
-            // For the reason given at `plan_growth`, no leave is checked before the new numbers are applied.
+            // Hold back requests until the higher numbers of replicas are applied, so that no leave is checked against
+            // the old numbers. See `plan_growth`.
             self.ordered = system.last_index();
         }
         if has_plan || written.is_err() {
@@ -180,7 +202,8 @@ impl PlacementDriver {
         written
     }
 
-    /// Finds the members that groups need, and the groups that need steps.
+    /// Rebuilds the queues of the groups that need steps, and returns the edits for the groups whose wanted members
+    /// must change.
     fn plan<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
@@ -196,19 +219,23 @@ impl PlacementDriver {
         let short = short.filter(|it| listing::lacks_voter(&self.mirror, it));
         self.short = short.map(|it| it.group).collect();
         let mut needs = automatic::plan_all(&self.mirror, &mut layout, &self.steps);
-        // Lost replicas get the free nodes first. Writing their edits causes the next plan.
+        // Grow groups only if nothing else is planned, so that lost replicas get the free nodes first. Writing the
+        // other edits triggers the next plan.
         if needs.is_empty() {
             needs = self.plan_growth(&mut layout);
         }
-        // A report that is not written yet outdates the plan for its group. Writing it causes the next plan.
+        // Skip groups with a report that is not written yet, because their plan is based on outdated members. Writing
+        // the report triggers the next plan.
         let edits = needs
             .into_iter()
             .filter(|(id, _)| !self.noted.contains_key(id));
         edits.map(|(id, it)| (id, Edit::Want(it))).collect()
     }
 
-    /// Plans the growth of groups, unless a node may be about to leave. That leave was checked against the present
-    /// numbers of replicas. With higher numbers, no node might be left to take its replicas, and it would never end.
+    /// Plans the growth of groups, unless an operator's change is not applied yet.
+    ///
+    /// That change may be the leave of a node, which was checked against the current numbers of replicas. With higher
+    /// numbers, no node might be left to take the leaving node's replicas, and the leave would never finish.
     fn plan_growth(&mut self, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
         let plan = growth::plan(&self.mirror, layout);
         if !plan.is_empty() && self.mirror.applied() < self.ordered {
@@ -258,7 +285,7 @@ impl PlacementDriver {
         }
     }
 
-    /// A joining node is active once its replica of group 0 has the entry that admitted it.
+    /// Proposes to activate each joining node whose replica of group 0 has the entry that admitted the node.
     fn activate_joined<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -285,7 +312,7 @@ impl PlacementDriver {
     }
 }
 
-/// Is this node connected, and does it beat?
+/// Returns whether `node` is this node, or is connected and has not stopped sending shard heartbeats.
 fn is_live<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     let (peers, tick) = (&context.peers, context.alarms.tick());
     let heartbeat = peers.last_shard_heartbeat(node, GroupId::SYSTEM);
@@ -294,7 +321,8 @@ fn is_live<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
         || (peers.is_up(node, GroupId::SYSTEM) && heartbeat.is_none_or(|it| tick - it < down_ticks))
 }
 
-/// A leader that is cut off takes all nodes for dead, and must not refuse anything for that reason.
+/// Fails with `NOT_READY` unless a quorum of group 0 is reachable. A leader that is cut off sees all nodes as down, and
+/// must not reject a request for good on that basis.
 fn require_live_quorum<S: Environment>(system: &SystemGroup<'_, S>) -> Result<(), Refusal> {
     let is_heard = system.replica().is_some_and(|group| {
         let is_live = |it| {

@@ -1,13 +1,14 @@
-//! Operators who change the same thing at once take turns.
+//! Serialises operators' changes to replica placement and cluster settings.
 //!
-//! An operator repeats an order until it is in force. Two with different wishes would overwrite each other for ever. So
-//! the next change waits until the last operator has come back for the answer.
+//! An operator repeats a request until the answer shows that the change is in force. Two operators with conflicting
+//! requests would overwrite each other's change forever. So once a change is written, other changes are refused until
+//! its operator has come back for the answer, or until a timeout.
 
 use crate::shard::control::NOT_READY;
 use margay_wire::admin::Order;
 use margay_wire::refusal::Refusal;
 
-/// An operator who does not come back holds up the others this long.
+/// The time after which the lock is released if its operator does not come back.
 const LOCK_TIMEOUT_NS: u64 = 1_000_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,12 +17,13 @@ pub(super) enum OperatorChange {
     Setting(String, Option<u64>),
 }
 
-/// The wish that was written last and has no answer yet, and the end of its turn.
+/// The change that was written last and has not been answered yet, and the time at which its lock expires.
 #[derive(Debug, Default)]
 pub(super) struct OrderLock(Option<(OperatorChange, u64)>);
 
 impl OrderLock {
-    /// Ends the turn, unless another operator has it.
+    /// Releases the lock if `change` holds it, or if it has expired. Fails with `NOT_READY` if another change still
+    /// holds it.
     pub(super) fn admit(&mut self, change: &OperatorChange, now_ns: u64) -> Result<(), Refusal> {
         self.0
             .take_if(|(own, end_ns)| own == change || now_ns >= *end_ns);

@@ -1,4 +1,9 @@
-//! The changes that operators order: what each would do, or why it is refused.
+//! Plans the membership changes that operators order: moving a replica, altering a keyspace's number of replicas,
+//! rebalancing, cancelling a change, and letting a node leave.
+//!
+//! Each planning function returns the new *wanted* members of the affected groups, or the reason for a refusal. The
+//! wanted members are the nodes on which a group should have replicas. Nothing is written here: `requests` proposes the
+//! result to group 0 (the metadata group), or shows it to the operator as a dry run.
 
 use super::automatic::{
     exchanged, filled, group_members, must_move, system_members, undone, wanted_with,
@@ -12,16 +17,17 @@ use margay_wire::admin::placement::{Placement, Wanted};
 use margay_wire::admin::{Cause, ChangeRefusal, Members, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most passive members of a group, so that the map stays small.
+/// The maximum number of passive (non-voting) members of a group. It keeps the cluster map for clients small.
 /// Test: `an_alteration_that_cannot_be_is_refused`.
 const PASSIVE_MAX: usize = 7;
-/// How often a rebalancing looks at each group. The last times find next to nothing.
+/// The maximum number of passes that a rebalancing makes over all groups. The last passes find very few moves.
 const PASSES_MAX: usize = 6;
 
-/// The groups whose wanted members an order changes.
+/// The groups that an order changes, each with its new wanted members, or the reason why the order is refused.
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
-/// Checks that no other change that can be cancelled has this group.
+/// Checks that a group is free for a new change. It must not be part of a cancellable change other than `own`, and its
+/// members must have been confirmed since the last upgrade or forced recovery.
 fn require_free(
     mirror: &PlacementMirror,
     placement: &Placement,
@@ -45,7 +51,7 @@ fn require_quorum(
     Err(ChangeRefusal::NoQuorum(placement.group))
 }
 
-/// Moves one replica.
+/// Plans to move one replica of `group` to another node. The plan is empty if that move is already wanted or done.
 pub(super) fn move_replica(
     mirror: &PlacementMirror,
     layout: &Layout,
@@ -88,7 +94,8 @@ pub(super) fn move_replica(
     Ok(vec![(group, wanted_with(placement, after, Some(cause)))])
 }
 
-/// Gives the groups of a keyspace other numbers of voters and of passive members.
+/// Plans to give the groups of a keyspace new numbers of voters (`replicas`) and of passive members. `None` leaves a
+/// number unchanged.
 pub(super) fn alter(
     mirror: &PlacementMirror,
     layout: &mut Layout,
@@ -108,7 +115,8 @@ pub(super) fn alter(
     for placement in groups.iter().filter_map(|group| mirror.get(*group)) {
         let known = placement.wanted.counts;
         let counts = (replicas.unwrap_or(known.0), passive.unwrap_or(known.1));
-        // The alteration takes over a growth. So the operator can wait for its new replicas, or call them off.
+        // If the group is growing automatically, the alteration takes over that change. The operator can then wait for
+        // the new replicas, or cancel them.
         let is_growing = is_growing(placement);
         if counts == known && mirror.is_confirmed(placement) && !is_growing {
             continue;
@@ -132,7 +140,8 @@ pub(super) fn alter(
     Ok(plan)
 }
 
-/// The members for other counts. A replica that one role does not need any more takes the other, which saves a copy.
+/// Returns the members that a group should have for the new `counts` of voters and passive members. A surplus voter
+/// becomes passive if a passive member is needed, and the reverse, because that saves copying a replica.
 fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Members {
     let actual = placement.actual.members();
     let lacks = |node| layout.constraint(placement.group, node).is_some();
@@ -170,8 +179,8 @@ pub(super) fn is_stable(mirror: &PlacementMirror, layout: &Layout, placement: &P
         && nodes.all(|node| layout.answers(node))
 }
 
-/// Moves replicas as long as that spreads them over more zones, or evens out the shards. Groups that change, or lack a
-/// member, are left alone.
+/// Plans moves that spread the replicas over more zones, or that even out the load of the shards. Groups whose members
+/// are changing or unreachable are left alone.
 pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
     let stable = mirror.ordinary().filter(|it| is_stable(mirror, layout, it));
     let stable: Vec<&Placement> = stable.collect();
@@ -198,7 +207,8 @@ pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(G
     plan.collect()
 }
 
-/// The members after one move that helps, which begins at the replica that is placed worst.
+/// Returns the group's members after one move that lowers the placement cost, or `None` if there is no such move. The
+/// replica with the highest cost is tried first.
 fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Option<Members> {
     let cost = |node| (layout.cost(node, group, &members.voters), node);
     let mut costs: Vec<_> = members.nodes().map(cost).collect();
@@ -211,7 +221,7 @@ fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Op
     })
 }
 
-/// The groups that have not finished a change return to their earlier members.
+/// Plans to return the groups that have not finished the change `cause` to their earlier members.
 pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     use Cause::{Alter, Leave, Move, Rebalance};
     if !matches!(cause, Move(_) | Alter(_) | Rebalance | Leave(_)) {
@@ -225,7 +235,7 @@ pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     Ok(plan.collect())
 }
 
-/// What happens if a node leaves. No group may lose its quorum or a replica.
+/// Plans the moves that let `node` leave the cluster. Refuses if a group would lose its quorum or a replica.
 pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId) -> Plan {
     match layout.state(node) {
         None => return Err(ChangeRefusal::NoSuchNode(node)),
@@ -251,7 +261,8 @@ pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId)
             group_members(placement, layout)
         };
         require_quorum(placement, layout, &after)?;
-        // Another node that leaves may need the same target.
+        // Check for all leaving nodes, not only this one. Two leaving nodes may need the same target node for their
+        // replicas.
         let is_leaving = |it: NodeId| layout.state(it) == Some(NodeState::Leaving);
         let is_short = after.nodes().count() < before.nodes().count();
         if group != GroupId::SYSTEM && (is_short || after.nodes().any(is_leaving)) {

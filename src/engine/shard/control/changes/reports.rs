@@ -1,8 +1,11 @@
-//! Takes the reports of the groups' leaders into group 0.
+//! Turns the membership reports of the groups' leaders into edits of group 0 (the metadata group). A report updates the
+//! group's *actual* members, and closes a change once the group has its *wanted* members. Leaders report in answer to a
+//! *step*, the message with which group 0 asks a group to change or to list its members.
 //!
-//! Of two forks of a group, group 0 follows the one with the greater ballot. An operator may keep the other one, so a
-//! leader that knows of a fork repeats its report. It is taken when the nodes of the known fork answer, but no leader
-//! of it does.
+//! A group's *history* lists its forced recoveries, each of which has a unique number, its *ballot*. If two survivors
+//! were recovered separately, the group has two *forks*. Group 0 follows the fork with the greater ballot. But an
+//! operator may decide to keep the other fork, so a leader that knows of a fork keeps repeating its report. Group 0
+//! switches to that fork once the nodes of the known fork are reachable, but no leader of the known fork answers.
 
 use super::automatic::adopted;
 use super::mirror::PlacementMirror;
@@ -15,29 +18,30 @@ use margay_types::{GroupId, NodeId, Revision, Rules};
 use margay_wire::admin::placement::{Actual, Edit, Placement, last_ballot};
 use margay_wire::peer::{Hint, Report, Step};
 
-/// A fork has ended when this many questions for its leader got no answer.
+/// The number of unanswered probes after which the known fork of a group counts as ended.
 const PROBES_MAX: u32 = 4;
-/// The least time between two of them.
+/// The minimum interval between two probes of a fork.
 const PROBE_PAUSE_TICKS: u64 = 90;
 
-/// Another fork of a group reports, so the known one is asked whether it still has a leader.
+/// The progress of probing whether the known fork of a group still has a leader. Probing starts when a fork with a
+/// lower ballot reports.
 #[derive(Debug, Default)]
 pub(super) struct ForkProbe {
     probe_count: u32,
     next_tick: u64,
 }
 
-/// What a report means for group 0.
+/// The consequences of one report for group 0.
 #[derive(Debug, Default)]
 struct ReportOutcome {
     edits: Vec<Edit>,
-    /// The group needs no further step for what it has been asked.
+    /// Whether the group has finished its current step.
     is_done: bool,
-    /// It cannot be taken yet, and must be repeated.
+    /// Whether the report cannot be used yet, so that the group's leader must repeat it.
     is_early: bool,
 }
 
-/// Is the report of a fork with a lower ballot than the known one?
+/// Returns whether `report` comes from a different fork than the known one, and has a lower ballot.
 fn is_of_lesser_fork(placement: &Placement, report: &Report) -> bool {
     let (known, reported) = (&placement.actual.revision.history, &report.actual.history);
     report.stamp == placement.stamp
@@ -45,7 +49,10 @@ fn is_of_lesser_fork(placement: &Placement, report: &Report) -> bool {
         && known.recoveries_since(reported.number()).is_none()
 }
 
-/// `None` if the report is outdated, or of another group with this number. One of a lesser fork is taken.
+/// Computes the consequences of a report. Returns `None` if the report is outdated, lists no voters, or comes from a
+/// different group with the same id.
+///
+/// A report from a fork with a lower ballot is accepted, so the caller must have checked that the known fork has ended.
 fn evaluate_report(
     mirror: &PlacementMirror,
     placement: &Placement,
@@ -64,12 +71,14 @@ fn evaluate_report(
     }
     let mut outcome = ReportOutcome::default();
     let is_ordinary = placement.group != GroupId::SYSTEM;
-    // Until a group takes wishes of this history of group 0, it may be carrying out those of an earlier one.
+    // Until a group accepts a step from the current history of group 0, it may be changing its members on orders from
+    // before a forced recovery of group 0.
     let follows_earlier =
         report.wanted_at.history != mirror.history() && actual.members() != known.members();
     let is_unconfirmed = !mirror.is_confirmed(placement) || actual.rank().0 != known.rank().0;
     if is_ordinary && (is_unconfirmed || follows_earlier) {
-        // Both halves of a joint configuration are more members than anybody wanted. The next one follows at once.
+        // Do not adopt a joint configuration: its old and new voters together are more members than were ever wanted.
+        // The final configuration follows shortly.
         if report.is_joint || mirror.is_edited(placement.group) {
             outcome.is_early = true;
             return Some(outcome);
@@ -77,7 +86,8 @@ fn evaluate_report(
         let rows = mirror.rows();
         let is_member = |node| rows.iter().any(|row| row.node == node && !row.is_gone());
         let mut adopted = adopted(wanted, &actual, mirror.ballot(), is_member);
-        // A recovery may bring back a member whose node has been replaced. One that answers is not renewed.
+        // A recovery may bring back a member whose node has since been replaced, so request a new replica on that node.
+        // The group's leader keeps the existing member if it answers.
         for node in rows.iter().filter(|row| row.is_gone()).map(|row| row.node) {
             let is_doubted = adopted.is_open && is_member(node) && adopted.members.has(node);
             if is_doubted && !adopted.renew.contains(&node) {
@@ -102,7 +112,8 @@ fn evaluate_report(
 }
 
 impl Changes {
-    /// The leader of a group reports. Returns whether group 0 has all that the report says.
+    /// Handles a report from the leader of a group. Returns `true` if group 0 has nothing more to learn from the
+    /// report, so that the sender can stop repeating it.
     pub(crate) fn on_group_report<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -146,7 +157,8 @@ impl Changes {
         false
     }
 
-    /// A node that got a step does not lead the group.
+    /// Handles the answer of a node that received a step, but does not lead the group. If the answer names another
+    /// leader, the step is redirected there.
     pub(crate) fn on_group_hint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -168,7 +180,8 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Keeps the edits for the next entry. Those of a later configuration take the place of earlier ones.
+    /// Queues a group's edits for the next log entry. Edits for a newer configuration of the group replace those that
+    /// are already queued.
     fn note(&mut self, group: GroupId, edits: Vec<Edit>) {
         let worth = |edits: &[Edit]| {
             let rank = match edits.first() {
@@ -183,8 +196,8 @@ impl PlacementDriver {
         }
     }
 
-    /// Asks the voters of the known fork for a report. Returns whether it has ended. While most of their nodes are
-    /// down, silence says nothing.
+    /// Asks the voters of the known fork for a report, and returns whether that fork has ended. Probing starts over
+    /// while at least half of their nodes are down, because silence then proves nothing.
     fn probe_known_fork<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,4 +1,9 @@
-//! Answers what operators and other subjects ask the driver.
+//! Handles the requests to the placement driver, which runs on the leader of group 0 (the metadata group) and decides
+//! on which nodes each group has its replicas. The requests come from operators, and from other parts of the shard,
+//! such as the health report.
+//!
+//! A request that changes something proposes an entry, and is then refused with `NOT_READY`. The operator repeats the
+//! request, and gets the real answer once the change has been applied.
 
 use super::mirror::PlacementMirror;
 use super::order_lock::OperatorChange;
@@ -19,10 +24,11 @@ use margay_wire::admin::{
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
-/// An answer of the driver. The outer error is for a node that cannot answer now.
+/// The result of a request. The outer error means that this node cannot answer at present, for example because it is
+/// not the leader. The inner error rejects the change itself.
 type Answer<T> = Result<Result<T, ChangeRefusal>, Refusal>;
 
-/// The edits that carry out an order.
+/// The edits of the groups' placements that carry out an operator's order.
 type Edits = Vec<(GroupId, Edit)>;
 
 fn edits_of(plan: Vec<(GroupId, Wanted)>) -> Edits {
@@ -31,7 +37,8 @@ fn edits_of(plan: Vec<(GroupId, Wanted)>) -> Edits {
         .collect()
 }
 
-/// Describes edits for an operator. A group that only gets another preferred leader moves between equal members.
+/// Converts edits into the list of moves that an operator sees. A group that only gets a new preferred leader appears
+/// as a move with the same members before and after.
 fn moves(mirror: &PlacementMirror, edits: Edits) -> Vec<Move> {
     let mut moves = BTreeMap::new();
     for (group, edit) in edits {
@@ -50,7 +57,7 @@ fn moves(mirror: &PlacementMirror, edits: Edits) -> Vec<Move> {
 }
 
 impl Changes {
-    /// The last entry changes the table of nodes. No other change is checked before it is applied.
+    /// Records that the last log entry changes the node table. No other change is checked until that entry is applied.
     pub(crate) fn on_node_change_proposed<S: Environment>(&mut self, system: &SystemGroup<'_, S>) {
         let index = system.last_index();
         if let Some(driver) = &mut self.driver {
@@ -58,7 +65,8 @@ impl Changes {
         }
     }
 
-    /// An operator plans or begins a change.
+    /// Handles an operator's order. For a dry run, returns the moves that the order would cause. Otherwise proposes
+    /// them, and returns an empty list once a repeated request finds nothing left to propose.
     pub(crate) fn order<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -88,7 +96,7 @@ impl Changes {
         driver.on_ordered(system, operation)
     }
 
-    /// The moves that it takes for a node to leave, or why it cannot. Nothing is changed.
+    /// Returns the moves that are needed for `node` to leave, or the reason why it cannot. Nothing is changed.
     pub(crate) fn plan_leave<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -97,7 +105,7 @@ impl Changes {
         let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
-        // A group that is being created may need the node.
+        // Wait for keyspaces that are being created, because their groups may be placed on the node.
         let applied = driver.mirror.applied();
         if driver.placed.iter().any(|(index, _)| *index > applied) {
             return Err(NOT_READY);
@@ -107,8 +115,8 @@ impl Changes {
         Ok(plan.map(|plan| moves(&driver.mirror, edits_of(plan))))
     }
 
-    /// Does no group have or want a replica on this node, but for a passive one of group 0? Only the leader of group 0
-    /// ever says so.
+    /// Returns whether no group has or should get a replica on `node`, apart from a non-voting replica of group 0.
+    /// Returns `false` unless this node has an up-to-date driver as the leader of group 0.
     pub(crate) fn is_vacated<S: Environment>(
         &self,
         system: &SystemGroup<'_, S>,
@@ -128,7 +136,7 @@ impl Changes {
         is_current && !votes && !super::automatic::busy_nodes(mirror, &driver.steps).contains(&node)
     }
 
-    /// The changes that are under way.
+    /// Returns the membership changes that are in progress.
     pub(crate) fn list<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -141,7 +149,8 @@ impl Changes {
         Ok(Ok(listing::changes(&driver.mirror, &layout, &driver.steps)))
     }
 
-    /// The settings of the cluster that are set, after an operator has changed one.
+    /// Returns the cluster-wide settings that have been set explicitly. If the request changes a setting, the answer
+    /// comes only once that change is applied.
     pub(crate) fn settings<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -170,7 +179,8 @@ impl Changes {
         driver.on_ordered(system, operation)
     }
 
-    /// That groups lack voters while the cluster makes them, for `health`. A change that cannot go on says more.
+    /// Returns a health warning if groups are waiting for new voters. Returns `None` while a change is stuck, because
+    /// the warning from `stuck` is more informative.
     pub(crate) fn short_groups(&self) -> Option<HealthReason> {
         let driver = self.driver.as_ref();
         let PlacementDriver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
@@ -186,7 +196,7 @@ impl Changes {
         Some(reason(ShardId::FIRST, Code::TooFewReplicas, None, text))
     }
 
-    /// The changes that cannot go on, for `health`.
+    /// Returns a health warning for each change that is stuck.
     pub(crate) fn stuck(&self) -> impl Iterator<Item = HealthReason> {
         let stuck = self.driver.iter().flat_map(|driver| &driver.stuck);
         stuck.filter_map(|change| {
@@ -195,7 +205,8 @@ impl Changes {
         })
     }
 
-    /// The groups that are to get other voters, with these. Only the leader of group 0 knows any.
+    /// Returns the groups whose voters are being changed, each with the voters that it should get. The list is empty
+    /// except on the leader of group 0.
     pub(crate) fn wanted_voters(&self) -> Vec<(GroupId, Vec<NodeId>)> {
         let all = self.driver.iter().flat_map(|driver| driver.mirror.all());
         let open = all.filter(|it| {
@@ -207,7 +218,8 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// The driver, if it can answer a request now. `None` under rules that have no driver.
+    /// Returns the driver if it can answer a request at present. Returns `Ok(None)` if the cluster's rules (its
+    /// version) are too old for membership changes.
     fn for_request<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,
@@ -221,7 +233,8 @@ impl PlacementDriver {
         Ok(Some(driver))
     }
 
-    /// Checks that the driver knows which nodes answer, and what the last order has changed: a node may be leaving.
+    /// Checks that the driver knows which nodes are reachable, and that the last operator's change is applied. That
+    /// change may have marked a node as leaving, for example.
     pub(super) fn require_up_to_date<S: Environment>(
         &mut self,
         system: &SystemGroup<'_, S>,
@@ -233,7 +246,8 @@ impl PlacementDriver {
             .ok_or(NOT_READY)
     }
 
-    /// The last entry is an operator's, who repeats the request until it is in force.
+    /// Records that the last log entry carries out an operator's request. Always returns `NOT_READY`, so that the
+    /// operator repeats the request until the change is applied.
     fn on_ordered<T, S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,

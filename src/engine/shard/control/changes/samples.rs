@@ -1,4 +1,4 @@
-//! A cluster on paper, for the tests of the driver's choices.
+//! An in-memory model of a cluster, for the tests of the placement driver's planning functions.
 
 use super::automatic;
 use super::first_members::first_members;
@@ -18,10 +18,10 @@ pub(super) fn members(voters: &[u16], passive: &[u16]) -> Members {
     Members::new(nodes(voters), nodes(passive))
 }
 
-/// What group 0 has, and what its leader hears.
+/// The contents of group 0 (the metadata group), and the liveness of the nodes as its leader would observe it.
 pub(super) struct Sample {
     pub(super) rows: Vec<NodeRow>,
-    /// By group.
+    /// The placement of each group, indexed by group id.
     pub(super) placements: Vec<Placement>,
     pub(super) policies: Policies,
     pub(super) silent: BTreeMap<NodeId, Liveness>,
@@ -30,7 +30,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// Active nodes, of which the first five vote in group 0.
+    /// Creates a cluster of `count` active nodes, of which the first five vote in group 0.
     pub(super) fn new(count: u16, shards: u16) -> Self {
         let row = |number| {
             NodeRow::from(&MapNode {
@@ -67,7 +67,7 @@ impl Sample {
         self.placements.push(placement);
     }
 
-    /// Adds groups where the driver would.
+    /// Adds new groups on the nodes that the driver would choose.
     pub(super) fn create(&mut self, groups: u32, replicas: u16) -> Result<(), KeyspaceRefusal> {
         let (mirror, mut layout) = self.seen();
         let first = u32::try_from(self.placements.len()).unwrap();
@@ -87,7 +87,7 @@ impl Sample {
         self.silent.insert(NodeId::new(node), liveness);
     }
 
-    /// Puts the nodes into this many zones, in turn.
+    /// Assigns the nodes to `count` zones, round-robin.
     pub(super) fn zone(&mut self, count: usize) {
         for (at, row) in self.rows.iter_mut().enumerate() {
             row.zone = format!("zone-{}", at % count);
@@ -118,7 +118,7 @@ impl Sample {
         count
     }
 
-    /// Wants what the driver would by itself. Returns the number of groups that this concerns.
+    /// Applies the changes that the driver would plan automatically. Returns the number of affected groups.
     pub(super) fn plan(&mut self) -> usize {
         let (mirror, mut layout) = self.seen();
         self.want(automatic::plan_all(
@@ -128,7 +128,7 @@ impl Sample {
         ))
     }
 
-    /// All groups get their wanted members.
+    /// Completes all changes, so that each group's actual members are its wanted members.
     pub(super) fn settle(&mut self) {
         for Placement { wanted, actual, .. } in &mut self.placements {
             (wanted.is_open, wanted.undo) = (false, None);
@@ -144,14 +144,14 @@ impl Sample {
         &self.placements[group].wanted.members
     }
 
-    /// The least and the greatest number of replicas on a shard.
+    /// Returns the lowest and the highest number of replicas on any shard of an active node.
     pub(super) fn load_range(&self) -> (usize, usize) {
         let loads = self.seen().1.loads();
         let replicas = || loads.iter().map(|(replicas, _)| *replicas);
         (replicas().min().unwrap(), replicas().max().unwrap())
     }
 
-    /// Has any group of a keyspace two voters in one zone?
+    /// Returns whether any group other than group 0 should have two voters in the same zone.
     pub(super) fn shares_zone(&self) -> bool {
         let (mirror, layout) = self.seen();
         let mut voters = mirror.ordinary().map(|it| &it.wanted.members.voters);

@@ -1,13 +1,17 @@
-//! Hands out steps: many groups at once, and a bounded number for each node.
+//! Schedules the *steps* that the leader of group 0 (the metadata group) sends to the leaders of other groups. A step
+//! asks a group to move to its *wanted* members, and to report. A *query step* only asks for the report.
+//!
+//! New replicas must be filled with data, so changing all groups at once would overload the nodes. This queue lets many
+//! groups change in parallel, but limits their number for each node.
 //!
 //! ```text
-//!   waiting, by node ──> under way ──> settled
-//!        ^                   │ no progress for five seconds
-//!        └───── stuck <──────┘         so a group that cannot go on keeps no other from its turn
+//!   waiting, by node ──> active ──> done
+//!        ^                 │ no progress for five seconds
+//!        └───── stuck <────┘         the group is queued again, so that it does not block other groups
 //! ```
 //!
-//! The leader of a group goes through all stages by itself. A step is repeated because it may be lost, the leader may
-//! change, and each repeat is answered with the progress.
+//! The leader of a group goes through all stages of the change by itself. The step is still repeated, because it may be
+//! lost, because the leader may change, and because each repetition is answered with the group's progress.
 
 use super::PlacementDriver;
 use super::layout::Layout;
@@ -21,26 +25,31 @@ use margay_wire::admin::{NodeState, Obstacle};
 use margay_wire::peer::{Hold, Report, Step, Wishes};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Most groups at once that a node gains or loses a replica of. The others wait.
+/// The maximum number of active steps in which one node gains or loses a replica. Further groups wait.
 /// Test: `each_node_has_a_bounded_number_of_steps`.
 pub(super) const STEPS_PER_NODE_MAX: usize = 64;
-/// Most of those that begin in one visit. The next visit knows their sizes.
+/// The maximum number of steps that start for one node in one round. The sizes of their replicas are only known in a
+/// later round.
 const STARTS_PER_NODE_MAX: usize = 16;
-/// Most groups at once that are only asked, in the whole cluster: a repeat of such a step goes to all nodes.
+/// The maximum number of active query steps in the whole cluster. They need a limit of their own, because a repeated
+/// query step may go to all nodes.
 /// Test: `a_bounded_number_of_groups_is_asked_at_once`.
 const QUERY_STEPS_MAX: usize = 256;
-/// While the replicas that a node gains or loses lack this many bytes, no other begins.
+/// The limit on the bytes that a node's active steps still have to copy. No further step starts for a node that has
+/// reached it.
 const LEFT_BYTES_MAX: u64 = 256 << 20;
 /// The time after which a step is repeated.
 const REPEAT_TICKS: u64 = 50;
 /// The time without progress after which a group counts as stuck.
 const STUCK_TICKS: u64 = 500;
 
-/// How often the filling of a replica may begin anew and still count as progress, short of where it was before.
+/// How often the copying to a new replica may start over and still count as progress. After that, only exceeding the
+/// previous maximum of copied bytes counts.
 /// Test: `a_filling_that_begins_again_and_again_is_stuck`.
 const SETBACKS_MAX: u32 = 2;
 
-/// How far the new replicas of one configuration have come, over all flights.
+/// The progress of copying data to a group's new replicas. It is kept when a stuck step is queued again, and reset when
+/// the group's configuration advances.
 #[derive(Debug, Default)]
 struct FillProgress {
     done_bytes: u64,
@@ -49,7 +58,7 @@ struct FillProgress {
 }
 
 impl FillProgress {
-    /// They have this much now. Returns whether that is progress.
+    /// Records that the new replicas have received `done_bytes`. Returns whether that counts as progress.
     fn advance(&mut self, done_bytes: u64) -> bool {
         self.setback_count += u32::from(done_bytes < self.done_bytes);
         let bar_bytes = match self.setback_count > SETBACKS_MAX {
@@ -61,40 +70,42 @@ impl FillProgress {
     }
 }
 
-/// A group that has a step.
+/// The state of the step that is in progress for one group.
 #[derive(Debug)]
 struct ActiveStep {
-    /// The entry whose wishes it has; `None` if the group is only asked.
+    /// The index of the entry of group 0 that set the wanted members which this step carries. `None` for a query step.
     at: Option<Index>,
-    /// The nodes that it counts for.
+    /// The nodes against whose limits this step counts.
     nodes: Vec<NodeId>,
     leader: Option<NodeId>,
-    /// The newest configuration that is known. Group 0 may not have noted it yet.
+    /// The group's newest known configuration. Group 0 may not have recorded it yet.
     expected: Revision,
     sent_tick: Option<u64>,
-    /// When its configuration or a learner last advanced.
+    /// The tick at which the step started, or at which the configuration or the copying to a new replica last advanced.
     progress_tick: u64,
-    /// When its leader last reported.
+    /// The tick at which the group's leader last reported.
     answered_tick: Option<u64>,
     hold: Option<Hold>,
-    /// The bytes that its learners have and lack.
+    /// The bytes that the group's new replicas have received, and the bytes that they still lack.
     filling: Option<(u64, u64)>,
 }
 
-/// The groups that have steps or wait for them.
+/// The groups that have an active step, or that wait for one.
 #[derive(Debug, Default)]
 pub(super) struct StepQueue {
-    /// By the first node that each counts for, so that a visit does not look at all of them.
+    /// The waiting groups, queued under the first node that each step would count against. A round can then skip the
+    /// whole queue of a busy node.
     waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
     active: BTreeMap<GroupId, ActiveStep>,
     fills: BTreeMap<GroupId, FillProgress>,
-    /// Why a group did not go on, and when that was last seen.
+    /// For each stuck group, the tick at which it was last found stuck, and the reason.
     stuck: BTreeMap<GroupId, (u64, Obstacle)>,
-    /// `stuck` has changed since the last plan.
+    /// Whether `stuck` has changed since the queues were last rebuilt.
     is_changed: bool,
 }
 
-/// The wishes that a group should have, as in [`ActiveStep::at`]. `None` if it needs no step.
+/// Returns the step that a group needs, as a value for [`ActiveStep::at`]: `Some(Some(index))` for a change of members,
+/// `Some(None)` for a query step, and `None` if the group needs no step.
 fn need_of(mirror: &PlacementMirror, placement: &Placement) -> Option<Option<Index>> {
     if !mirror.is_confirmed(placement) {
         return Some(None);
@@ -102,7 +113,8 @@ fn need_of(mirror: &PlacementMirror, placement: &Placement) -> Option<Option<Ind
     (placement.wanted.is_open).then_some(Some(placement.wanted.at))
 }
 
-/// The nodes that gain a replica, and then those that lose one. If there are none, a voter.
+/// Returns the nodes against whose limits a group's step counts: first those that gain a replica, then those that lose
+/// one. If there are none, returns one of the voters.
 fn nodes_of(placement: &Placement) -> Vec<NodeId> {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     let mut nodes: Vec<NodeId> = wanted.renewed().collect();
@@ -136,16 +148,17 @@ impl StepQueue {
         self.stuck.get(&group).map(|(_, obstacle)| obstacle)
     }
 
-    /// The bytes that the new replicas of a group have and lack.
+    /// Returns the bytes that the new replicas of a group have received, and the bytes that they still lack.
     pub(super) fn filling(&self, group: GroupId) -> Option<(u64, u64)> {
         self.active.get(&group)?.filling
     }
 
-    /// Lines up the groups that need a step and can use one. Those that were stuck come last.
+    /// Rebuilds the queues from the groups that need a step and can currently carry it out. Groups that were stuck go
+    /// last.
     pub(super) fn rebuild_queues(&mut self, mirror: &PlacementMirror, layout: &Layout) {
         let is_due = |it: &Placement| match need_of(mirror, it) {
             Some(Some(_)) if it.group != GroupId::SYSTEM => {
-                // A node creates other replicas only once it has group 0.
+                // A joining node creates other replicas only after it has its replica of group 0.
                 let is_joining = |node| layout.state(node) == Some(NodeState::Joining);
                 step_obstacle(layout, it).is_none() && !it.wanted.renewed().any(is_joining)
             }
@@ -164,13 +177,13 @@ impl StepQueue {
 
     fn queue(&mut self, placement: &Placement) {
         let first = nodes_of(placement).first().copied();
-        // Group 0 has a line of its own.
+        // Group 0 has a queue of its own, under the default node id.
         let line = first.filter(|_| placement.group != GroupId::SYSTEM);
         let line = self.waiting.entry(line.unwrap_or_default()).or_default();
         line.push_back(placement.group);
     }
 
-    /// Ends the flights that are outdated or stuck.
+    /// Ends the active steps that are outdated or stuck. Stuck groups are queued again.
     pub(super) fn retire(&mut self, mirror: &PlacementMirror, tick: u64) {
         let mut again = Vec::new();
         self.active.retain(|group, active_step| {
@@ -189,7 +202,7 @@ impl StepQueue {
         again.into_iter().for_each(|it| self.queue(it));
     }
 
-    /// Begins as many flights as the nodes have room for. The lines take turns.
+    /// Starts as many waiting steps as the limits allow. The queues are served round-robin.
     pub(super) fn start(&mut self, mirror: &PlacementMirror, tick: u64) {
         let mut loads: BTreeMap<NodeId, (usize, usize, u64)> = BTreeMap::new();
         for active_step in self.active.values() {
@@ -239,7 +252,7 @@ impl StepQueue {
         self.waiting.retain(|_, line| !line.is_empty());
     }
 
-    /// The steps that are due, each with a node to send it to.
+    /// Returns the steps that must be sent or repeated at `tick`, each with its recipient, and marks them as sent.
     pub(super) fn take_due(&mut self, mirror: &PlacementMirror, tick: u64) -> Vec<(NodeId, Step)> {
         let mut due = Vec::new();
         for (group, active_step) in &mut self.active {
@@ -256,7 +269,8 @@ impl StepQueue {
         due
     }
 
-    /// Learns who leads a group. Returns the step for that node, if it has not got one.
+    /// Records the leader of a group that has an active step. Returns the step if it should be sent to that leader at
+    /// once, because the leader was not known before.
     pub(super) fn on_leader(
         &mut self,
         mirror: &PlacementMirror,
@@ -266,7 +280,8 @@ impl StepQueue {
     ) -> Option<Step> {
         let (active_step, placement) = (self.active.get_mut(&group)?, mirror.get(group)?);
         let is_new = active_step.leader.replace(leader) != Some(leader);
-        // Two nodes may name each other for a moment.
+        // Two nodes may briefly name each other as the leader. If a step was already sent in this tick, leave the next
+        // one to `take_due`, so that the step does not bounce between them.
         let is_early = active_step.sent_tick == Some(tick);
         if is_new && is_early {
             active_step.sent_tick = None;
@@ -278,14 +293,14 @@ impl StepQueue {
         })
     }
 
-    /// The group needs no further step.
+    /// Forgets the step of a group that has finished it.
     pub(super) fn on_done(&mut self, group: GroupId) {
         self.active.remove(&group);
         self.fills.remove(&group);
         self.is_changed |= self.stuck.remove(&group).is_some();
     }
 
-    /// The group is on its way, or says why not.
+    /// Updates a group's active step with the progress, or the obstacle, that its leader reports.
     pub(super) fn on_report(&mut self, report: &Report, tick: u64) {
         let Some(active_step) = self.active.get_mut(&report.group) else {
             return;
@@ -329,7 +344,7 @@ impl ActiveStep {
         }
     }
 
-    /// Why it makes no progress.
+    /// Returns the reason why this step makes no progress.
     fn obstacle(&self, tick: u64) -> Obstacle {
         let answers = self
             .answered_tick
@@ -355,8 +370,11 @@ impl ActiveStep {
         Step::new(placement.group, placement.stamp, change_request)
     }
 
-    /// The leader that has answered since the last step, or else all who may lead. A group whose members may have gone
-    /// back can be on any node.
+    /// Marks the step as sent, and returns its recipients. That is the known leader if it has answered recently, and
+    /// otherwise the group's voters.
+    ///
+    /// A repetition also goes to the wanted voters. A repeated query step goes to all nodes, because the recorded
+    /// members may be stale and the group could be on any node.
     fn take_receivers(
         &mut self,
         mirror: &PlacementMirror,
@@ -382,7 +400,7 @@ impl ActiveStep {
 }
 
 impl PlacementDriver {
-    /// Begins steps for groups that wait, and repeats those that are due.
+    /// Ends outdated and stuck steps, starts steps for waiting groups, and sends the steps that are due.
     pub(super) fn hand_out_steps<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (steps, tick) = (&mut self.steps, context.alarms.tick());
         if steps.is_idle() {

@@ -1,12 +1,15 @@
-//! A node that is draining or leaving.
+//! Carries out the duties of a node that is draining or leaving. A *draining* node gives up its leaderships, for
+//! example before a reboot. A *leaving* node also gives up its replicas, and is then released from the cluster.
 //!
 //! ```text
-//!   draining, leaving   each shard hands over what it leads, and campaigns only after the others
-//!   leaving             each shard refuses invitations ── how many it holds ──> shard 0 ── none ──> leader of group 0
+//!   draining, leaving   each shard transfers its leaderships, and lets the other voters campaign first
+//!   leaving             each shard refuses invitations to create replicas, and reports its number of replicas:
+//!                       shard ── count ──> shard 0 ── if the sum is 0 ──> leader of group 0
 //! ```
 //!
-//! Group 0 may be wrong about who holds what, for example after a recovery. So a node is gone only once it reports that
-//! it is empty. The report names the revision of the table of nodes, so it does not count for a later attempt to leave.
+//! Group 0 (the metadata group) may be wrong about which node has which replicas, for example after a forced recovery.
+//! So a node is released only after it has itself reported that it is empty. The report names the revision of the node
+//! table, so an old report does not count for a later attempt to leave.
 
 use super::{applied_table, send_to_first_shards};
 use crate::shard::control::SystemGroup;
@@ -20,23 +23,29 @@ use margay_wire::admin::{NodeChange, NodeState};
 use margay_wire::peer::NodeWord;
 use std::collections::BTreeMap;
 
-/// The pause before a group is handed over for the second time, and the longest one.
+/// The pause before a group's leadership is transferred for the second time. Each further pause is four times as long,
+/// up to `SHEDDING_PAUSE_TICKS_MAX`.
 const SHEDDING_PAUSE_TICKS_MIN: u64 = 50;
 const SHEDDING_PAUSE_TICKS_MAX: u64 = 3_000;
 
-/// What a shard knows of the departure of its node.
+/// A shard's state for the draining or leaving of its node.
 #[derive(Debug, Default)]
 pub(crate) struct Departure {
-    /// On shard 0, what each shard has said last: by which table it leaves, and how many replicas it holds.
+    /// The last report of each shard: the revision of the node table by which it is leaving, and its number of
+    /// replicas. Only shard 0 collects these.
     held: BTreeMap<ShardId, (Revision, u32)>,
-    /// Whether the replicas of this shard were last told to let others campaign first.
+    /// Whether the node was draining or leaving at the last check, so that its replicas let other voters campaign
+    /// first.
     was_shedding: bool,
-    /// For each group that was handed over: from which tick it may be again, and the pause before that.
+    /// For each group whose leadership was transferred: the earliest tick for another transfer, and the length of that
+    /// pause.
     handed_over: BTreeMap<GroupId, (u64, u64)>,
 }
 
 impl Departure {
-    /// Periodic: does what the table says about this node.
+    /// Transfers leaderships and reports the remaining replicas, if the node table says that this node is draining or
+    /// leaving. Called periodically. If `has_invited` is set, a replica that is being created on an invitation counts
+    /// as remaining.
     pub(crate) fn follow_own_row<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -60,8 +69,10 @@ impl Departure {
         }
     }
 
-    /// Hands over the groups that have a voter on a node that may lead. If no other can win, the lead returns, and each
-    /// attempt interrupts the group. So the attempts become rarer.
+    /// Transfers the leadership of each group that has a voter on a node which is neither draining nor leaving.
+    ///
+    /// If no other voter can win, the leadership returns to this node, and each attempt interrupts the group. So the
+    /// attempts back off exponentially.
     fn shed_leaderships<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -113,18 +124,20 @@ impl Departure {
             return context.send_sibling(ShardId::FIRST, message);
         }
         self.on_held(ShardId::FIRST, revision.clone(), count);
-        // After a restart the node must refuse invitations, too.
+        // Report only once the node table is on disk, so that the node keeps refusing invitations after a restart.
         if self.held_count(context) == Some(0) && nodes.is_durable() {
             send_to_first_shards(context, &NodeWord::Empty(revision).frame());
         }
     }
 
-    /// A shard of this node, which leaves by the table of `revision`, holds so many replicas.
+    /// Records a shard's report that it has `count` replicas left, and that it is leaving by the node table of
+    /// `revision`.
     pub(crate) fn on_held(&mut self, shard: ShardId, revision: Revision, count: u32) {
         self.held.insert(shard, (revision, count));
     }
 
-    /// The replicas of all shards. `None` unless each has said that it leaves by the present table.
+    /// Returns the number of replicas on all shards, not counting group 0. Returns `None` unless every shard has
+    /// reported for the current revision of the node table.
     pub(super) fn held_count<S: Environment>(&self, context: &ShardContext<S>) -> Option<u32> {
         let mut counts = (0..context.facts.shard_count).map(|shard| {
             let (revision, count) = self.held.get(&ShardId::new(shard))?;
@@ -134,7 +147,8 @@ impl Departure {
     }
 }
 
-/// A leaving node holds nothing. The leader of group 0 lets it go, unless a group still counts on it.
+/// Handles a leaving node's report that it has no replicas left, apart from group 0. If this node leads group 0, it
+/// proposes to release the leaving node, unless a group still counts on that node.
 pub(crate) fn on_node_empty<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &Changes,
@@ -150,7 +164,7 @@ pub(crate) fn on_node_empty<S: Environment>(
         return;
     };
     if row.state == NodeState::Leaving && changes.is_vacated(system, node) {
-        // The node repeats its word.
+        // Ignore a failure, because the leaving node repeats its report.
         let _ = system.propose(None, &NodeChange::Release(row.incarnation));
     }
 }

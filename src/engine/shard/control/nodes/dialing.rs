@@ -1,6 +1,9 @@
-//! The nodes that the shards of this node keep connections to.
+//! Determines the nodes to which the shards of this node keep connections, and distributes that list from shard 0 to
+//! the other shards.
 //!
-//! Under rules 6 the table names them. Before that, group 0 or the genesis does, corrected by the places.
+//! Since rules (cluster version) 6, the list comes from the node's copy of the node table. Without a table, it comes
+//! from group 0 (the metadata group) or from the genesis (the cluster's initial configuration). It is then corrected by
+//! the known replacements of nodes: see `legacy_replacements`.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -18,7 +21,8 @@ use margay_wire::admin::{MapNode, NodeRow, NodeTable};
 use margay_wire::genesis::Genesis;
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// Shard 0 finds out who the nodes of the cluster are, and tells the other shards.
+    /// Determines the current nodes of the cluster, and updates the peers of this shard. On shard 0, it also notifies
+    /// the other shards.
     pub(crate) fn update_peers<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -30,7 +34,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Tells all shards of this node who it is, and where the others are.
+    /// Makes the nodes in `table` the peers of this shard. Shard 0 also sends them to the other shards, together with
+    /// the manifest, which has this node's identity.
     pub(super) fn announce_nodes<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,
@@ -39,7 +44,8 @@ impl<D: Disk> NodeTableCopy<D> {
     ) {
         let nodes = self.node_states(context, table);
         if context.facts.shard != ShardId::FIRST {
-            // What its disk says will do until shard 0 has started.
+            // Other shards only set their own peers. The data that they read from disk suffices until shard 0 has
+            // started.
             return set_nodes(context, nodes);
         }
         let own = |nodes: &NodeStates| {
@@ -58,7 +64,8 @@ impl<D: Disk> NodeTableCopy<D> {
         set_nodes(context, nodes);
     }
 
-    /// The table by which this node finds its peers, with the addresses that outrank it. `None` if it knows no nodes.
+    /// Returns the node table by which this node finds its peers, with any newer addresses from an operator applied.
+    /// Returns `None` if no nodes are known.
     pub(super) fn dialed_table<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -75,7 +82,8 @@ impl<D: Disk> NodeTableCopy<D> {
         Some(table)
     }
 
-    /// The table of a cluster whose nodes have not changed under rules 6: from group 0 or the genesis, and the places.
+    /// Builds a node table for a node that has not stored one yet. The nodes come from group 0 or else from the
+    /// genesis, and the known replacements are applied.
     fn table_from_replacements<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -96,7 +104,8 @@ impl<D: Disk> NodeTableCopy<D> {
         Some(NodeTable::new(Revision::default(), rows))
     }
 
-    /// The nodes to be connected to, this one included. A node that is gone has none.
+    /// Returns the nodes to which this node should be connected, including itself. The list is empty if this node is
+    /// gone from the cluster.
     fn node_states<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,
@@ -122,8 +131,8 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// The genesis that group 0 was created with. It still names the nodes when group 0 is damaged or stopped, so the
-/// other groups need not wait for its repair.
+/// Returns the genesis with which group 0 was created. It still names the nodes when the local replica of group 0 is
+/// damaged or stopped, so the other groups need not wait for the repair of that replica.
 fn genesis_found<S: Environment>(
     system: &SystemGroup<'_, S>,
     manifest: &Manifest<S::Disk>,
@@ -140,7 +149,7 @@ fn genesis_found<S: Environment>(
     Genesis::decode(genesis).ok()
 }
 
-/// Sets the nodes of the cluster. The shard keeps connections to all others.
+/// Stores the nodes of the cluster, and makes the shard keep connections to all of them except this node.
 fn set_nodes<S: Environment>(context: &mut ShardContext<S>, nodes: NodeStates) {
     let others = nodes.rows.iter().filter(|row| row.node != context.node);
     let others: Vec<MapNode> = others.map(MapNode::from).collect();
@@ -151,7 +160,7 @@ fn set_nodes<S: Environment>(context: &mut ShardContext<S>, nodes: NodeStates) {
     context.nodes = nodes;
 }
 
-/// From shard 0: the identity of this node, and the nodes of the cluster.
+/// Handles the message from shard 0 with this node's manifest and the nodes of the cluster.
 pub(crate) fn on_membership<S: Environment>(
     context: &mut ShardContext<S>,
     manifest: &mut Manifest<S::Disk>,

@@ -1,6 +1,9 @@
-//! Under rules older than 6 there is no table of nodes. A *place* then records that a node has a new data directory.
+//! Tracks replaced nodes in clusters whose rules (cluster version) are older than 6, and which therefore have no node
+//! table.
 //!
-//! A node learns the places from group 0 and from peers that are further ahead, and keeps them in its manifest.
+//! A *replacement* (`Placed`, or a *place* in the protocol) records that a node has a new data directory. A node learns
+//! of replacements from its replica of group 0 (the metadata group), and from peers that are further ahead. It stores
+//! those from group 0 in its manifest file, so that it finds its peers after a restart.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -14,8 +17,9 @@ use margay_wire::admin::system::{Placed, Places};
 use margay_wire::peer;
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// Group 0 applied an entry, which may have given a node another data directory. After a start, it first goes
-    /// through older states.
+    /// Adopts the replacements that the local replica of group 0 has applied. Called after that replica has applied
+    /// entries. After a restart the replica first replays older states, so nothing is done until it has caught up with
+    /// the manifest.
     pub(crate) fn learn_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -40,7 +44,8 @@ impl<D: Disk> NodeTableCopy<D> {
         self.follow_replacements(system, manifest, repairs, replacements);
     }
 
-    /// All places, oldest first. Those of the manifest count until group 0 has come that far on this node.
+    /// Returns all known replacements, oldest first. A replacement from the manifest is included until the local
+    /// replica of group 0 has applied its entry.
     pub(super) fn known_replacements<S: Environment<Disk = D>>(
         &self,
         system: &SystemGroup<'_, S>,
@@ -56,7 +61,7 @@ impl<D: Disk> NodeTableCopy<D> {
         replacements
     }
 
-    /// A peer knows which nodes have another data directory. It may be ahead of group 0 here.
+    /// Adopts the replacements that a peer has sent. The peer may be ahead of the local replica of group 0.
     pub(crate) fn on_peer_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -71,7 +76,7 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// Tells a peer that has just connected.
+    /// Sends the known replacements to a peer that has just connected.
     pub(crate) fn send_replacements<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,
@@ -105,7 +110,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
         if is_changed {
             self.update_peers(system, manifest, repairs);
-            // After a start, the nodes find each other by what is known to be committed.
+            // After a restart, the node finds its peers by the entries that it knows to be committed. So make the
+            // replica save that knowledge soon.
             if let Some(group) = system.replica_mut() {
                 group.replica.write_memory_soon();
             }
@@ -113,7 +119,7 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// The places in the manifest.
+/// Returns the replacements that are stored in the manifest.
 fn stored_replacements<D: Disk>(manifest: &Manifest<D>) -> Vec<Placed> {
     postcard::from_bytes(&manifest.current().replacements).unwrap_or_default()
 }

@@ -1,13 +1,26 @@
-//! A node's copy of the table of nodes. It decides whom the node lets in, whether or not group 0 is at hand.
+//! Maintains this node's copy of the *node table*, which lists the nodes of the cluster with their addresses and
+//! states. The copy determines which peers the node connects to and admits.
+//!
+//! Group 0 (the metadata group) owns the table. But a node must find its peers before it can reach group 0, and even if
+//! group 0 has no quorum. So each node stores a copy, and passes newer tables on:
 //!
 //! ```text
-//!   group 0 here ─────────────┐                ┌─> all shards: their peers, and who is draining or leaving
+//!   local replica of group 0 ─┐                ┌─> all shards: their peers, and who is draining or leaving
 //!   a peer ───────────────────┼─> is it newer? ┼─> all peers
-//!   a node that was refused ──┘                └─> the disk ──> the own row is gone? the process ends
+//!   a node that was refused ──┘                └─> the disk ──> if this node is marked as gone, it exits
 //! ```
 //!
-//! A table is committed state of group 0, so a node may take it from anybody of its cluster. It takes one only from its
-//! own history or a descendant. Between forks nothing passes, until the replica of group 0 here is in the other one.
+//! A table is committed state of group 0, so a node may take it from any node of its cluster. The table's revision
+//! includes the *history* of group 0, which lists its forced recoveries. Two separate recoveries create two *forks* of
+//! that history.
+//!
+//! The submodules handle connections (`dialing`), joins and replacements (`replacement`, `legacy_replacements`),
+//! draining and leaving (`departure`), moved data directories (`moves`), and operators' requests (`requests`).
+//!
+//! Invariants:
+//! * A table from another node is adopted only if it belongs to the same history as the copy, or to a continuation of
+//!   it. A table of another fork is adopted only from the local replica of group 0.
+//! * Once the copy marks this node as gone, no other table is adopted.
 
 pub(crate) mod departure;
 mod dialing;
@@ -40,24 +53,26 @@ pub(crate) use moves::{is_suspect, node_locations, recovered_copy};
 pub(crate) use replacement::{JoinOutcome, replace_directory};
 pub(crate) use requests::change_nodes;
 
-/// The copy of a node, with its files.
+/// A node's own copy of the table that lists the cluster's nodes, together with the files that store it.
 #[derive(Debug)]
 pub struct NodeTableCopy<D: Disk> {
     kept: KeptNodes,
-    /// `None` while they are written.
+    /// The files that store the copy. `None` while a write is in progress.
     files: Option<ManifestFiles<D>>,
-    /// The files lack something, and no write of it has begun.
+    /// Whether the files are out of date, and the write that updates them has not started yet.
     is_unwritten: bool,
-    /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
+    /// The nodes whose original data directory was replaced, as learned from group 0 and from peers. Used while there
+    /// is no table.
     replacements: Vec<Placed>,
-    /// The count of this directory in the files. Peers must not hear of a greater one, which a crash could take back.
+    /// The number of moves to a new address that this data directory has durably confirmed. Peers must not hear of a
+    /// higher number, which a crash could take back.
     own_moves: u32,
-    /// That a fork of group 0 has been heard of since the process started.
+    /// The warning about another fork of group 0, if this process has received a table from one.
     fork: Option<Notice>,
 }
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// Reads the files in a data directory, if there are any.
+    /// Reads the copy from a data directory. The copy is empty if the directory has no such files.
     pub(crate) async fn read(
         disk: &D,
         data: &Path,
@@ -78,18 +93,20 @@ impl<D: Disk> NodeTableCopy<D> {
         })
     }
 
-    /// May another node have a copy of what is lost on the node of this manifest?
+    /// Returns whether the cluster has other nodes, which may have copies of any data that this node has lost. `own` is
+    /// this node's manifest.
     pub(crate) fn has_peers(&self, own: &NodeManifest) -> bool {
         let has_peers = self.kept.has_peers(own.incarnation);
         has_peers.unwrap_or(!own.is_sole_founder())
     }
 
-    /// That other nodes belong to a fork of group 0, for `health`.
+    /// Returns the health warning that other nodes belong to another fork of group 0, if any were seen.
     pub(crate) fn fork_notice(&self) -> Option<Notice> {
         self.fork.clone()
     }
 
-    /// Does the table say who the nodes are? Otherwise the genesis and the places do.
+    /// Returns whether the copy has a table. Without one, the nodes are derived from the cluster's initial
+    /// configuration and from `replacements`.
     pub(super) fn is_in_force(&self) -> bool {
         !self.kept.table.rows.is_empty()
     }
@@ -98,7 +115,8 @@ impl<D: Disk> NodeTableCopy<D> {
         !self.is_unwritten && self.files.is_some()
     }
 
-    /// Group 0 applied entries, which may have changed the table.
+    /// Adopts the table of the local replica of group 0, if it is newer than the copy or belongs to another fork.
+    /// Called after that replica has applied entries.
     pub(crate) fn learn_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -115,6 +133,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
+    /// Handles a table that another node has sent. Shard 0 adopts it if it is newer than the copy. `promised` is the
+    /// greatest ballot (number of a forced recovery) that this node has promised to obey.
     pub(crate) fn on_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -147,7 +167,7 @@ impl<D: Disk> NodeTableCopy<D> {
         promised: Ballot,
         table: NodeTable,
     ) {
-        // The end of a node is final, whatever a later recovery forgets.
+        // A node that is gone stays gone, even if a later recovery of group 0 forgets that.
         if self.own_end(system.context).is_some() {
             return;
         }
@@ -166,7 +186,7 @@ impl<D: Disk> NodeTableCopy<D> {
         self.on_changed(system, manifest, repairs);
     }
 
-    /// The copy has changed.
+    /// Updates the shards' peers and starts to write the files. Called after the copy has changed.
     pub(super) fn on_changed<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -178,7 +198,8 @@ impl<D: Disk> NodeTableCopy<D> {
         self.persist(system.context);
     }
 
-    /// Tells a peer that has just connected, and names the machines here: it may come to lead group 0.
+    /// Sends the table to a peer that has just connected. Also sends the list of state machines in this binary, which
+    /// the peer needs if it becomes the leader of group 0. Only shard 0 sends these, and only to the peer's shard 0.
     pub(crate) fn send_table<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,
@@ -196,14 +217,14 @@ impl<D: Disk> NodeTableCopy<D> {
         self.kept.end_of(context.facts.incarnation)
     }
 
-    /// A node that has written down its end does not start.
+    /// Stops the shard with an error if the copy marks this node as gone. Called at startup.
     pub(crate) fn end_if_gone<S: Environment<Disk = D>>(&self, context: &mut ShardContext<S>) {
         if let Some(end) = self.own_end(context) {
             context.fail(ShardError::Gone(end));
         }
     }
 
-    /// Writes the copy as cold work, if the files lack something.
+    /// Starts a background write of the copy, if the files are out of date.
     pub(crate) fn persist<S: Environment<Disk = D>>(&mut self, context: &mut ShardContext<S>) {
         if context.facts.shard != ShardId::FIRST
             || !self.is_unwritten
@@ -223,7 +244,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }));
     }
 
-    /// A write of the copy has ended. On a full disk it is repeated later, and the node goes by its memory meanwhile.
+    /// Handles the end of a background write, and stops the shard if the copy marks this node as gone. If the disk is
+    /// full, the write is retried later, and the node uses the copy in memory meanwhile.
     pub(crate) fn on_written<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -244,7 +266,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// A node has a table of nodes from a fork of group 0. Each side has given the other up, so no link carries more.
+    /// Raises a warning because another node has sent a table from another fork of group 0. Each fork has given up the
+    /// nodes of the other, so the two exchange nothing but their tables.
     fn on_forked_table<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -262,7 +285,8 @@ impl<D: Disk> NodeTableCopy<D> {
         }
     }
 
-    /// What to send to a node of this cluster that is refused, or has refused this one. It may be nothing.
+    /// Returns a frame with this node's table. Peers get this frame, and so does a node of this cluster after either
+    /// side has refused the connection. The result is empty if the copy has no table, or if this is not shard 0.
     pub(crate) fn introduction<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,
@@ -274,7 +298,8 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// The table as the replica of group 0 here has applied it. `None` before rules 6.
+/// Returns the node table in the state of the local replica of group 0. Returns `None` if that replica is unavailable,
+/// or if the cluster's rules (its version) are older than `Rules::MEMBERS`.
 pub(super) fn applied_table<S: Environment>(system: &mut SystemGroup<'_, S>) -> Option<NodeTable> {
     let group = system.replica()?;
     if group.machine.host.rules() < Rules::MEMBERS {

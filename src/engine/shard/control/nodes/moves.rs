@@ -1,5 +1,17 @@
-//! The address in the table decides who a node is: the moves that data directories have confirmed, and the addresses
-//! that a node greets although no peer is there.
+//! Helps to distinguish a node from copies of its data directory.
+//!
+//! An operator moves a node by copying its directory to a new address, and may also copy nodes to rehearse a forced
+//! recovery. In both cases, two processes can claim to be the same node. The process at the address in the node table
+//! is the real one. This file has three mechanisms:
+//!
+//! * Each data directory counts the *moves* that it has confirmed, and states the count when it connects. After a move,
+//!   the original directory has a lower count, and is refused.
+//! * `node_locations` lists the addresses that the network layer *probes*: it connects only to find out which process
+//!   answers there.
+//! * `recovered_copy` and `is_suspect` recognise messages from a copy that was recovered by force.
+//!
+//! A forced recovery *gives up* the nodes that are lost, and starts a new *history* of group 0 (the metadata group). A
+//! node exits when it adopts a table in which it is given up.
 
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeTableCopy;
@@ -15,13 +27,15 @@ use margay_wire::admin::{MoveCounts, MovesConfirm, NodeEnd, NodeRow, NodeTable};
 use margay_wire::hello::Counts;
 use margay_wire::refusal::Refusal;
 
-/// Long enough for a reboot of the node that was heard: ten minutes.
+/// How long a node counts as recently heard after its connection has ended: ten minutes, which is enough for a reboot.
 const HEARD_LATELY_TICKS: u64 = 60_000;
 
-/// Long enough for all nodes that run to connect to one that starts: two seconds.
+/// How long after this node's start all other nodes count as recently heard: two seconds, which is enough for all
+/// running nodes to connect.
 const STARTING_TICKS: u64 = 200;
 
-/// The places of this shard, with what it knows of twins.
+/// Returns the addresses that the network layer of this shard should probe, the peers that it must disconnect, and this
+/// node's own counts of moves and recoveries.
 pub(crate) fn node_locations<S: Environment>(
     context: &ShardContext<S>,
     twins: &Twins,
@@ -32,7 +46,8 @@ pub(crate) fn node_locations<S: Environment>(
         .given_up
         .iter()
         .filter(|_| context.facts.shard == ShardId::FIRST);
-    // An older node would take the probe for a peer, and end its connection to this one.
+    // Do not probe contested nodes before `Rules::TRUST`. An older binary would mistake the probe for a peer, and close
+    // its existing connection to this node.
     let contested = twins
         .contested(context)
         .into_iter()
@@ -55,8 +70,8 @@ pub(crate) fn node_locations<S: Environment>(
     }
 }
 
-/// An address at which any shard may answer, and none becomes a peer. Rows may share a number, so `key` stands in
-/// for it.
+/// Returns the address of `row` as the target of a probe. Any shard may answer there, and none becomes a peer. Several
+/// rows may share a node number, so `key` is used in place of the number.
 fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     PeerAddress {
         peer: PeerId {
@@ -68,7 +83,8 @@ fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     }
 }
 
-/// The nodes that could form a quorum of an earlier history, unless a member has their address now.
+/// Returns the rows of the gone nodes that could still form a quorum in a history from before a forced recovery. A row
+/// is left out if a current node has taken over its address.
 pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
     let was_recovered = !table.revision.history.recoveries().is_empty();
     let is_given_up = |row: &&NodeRow| match row.end {
@@ -87,7 +103,9 @@ pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
 }
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// Takes the counts of an operator, who repeats the request until they are durable.
+    /// Records the move counts that an operator confirms, and returns all known counts. Fails with `NOT_READY` until
+    /// the counts are durable, so the operator repeats the request. Returns `Ok(None)` if the node's disk format is too
+    /// old to count moves.
     pub(crate) fn confirm_moves<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -95,7 +113,8 @@ impl<D: Disk> NodeTableCopy<D> {
         repairs: &Repairs,
         MovesConfirm(moves): MovesConfirm,
     ) -> Result<Option<MoveCounts>, Refusal> {
-        // An older binary would not send the count, and be refused for good.
+        // The node could still be rolled back to an older binary. That binary would not send its count, and would be
+        // refused forever.
         if !system.context.format.knows(Rules::TRUST) {
             return Ok(None);
         }
@@ -128,7 +147,7 @@ impl<D: Disk> NodeTableCopy<D> {
         Ok(Some(self.kept.moves.clone()))
     }
 
-    /// Shard 0 takes the count from the hello of a peer.
+    /// Records the move count that a peer has stated in its handshake. Does nothing except on shard 0.
     pub(crate) fn learn_move<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -146,9 +165,12 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// The node of which a copy was recovered, if this table comes from that. Such a table would end the real nodes.
+/// Checks whether `table`, which an unverified caller has sent, stems from a forced recovery of a copy of a node.
+/// Returns the node that was apparently copied. Adopting such a table would make the real nodes exit.
 ///
-/// The node that a recovery keeps has the new history, so it would have told this one, if the two were connected.
+/// The *keeper* of a recovery is the node whose log was kept, so it has the new history. If the real keeper had been
+/// recovered while it was in contact with this node, it would have sent the table itself. So if the keeper was heard
+/// recently, the recovery must have used a copy.
 pub(crate) fn recovered_copy<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
@@ -166,7 +188,8 @@ pub(crate) fn recovered_copy<S: Environment>(
     let is_given_up = !nodes
         .row_numbered(context.node)
         .is_some_and(|it| is_kept(&it));
-    // A node that was moved unknown to this one may still run at its old address, however long it has been silent.
+    // The table gives up this node, and shows a move that this node has not heard of. The original of the moved node
+    // may still run at its old address, however long it has been silent.
     let has_moved = |own: &&NodeRow| {
         table
             .row_of(own.incarnation)
@@ -179,7 +202,8 @@ pub(crate) fn recovered_copy<S: Environment>(
         .first()
         .and_then(|it| nodes.row_numbered(it.ballot.keeper()));
     let original = match keeper {
-        // This may be an older disk of the keeper. Then it hears none of the nodes that were given up.
+        // This node is named as the keeper. It may be the real keeper, restarted from an older disk, but then it would
+        // hear none of the nodes that were given up.
         Some(own) if own.node == context.node => nodes
             .rows
             .iter()
@@ -187,7 +211,8 @@ pub(crate) fn recovered_copy<S: Environment>(
             .any(|it| !is_kept(&it))
             .then_some(own),
         Some(keeper) => Some(keeper).filter(is_heard),
-        // Any node that is kept may be the keeper. One that is kept itself loses little by believing.
+        // The keeper is unknown, so it may be any node that the table keeps. If the table keeps this node too, little
+        // is lost by believing it.
         None if !is_given_up => None,
         None => nodes.rows.iter().filter(is_kept).find(is_heard),
     };
@@ -201,8 +226,9 @@ fn was_heard_lately<S: Environment>(context: &ShardContext<S>, node: NodeId) -> 
     )
 }
 
-/// Does a caller claim a move or a recovery that is unknown here, of a node that was heard lately? It may be a copy
-/// from a rehearsal, and what it brings would end the real nodes.
+/// Returns whether a process that connects as `node` claims a move or a recovery that this node does not know, although
+/// `node` was heard recently. The process may be a copy from a rehearsal, whose node table would make the real nodes
+/// exit.
 pub(crate) fn is_suspect<S: Environment>(
     context: &ShardContext<S>,
     node: NodeId,
@@ -214,6 +240,6 @@ pub(crate) fn is_suspect<S: Environment>(
         .map_or(0, |it| it.move_count)
         .max(nodes.confirmed_moves(node));
     let is_ahead = counts.moves > moves || counts.recoveries > nodes.recovery_count();
-    // Under older rules nobody asks at its address, so the doubt would stay.
+    // Before `Rules::TRUST`, the node's address is not probed, so the suspicion could never be cleared.
     is_ahead && context.rules() >= Rules::TRUST && was_heard_lately(context, node)
 }

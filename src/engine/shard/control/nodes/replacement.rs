@@ -1,15 +1,20 @@
-//! A blank node joins a cluster, or takes the place of one whose data is lost.
+//! Lets a *blank* node, which belongs to no cluster, join a cluster or replace a node whose data directory is lost.
+//!
+//! For a replacement, the operator's command sends two requests, and repeats each until it has taken effect:
 //!
 //! ```text
-//!   leader of group 0   Replace ──> entry: the node has another data directory ──> all nodes let that one in, and
-//!                                                                                 refuse the lost one
-//!   blank node          Join ─────> manifest: cluster, number, and from which entry of group 0 on it creates replicas
+//!   Replace ──> leader of group 0   commits that the node number has a new data directory; all nodes then
+//!                                   admit the new directory, and refuse the lost one
+//!   Join ─────> blank node          writes its manifest: the cluster, its node number, and the entry of
+//!                                   group 0 after which it creates replicas of new groups
 //! ```
 //!
-//! The replicas of the lost node are replaced like any other: see `members`. Group 0 comes first, because the node
-//! learns everything else from it. If the process ends before that, the others tell it who they are when they dial
-//! it: see `nodes`. Before rules 6 there is no table. Then places say which nodes were replaced, and the operator
-//! repeats the command.
+//! Group 0 is the metadata group, and the manifest is the file with a node's identity.
+//!
+//! The replicas of the lost node are then replaced like any other lost replica: see `replica::members`. The replica of
+//! group 0 comes first, because the node learns everything else from it. If the new node restarts before it has that
+//! replica, the other nodes send it the node table when they connect to it: see `nodes`. Before rules (cluster version)
+//! 6 there is no node table, so in that case the operator must repeat the command.
 
 use super::applied_table;
 use super::requests::{change_nodes, is_connected};
@@ -29,17 +34,18 @@ use margay_wire::admin::{
 };
 use margay_wire::refusal::Refusal;
 
-/// What comes of a request that this node joins a cluster.
+/// The result of a request that this node join a cluster.
 pub(crate) enum JoinOutcome {
     Answered(NodeReplaced),
-    /// The write of the manifest has begun. The node creates no replicas for entries of group 0 up to this one.
+    /// The write of the manifest has started. The node creates no replicas for the entries of group 0 up to this index.
     Begun(Index),
-    /// Another write of the manifest is under way.
+    /// The request must be repeated, because another write of the manifest is in progress.
     Waiting,
 }
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// This blank node joins a cluster. Who asks repeats the request until the manifest is durable.
+    /// Makes this blank node join the cluster that `welcome` describes. The requester repeats the request until the
+    /// manifest is durable, and is then answered with `Joined`.
     pub(crate) fn join<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -57,7 +63,8 @@ impl<D: Disk> NodeTableCopy<D> {
                 return JoinOutcome::Answered(NodeReplaced::OtherCluster { cluster, name });
             }
             if system.replica().is_none() && !self.is_in_force() {
-                // An earlier life has forgotten where the others are.
+                // The node has restarted since it joined, and has lost the addresses of its peers. Take them from the
+                // request.
                 let rows = welcome.nodes.iter().map(NodeRow::from).collect();
                 self.announce_nodes(
                     system.context,
@@ -92,8 +99,9 @@ impl<D: Disk> NodeTableCopy<D> {
     }
 }
 
-/// Changes the data directory of a node, as the leader of group 0. Who asks repeats the request until it is in
-/// force.
+/// Handles a request to the leader of group 0 that the data directory `new` take over the node number of `lost`.
+/// Proposes the change and fails with `NOT_READY`, so that the requester repeats the request until the change is
+/// applied.
 pub(crate) fn replace_directory<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -131,7 +139,7 @@ pub(crate) fn replace_directory<S: Environment>(
     if !known.any(|node| (node.node, node.incarnation) == (new.node, lost)) {
         return Ok(NodeReplaced::NoSuchNode);
     }
-    // A node that is connected is not lost: it was named by mistake.
+    // A node that is still connected is not lost, so the operator has named it by mistake.
     if new.node == manifest.current().node || system.context.peers.offer_of(new.node).is_some() {
         return Ok(NodeReplaced::Connected);
     }
@@ -139,7 +147,8 @@ pub(crate) fn replace_directory<S: Environment>(
     Err(NOT_READY)
 }
 
-/// The same under rules 6. A repeat may correct the address of the new node.
+/// Implements `replace_directory` for a cluster that has a node table. A repeated request may correct the address of
+/// the new node.
 fn replace_row<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -176,7 +185,8 @@ fn replace_row<S: Environment>(
     Err(NOT_READY)
 }
 
-/// What a node of the table must know to join.
+/// Returns the information that the data directory `node` needs to join the cluster, or `None` if `table` has no row
+/// for it.
 pub(super) fn welcome<D: Disk>(
     manifest: &Manifest<D>,
     table: &NodeTable,

@@ -1,4 +1,8 @@
-//! What operators ask about the table of nodes: a node's copy, new addresses, and changes of the table in group 0.
+//! Handles operators' requests about the node table, which lists the cluster's nodes with their addresses and states.
+//!
+//! Any node can return its own copy of the table, and can accept new addresses. Neither needs a quorum, so both work
+//! after all addresses have changed. Other changes go to the leader of group 0 (the metadata group), which owns the
+//! table.
 
 use super::applied_table;
 use super::replacement::welcome;
@@ -19,11 +23,12 @@ use margay_wire::admin::{
 use margay_wire::genesis::check_address;
 use margay_wire::refusal::Refusal;
 
-/// A node that has been silent for so long may be removed or replaced. The connections of one that hangs never end.
+/// The time of silence after which a node may be removed or replaced even though it is still connected. The connections
+/// of a node that hangs never close.
 const DEAD_TICKS: u64 = 300;
 
 impl<D: Disk> NodeTableCopy<D> {
-    /// What this node knows of the nodes. It needs neither a quorum nor a replica of group 0.
+    /// Returns this node's view of the cluster's nodes. It needs neither a quorum nor a replica of group 0.
     pub(crate) fn known_nodes<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -45,7 +50,8 @@ impl<D: Disk> NodeTableCopy<D> {
         known
     }
 
-    /// Takes addresses that outrank the table. Who asks repeats the request until they are durable.
+    /// Stores new addresses of nodes, which override older addresses in the table. Fails with `NOT_READY` until the
+    /// addresses are durable, so the requester repeats the request.
     pub(crate) fn set_addresses<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
@@ -64,7 +70,7 @@ impl<D: Disk> NodeTableCopy<D> {
         {
             return Ok(Err(NodeRefusal::Invalid(error.to_string())));
         }
-        // A node that this one has not heard of yet comes with a later table.
+        // Ignore the addresses of nodes that this node does not know yet. They arrive with a later table.
         let mut newer = addresses;
         newer.retain(|new| table.members().any(|row| new.outranks(row)));
         if newer.is_empty() && self.is_durable() {
@@ -81,7 +87,7 @@ impl<D: Disk> NodeTableCopy<D> {
         Err(NOT_READY)
     }
 
-    /// Periodic: the leader of group 0 commits the addresses that an operator gave it.
+    /// Proposes the addresses from `set_addresses` to group 0, if this node is its leader. Called periodically.
     pub(crate) fn commit_addresses<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
@@ -91,13 +97,15 @@ impl<D: Disk> NodeTableCopy<D> {
         let addresses = &self.kept.addresses;
         if !addresses.is_empty() {
             let change = NodeChange::Move(addresses.clone());
-            // Any other node is refused, and a later call repeats it.
+            // Ignore the result. The call fails on all nodes but the leader, and the next call retries.
             let _ = change_nodes(system, changes, manifest, NodeChangeRequest::Make(change));
         }
     }
 }
 
-/// Changes the table, as the leader of group 0. Who asks repeats the request until it is in force.
+/// Handles a request to the leader of group 0 to change the node table, or to show the effect of a change. A real
+/// change is proposed and fails with `NOT_READY`, so that the requester repeats the request until the change is
+/// applied.
 pub(crate) fn change_nodes<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -143,7 +151,8 @@ pub(crate) fn change_nodes<S: Environment>(
     Ok(Ok(changed))
 }
 
-/// The checks that need more than the state of group 0.
+/// Makes the checks of a change that the state machine of group 0 cannot make, such as whether a node is still
+/// connected. Also removes this node's own row from a `Merge`.
 fn check_change<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
@@ -151,7 +160,8 @@ fn check_change<S: Environment>(
 ) -> Result<Result<(), NodeRefusal>, Refusal> {
     let own = context.facts.incarnation;
     if let NodeChange::Merge { rows, lost } = change {
-        // The operator has chosen the log of this node, whatever a lost entry said about it.
+        // The operator has chosen to continue from this node's log. So ignore whatever the entries lost in the recovery
+        // said about this node.
         rows.retain(|row| row.incarnation != own);
         if lost.contains(&own) {
             return Ok(Err(NodeRefusal::Connected));
@@ -168,7 +178,8 @@ fn check_change<S: Environment>(
     Ok(Ok(()))
 }
 
-/// Does a data directory belong to this node, or to one of its peers that is connected and beats?
+/// Returns whether the data directory `incarnation` belongs to this node, or to a connected peer that was heard
+/// recently.
 pub(super) fn is_connected<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,

@@ -1,5 +1,10 @@
-//! An operator gives up a group of which no replica is left. It starts again on one node, empty and in a new history,
-//! so that the other groups of its keyspace go on. Group 0 then gives it its other replicas.
+//! Handles groups that a failure has lost entirely, as part of a forced recovery.
+//!
+//! If no replica of a group is left, an operator can give up its data, so that the rest of its keyspace stays usable.
+//! The group restarts empty on one node, and the restart is added to its *history* (its list of forced recoveries).
+//! Group 0, the metadata group, then adds the other replicas.
+//!
+//! If group 0 itself has lost the entries that created groups, `skip_group_numbers` keeps their ids from being reused.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
@@ -13,7 +18,8 @@ use margay_wire::admin::system::{BirthSettings, Creations};
 use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, ReplicaRecovered};
 use margay_wire::refusal::Refusal;
 
-/// The replica with which the group starts again, or the answer if it cannot. The operator waits until it leads.
+/// Returns the description of the empty replica with which a lost group restarts on this node. The inner error is the
+/// answer to the operator if the group cannot restart. After a restart, the operator waits until the new replica leads.
 pub(crate) fn plan_restart<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     promise: &mut PromisedBallot,
@@ -43,7 +49,9 @@ pub(crate) fn plan_restart<S: Environment>(
     new_replica.stamp(stamp);
     let keyspace = creation.keyspace;
     let settings = system.ask(&BirthSettings { keyspace })?;
-    // Its indexes begin again, and its serial numbers must not. A recovery may not have been reported.
+    // The group's log indexes start over, but its serial numbers, such as fencing tokens, must keep growing. So raise
+    // their high part, the era. Skip two eras for each recovery, because a recovery may not have been reported to group
+    // 0.
     let first = settings.as_deref().and_then(Settings::decode);
     let first = first.filter(|_| system.context.rules() >= Rules::READERS);
     let later =
@@ -52,7 +60,7 @@ pub(crate) fn plan_restart<S: Environment>(
     Ok(Ok(new_replica))
 }
 
-/// The last history of a group that group 0 knows.
+/// Returns the history that a group last reported to group 0.
 fn reported_history<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     id: GroupId,
@@ -62,7 +70,8 @@ fn reported_history<S: Environment>(
     Ok(placement.actual.revision.history)
 }
 
-/// Group 0 was recovered. Makes it skip the group numbers that it may have assigned in the entries that it lost.
+/// Proposes that group 0, after its own forced recovery, skip the group ids that it may have assigned in the entries
+/// that it lost.
 pub(crate) fn skip_group_numbers<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,

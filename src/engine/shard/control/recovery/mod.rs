@@ -1,10 +1,16 @@
-//! What a forced recovery asks of a node and of group 0. `repair::forced_recovery` has the work on each replica.
+//! The node-wide parts of a forced recovery, with which an operator lets a group continue after it has lost its quorum.
+//! The work on each replica is in `repair::forced_recovery`.
 //!
 //! ```text
-//!   promises         the node takes part in one run at a time
-//!   lost_groups      no replica of a group is left, so it starts empty
-//!   system_history   group 0 was recovered: the node goes back with it
+//!   promised_ballot   keeps concurrent runs of a recovery apart, by the unique number (ballot) of each run
+//!   lost_groups       restarts a group without data if none of its replicas is left
+//!   system_history    rolls back the node's manifest after a recovery of group 0, the metadata group
 //! ```
+//!
+//! Invariants:
+//! * A shard obeys no run whose ballot is lower than the greatest ballot that the shard knows.
+//! * After a recovery of group 0, the node carries out none of its entries that create groups until the manifest has
+//!   been rolled back.
 
 pub(crate) mod lost_groups;
 pub(crate) mod promised_ballot;

@@ -1,7 +1,8 @@
-//! The greatest ballot of a recovery that this node has promised to obey.
+//! Keeps two concurrent forced recoveries from interfering with each other. Each run of `margay recover apply` has a
+//! unique number, its *ballot*. A node promises to obey no run with a lower ballot than the greatest that it has seen.
 //!
-//! Shard 0 writes it into the manifest before it answers. The other shards learn the ballot because a run
-//! of `recover apply` looks at each replica before it changes one. A manifest of an older format has no room for the
+//! Shard 0 writes the promised ballot into the node's manifest file before it answers. The other shards learn the
+//! ballot because a run inspects each replica before it changes any. A manifest of an older format has no field for the
 //! ballot, so the promise then ends with the process.
 
 use crate::limits::NOT_READY_RETRY_MS;
@@ -14,14 +15,14 @@ use margay_types::{Ballot, Rules};
 use margay_wire::admin::{RecoveryPromise, Run};
 use margay_wire::refusal::Refusal;
 
-/// The greatest ballot of a recovery that this shard has learned of.
+/// The greatest ballot of a forced recovery that this shard has seen.
 #[derive(Debug)]
 pub(crate) struct PromisedBallot {
     ballot: Ballot,
 }
 
 impl PromisedBallot {
-    /// Begins with the ballot in the manifest.
+    /// Starts from `ballot`, the promise that is stored in the manifest.
     pub(crate) fn new(ballot: Ballot) -> Self {
         Self { ballot }
     }
@@ -30,10 +31,12 @@ impl PromisedBallot {
         self.ballot
     }
 
-    /// A run of a recovery asks for the promise. Returns the greatest ballot that is promised.
+    /// Promises to obey no run with a lower ballot than that of `request`. Returns the greatest promised ballot, which
+    /// may belong to another run.
     ///
     /// # Errors
-    /// If the run is for another cluster, or the promise is not durable yet. Ask again.
+    /// Returns `NotFormed` if the run is for another cluster. Returns `NotReady` until the promise is durable, and the
+    /// requester must then retry.
     pub(crate) fn promise<S: Environment>(
         &mut self,
         system: &SystemGroup<'_, S>,
@@ -52,10 +55,11 @@ impl PromisedBallot {
         Err(Refusal::NotReady { retry_after_ms })
     }
 
-    /// Takes note of a run. Returns the ballot that outvotes it, if there is one.
+    /// Records the ballot of `run`. Returns the promised ballot if that is greater, in which case the run must not be
+    /// obeyed.
     ///
     /// # Errors
-    /// If the run is for another cluster.
+    /// Returns `NotFormed` if the run is for another cluster.
     pub(crate) fn greater_ballot<S: Environment>(
         &mut self,
         context: &ShardContext<S>,

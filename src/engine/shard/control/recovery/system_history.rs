@@ -1,5 +1,12 @@
-//! Group 0 was recovered, and may have lost entries that this node has carried out. Their indexes then mean other
-//! entries, so the node goes back to the last index that both histories share, durably, before it creates anything.
+//! Rolls back the node's manifest after a forced recovery of group 0 (the metadata group).
+//!
+//! The manifest file records up to which index of group 0 the node has created its replicas of new groups. A forced
+//! recovery starts a new *history* of group 0. It may lose entries that the node has already carried out, and their
+//! indexes are then reused. For example, if the manifest says 100 and the recovery kept only 90 entries, the node would
+//! skip a group that the new entry 95 creates.
+//!
+//! So before it creates any further replica, the node durably lowers the recorded index to the last index that both
+//! histories share.
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
@@ -9,16 +16,18 @@ use margay_types::{Ballot, Index, Stamp};
 
 /// Whether the manifest matches the history of this node's replica of group 0.
 pub(crate) enum SystemHistory {
-    /// Its indexes belong to that history.
+    /// The manifest needs no rollback.
     Followed,
-    /// Its indexes belong to another history, and the manifest cannot be written yet.
+    /// The manifest belongs to another history, and cannot be rewritten yet.
     Waiting,
-    /// A write has begun that takes it back to this entry. What the node has learned from later ones is void.
+    /// A write has started that rolls the manifest back to this index. Anything that the node has learned from later
+    /// entries is invalid.
     GoingBack(Index),
 }
 
 impl SystemHistory {
-    /// Compares both, and begins the write if it is needed and no creation waits for the manifest.
+    /// Compares the history in the manifest with that of the local replica of group 0, and starts the rollback if they
+    /// differ. The rollback waits while `is_creating` is set, which means that replicas are still being created.
     pub(crate) fn follow<S: Environment>(
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
@@ -35,8 +44,9 @@ impl SystemHistory {
         if !group.belongs_to(&history) || is_creating || !manifest.can_write() {
             return Self::Waiting;
         }
-        // After a fork was dropped, it is not known where the two parted. A replica that is not created is reported and
-        // made anew, but one that is created twice could vote twice.
+        // If the recorded history is an abandoned fork, it is unknown where the two histories diverged, so use only the
+        // last recovery. That may roll back too little, which is the safe side. A replica that is not created is
+        // reported and replaced, but a replica that is created twice could vote twice.
         let last = history.recoveries().last().map(std::slice::from_ref);
         let since = history
             .recoveries_since(recorded)
@@ -47,7 +57,8 @@ impl SystemHistory {
             .map(|recovery| recovery.kept)
             .min()
             .unwrap_or_default();
-        // A node that has only just joined is not told the history of its entry. All recoveries came before that entry.
+        // A node that has just joined does not know to which history the entry that admitted it belongs. All recoveries
+        // came before that entry, so the node must not roll back past it.
         let own = system
             .context
             .nodes

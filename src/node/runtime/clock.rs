@@ -1,4 +1,4 @@
-//! The only place that reads the machine's clock.
+//! Reads the clocks of the operating system. The shards and the runtime get the time through `BootClock`.
 
 use margay_engine::shard::{Clock, ThreadTime};
 use nix::sys::resource::{UsageWho, getrusage};
@@ -6,7 +6,8 @@ use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 use std::time::Duration;
 
-/// CLOCK_BOOTTIME: never goes back, and goes on while the process is stopped or the machine sleeps.
+/// A clock that reads `CLOCK_BOOTTIME`. It never goes backwards, and keeps running while the process is stopped or the
+/// host is suspended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BootClock;
 
@@ -15,7 +16,8 @@ impl Clock for BootClock {
         read_ns(ClockId::Boottime)
     }
 
-    /// A kernel that does not count it says nothing: then it is zero for ever.
+    /// Returns the total time that this thread has waited for a processor, in nanoseconds. Always returns 0 if the
+    /// kernel does not provide this statistic.
     fn waited_ns(&self) -> u64 {
         let schedstat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
         let mut numbers = schedstat.split_whitespace();
@@ -23,11 +25,12 @@ impl Clock for BootClock {
         waited.unwrap_or(0)
     }
 
-    /// A guest's kernel leaves out of a thread's time what its hypervisor says that it has stolen.
+    /// Returns the CPU time of this thread, and how often it has slept. In a virtual machine, the CPU time excludes the
+    /// time that the hypervisor reports as stolen.
     fn thread_time(&self) -> Option<ThreadTime> {
         let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
         let sleep_count = u64::try_from(usage.voluntary_context_switches()).ok()?;
-        // The times in `usage` are only those of the last tick.
+        // The CPU times in `usage` are only updated at each tick of the kernel's timer, so read the exact clock.
         let ran_ns = read_ns(ClockId::ThreadCPUTime);
         Some(ThreadTime::new(ran_ns, sleep_count))
     }
@@ -46,10 +49,9 @@ fn read_ns(clock: ClockId) -> u64 {
     seconds * NS_PER_SECOND + nanoseconds
 }
 
-/// Nanoseconds in a second.
 pub(crate) const NS_PER_SECOND: u64 = 1_000_000_000;
 
-/// A span of time as the clock counts.
+/// Converts a duration to nanoseconds.
 pub(crate) fn nanoseconds(duration: Duration) -> u64 {
     duration.as_secs() * NS_PER_SECOND + u64::from(duration.subsec_nanos())
 }

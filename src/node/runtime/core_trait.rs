@@ -1,8 +1,11 @@
-//! The interface through which the loop of a core reports events to its shard.
+//! Defines `Core`, the interface through which an event loop reports events to its shard.
 //!
-//! Calls come in turns: first `begin_turn`, then all events in the order in which they happened, then `end_turn`. After
-//! that the loop sends and writes what the shard put into its outbox and its disk. No call may block, and calls never
-//! overlap.
+//! A node runs one shard on each of its cores. The loop works in *turns*: it calls `begin_turn`, then reports the
+//! events in the order in which they happened, and then calls `end_turn`. After that, it submits the messages and disk
+//! writes that the shard has queued. No call may block, and calls never overlap.
+//!
+//! A *peer* is a shard of another node. A *hello* is the first message on a connection, and identifies its sender. A
+//! node is *blank* until it belongs to a cluster.
 
 use margay_engine::codes::Code;
 use margay_engine::shard::{ConnectionId, NodeLocations, PeerId, Principal, SiblingMessage};
@@ -12,64 +15,70 @@ use margay_wire::hello::Counts;
 use margay_wire::{AnyCode, AnyFrame, Hello};
 use std::io;
 
-/// How this core identifies itself to others. It changes once, when a blank node joins a cluster.
+/// The identity that a shard presents to the other side of a connection. The cluster and the node id change once, when
+/// a blank node (one without a cluster) joins a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster; zero while the node is blank.
+    /// The id of the cluster, or zero while the node belongs to no cluster.
     pub cluster: ClusterId,
-    /// The node's number; 0 while the node is blank. Of two nodes the one with the smaller number dials.
+    /// The id of the node, or 0 while it belongs to no cluster. Of two nodes, the one with the smaller id normally
+    /// opens the connection.
     pub node: NodeId,
-    /// The data directory.
+    /// The identity of the node's data directory.
     pub incarnation: Incarnation,
-    /// The id of this process.
+    /// The id of this run of the process.
     pub boot_id: ProcessLife,
-    /// The shard of this core.
+    /// The number of this shard within the node.
     pub shard: ShardId,
-    /// Cores of this node.
+    /// The number of shards on the node.
     pub shard_count: u16,
-    /// The rules in force: nodes that do not know them are refused.
+    /// The cluster version that is in force. Nodes that do not support this version are refused.
     pub rules: Rules,
 }
 
-/// What the hello of a peer says about it.
+/// The information that a peer sends about itself when it connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerHello {
-    /// The id of its process.
+    /// The id of the current run of the peer's process.
     pub boot_id: ProcessLife,
-    /// The newest rules that it knows.
+    /// The newest cluster version that the peer supports.
     pub newest: Rules,
 }
 
-/// A shard, as the loop sees it.
+/// The interface through which an event loop drives a shard. No method may block.
 pub trait Core {
-    /// The current identity.
+    /// Returns the identity that this shard currently presents on its connections.
     fn identity(&self) -> Identity;
 
-    /// A turn begins: the time to read the clock once for all that follows.
+    /// Called at the start of each turn (iteration of the event loop). The shard should read the clock here, once for
+    /// all events of the turn.
     fn begin_turn(&mut self);
 
-    /// About 10 ms have passed. Late ticks are not made up for.
+    /// Called about every 10 ms. If the loop is delayed, the missed ticks are skipped.
     fn on_tick(&mut self);
 
-    /// A client or an operator has connected; its hello was accepted.
+    /// Called when a client or an operator has connected, and its hello (its first message) was accepted.
     fn on_client_open(&mut self, connection: ConnectionId, hello: &Hello);
 
-    /// The address from which that connection comes, before its first frame.
+    /// Reports the remote address of a client's or an operator's connection. Called before the connection's first
+    /// frame.
     fn on_client_origin(&mut self, _connection: ConnectionId, _address: String) {}
 
-    /// The principal of that connection, if it has TLS: after its origin, and before its first frame.
+    /// Reports the principal (the identity in the certificate) of a TLS connection. Called after `on_client_origin`,
+    /// and before the connection's first frame.
     fn on_client_principal(&mut self, _connection: ConnectionId, _principal: Principal) {}
 
-    /// A frame of a client or an operator, lent from where it was received.
+    /// Called for each frame from a client or an operator. The frame borrows the buffer into which it was received.
     fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>);
 
-    /// The connection is gone; its id is not used again.
+    /// Called when a client's or an operator's connection has closed. Its id is not reused.
     fn on_client_closed(&mut self, connection: ConnectionId);
 
-    /// Decides whether this process may connect as a peer.
+    /// Decides whether the process with the given boot id may connect as a peer. The counts are the numbers of address
+    /// changes and forced recoveries that the process has reported. They help to recognise a copy of a node.
     ///
     /// # Errors
-    /// The code with which its hello is refused.
+    /// Returns the code with which the connection is refused.
     fn admit_peer(
         &mut self,
         _peer: PeerId,
@@ -79,67 +88,76 @@ pub trait Core {
         Ok(())
     }
 
-    /// The addresses and counts that keep two processes of one node apart.
+    /// Returns the addresses and counts that are needed to detect two processes which claim to be the same node, for
+    /// example after a data directory was copied.
     fn node_locations(&self) -> NodeLocations {
         NodeLocations::default()
     }
 
-    /// This process answers at the address of a contested node.
+    /// Reports which process has answered a probe (a test connection) to another node's address. The runtime probes a
+    /// node if two processes claim to be that node, or if a forced recovery has excluded it from the cluster.
     fn on_probed(&mut self, _incarnation: Incarnation, _boot_id: ProcessLife) {}
 
-    /// Another process is this node, for the reason given. This one must end.
+    /// Called when another process turns out to be the real instance of this node. This process must then exit. The
+    /// argument explains the reason.
     fn on_duplicate_node(&mut self, _reason: &str) {}
 
-    /// A connection to a peer is up. Between two such calls for the same peer there is always an `on_peer_down`.
+    /// Called when a connection to a peer is established. Between two such calls for the same peer, there is always a
+    /// call of `on_peer_down`.
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello);
 
-    /// A frame of a peer that is up.
+    /// Called for each frame from a connected peer.
     fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>);
 
-    /// Had one of the frames since the last call a damaged record?
+    /// Returns whether a peer's frame has contained a damaged log record since the last call. If so, the runtime closes
+    /// the connection.
     fn take_damaged_append(&mut self) -> bool {
         false
     }
 
-    /// The connection to a peer is gone, with whatever was on its way.
+    /// Called when the connection to a peer has closed. Messages that were in flight on it are lost.
     fn on_peer_down(&mut self, peer: PeerId);
 
-    /// The frame, if any, for a node of this cluster that is no peer, because one of the two does not know the other.
+    /// Returns the *introduction* of this node: a frame with its table of the cluster's nodes. The frame is sent to a
+    /// node of the same cluster that cannot become a peer, because one of the two nodes does not know the other. An
+    /// empty vector means that there is nothing to send.
     fn introduction(&self) -> Vec<u8> {
         Vec::new()
     }
 
-    /// The frame of such a node.
+    /// Called with the introduction (see `introduction`) of a node to which this node has connected.
     fn on_introduction(&mut self, _frame: AnyFrame<'_>) {}
 
-    /// The same, if that node has dialed this one.
+    /// Called with the introduction (see `introduction`) of a node that has connected to this node.
     fn on_introduction_of_caller(&mut self, frame: AnyFrame<'_>) {
         self.on_introduction(frame);
     }
 
-    /// Another core of this node says something.
+    /// Called for each message from another shard of this node.
     fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage);
 
-    /// A durable write is over: the number of bytes that are durable now, or the error.
+    /// Called when a durable write has completed. `result` is the number of bytes that were made durable, or the error.
     fn on_written(&mut self, token: WriteToken, result: io::Result<usize>);
 
-    /// Everything that was there has been told.
+    /// Called at the end of each turn, after the turn's events have been reported.
     fn end_turn(&mut self);
 
-    /// Is work left that needs no event? Then the next turn comes at once, after what is there.
+    /// Returns whether the shard has work left that does not depend on a new event. If so, the loop collects the events
+    /// that are ready and starts the next turn without sleeping.
     fn has_more(&self) -> bool;
 
-    /// The process is asked to end: take no new work and get ready.
+    /// Asks the shard to accept no new work and to prepare for shutdown. The loop keeps running turns until
+    /// `is_stopped` returns `true`, or until a timeout.
     fn request_stop(&mut self);
 
-    /// How much longer than usual its stop may take, in nanoseconds.
+    /// Returns how much time the shard needs for its shutdown in addition to the usual timeout, in nanoseconds.
     fn stop_delay_ns(&self) -> u64 {
         0
     }
 
-    /// Is it ready to be dropped? Also true when it gave up by itself.
+    /// Returns whether the shard is ready to be dropped, either after `request_stop` or because it has failed.
     fn is_stopped(&self) -> bool;
 
-    /// The reason if this core stopped by itself.
+    /// Returns the code of the failure, if the shard has stopped because of one.
     fn failure(&self) -> Option<Code>;
 }

@@ -1,4 +1,5 @@
-//! Errors that keep a server from starting or running, with what to do about them.
+//! Defines the errors that prevent a server from starting or running. Many of their messages also say how to fix the
+//! problem.
 
 use crate::runtime::uring_refusal::UringRefusal;
 use margay_engine::codes::Code;
@@ -10,10 +11,10 @@ use thiserror::Error;
 /// Why the server cannot start or continue.
 #[derive(Debug, Error)]
 pub enum RuntimeError {
-    /// io_uring is forbidden or missing. The text says what to change.
+    /// io_uring is forbidden, or the kernel lacks it. The message says which setting to change.
     #[error("io_uring is not available: {refusal}")]
     NoIoUring {
-        /// What forbids it.
+        /// The system call that failed, and the likely cause.
         refusal: UringRefusal,
     },
     /// Another process holds the data directory. Stop it, or use another directory.
@@ -25,13 +26,13 @@ pub enum RuntimeError {
     DirectoryLocked {
         /// The data directory.
         directory: PathBuf,
-        /// Process id of the holder, or a question mark.
+        /// The id of the process that holds the lock, or a question mark if it is unknown.
         holder: String,
     },
-    /// A process has the data directory through another mount, or has crashed there.
+    /// Another process is using the data directory through a different mount, or crashed while it was doing so.
     #[error("data directory may be in use through another mount: {} is there", marker.display())]
     LockedElsewhere {
-        /// The file that says so.
+        /// The marker file that the other process has created in the data directory.
         marker: PathBuf,
     },
     /// The data directory was deleted, moved or unmounted while the node ran. Put it back before you start the node
@@ -77,13 +78,13 @@ pub enum RuntimeError {
         address.port(), address.port()
     )]
     PortInUse {
-        /// The address that was asked for.
+        /// The address on which the server tried to listen.
         address: SocketAddr,
     },
-    /// The server cannot listen on the address. This machine must have it.
+    /// The server cannot listen on the address. Check that the address belongs to this host.
     #[error("cannot listen on {address}: {source}")]
     Listen {
-        /// The address that was asked for.
+        /// The address on which the server tried to listen.
         address: SocketAddr,
         /// The kernel's reason.
         source: io::Error,
@@ -106,7 +107,7 @@ pub enum RuntimeError {
         /// The kernel's reason.
         source: io::Error,
     },
-    /// The executor of a shard could not be started.
+    /// The thread of a shard could not be started, or could not be pinned to its CPU.
     #[error("cannot start shard {shard}: {reason}")]
     Executor {
         /// The shard.
@@ -125,15 +126,15 @@ pub enum RuntimeError {
     /// The shard could not start: its log cannot be recovered, or its configuration is refused.
     #[error("{message}")]
     Core {
-        /// The reason.
+        /// The reason why the shard could not start.
         message: String,
-        /// The code that explains it.
+        /// The error code that identifies the reason.
         code: Code,
     },
 }
 
 impl RuntimeError {
-    /// The code that explains the error, and determines the exit code of the process.
+    /// Returns the code that identifies the error. The code also determines the exit status of the process.
     #[must_use]
     pub const fn code(&self) -> Code {
         match self {

@@ -1,214 +1,254 @@
-//! Every limit of the runtime, by name.
+//! Defines the limits and timeouts of the runtime.
+//!
+//! A *core* is the thread that runs one shard, and a *turn* is one iteration of its event loop. A *peer* is a shard of
+//! another node. A *hello* is the first message on a connection, and identifies its sender.
 
 use std::time::Duration;
 
-/// Time between two ticks of a core.
+/// The interval of a shard's periodic timer, which is called the tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// How long a start waits for the last writes of a killed process. If they take longer, the start fails.
+/// How long a starting node waits for a killed process to release the lock on the data directory. The lock is held
+/// until the last writes of that process have completed. If they take longer, the start fails.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Pause between two looks at whether they have ended.
+/// The interval at which a starting node checks whether a killed process has released the lock on the data directory.
 pub const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long a core handles completions before its turn continues. Heartbeats are due every 60 ms.
+/// The maximum time that a core spends on I/O completions in one turn. For comparison, heartbeats are due every 60 ms
+/// by default.
 pub const COMPLETIONS_TIME_MAX: Duration = Duration::from_millis(10);
 
-/// Longest time from a connection's start to its accepted hello, and from its last bytes to its end. Then it is closed.
+/// The time within which a new connection must have its hello accepted. A connection that is being closed gets the same
+/// time to send its remaining bytes. After that, the connection is closed.
 /// Tests: `a_hello_that_does_not_come_in_time_ends_the_connection`, `a_hello_that_trickles_in_is_not_waited_for`.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Bytes that the other side may send before it has proved its certificate. Then the connection is closed.
+/// The maximum number of bytes that the other side may send before its TLS handshake is complete. If it sends more, the
+/// connection is closed.
 /// Test: `handshakes_without_end_and_by_the_thousand_cause_no_election`.
 pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 
-/// Steps of new handshakes that wait for their thread, and as many of begun ones. Then the oldest is dropped.
+/// The capacity of each of the two queues of the TLS handshake thread: one for new handshakes, and one for handshakes
+/// in progress. When a queue is full, its oldest step is dropped.
 /// Test: `begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped`.
 pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 
-/// Connections that a core checks again in one tick after an authority was removed. Each check verifies signatures.
+/// The number of TLS connections that a core revalidates per tick, after a certificate authority was removed. The
+/// number is small because each check verifies signatures.
 pub const TRUST_CHECKS_PER_TICK: usize = 4;
 
-/// The pause between two looks at the files of certificates. New ones are taken at the second look.
+/// The interval at which the certificate files are checked for changes. Changed files are loaded at the second check
+/// that sees them.
 pub const CERTIFICATES_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The ticks between two reports of a node's security to its first shard.
+/// The interval, in ticks, at which the node's TLS state is reported to its first shard.
 pub const SECURITY_REPORT_TICKS: u64 = 25;
 
-/// A door repeats its warning about an expiry after this time.
+/// The interval at which a door (a proxy in front of the cluster, such as `margay etcd`) repeats its warning about an
+/// expiring certificate.
 pub const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_hours(1);
 
-/// Hosts that are listed as speaking plain text. Further ones are counted together.
+/// The maximum number of entries in the list of hosts that connect without TLS. Further hosts are counted together.
 /// Test: `hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered`.
 pub const PLAINTEXT_HOSTS_MAX: usize = 256;
-/// How long one stays in the list after its last connection.
+/// How long a client's host stays in the list of hosts that connect without TLS, after its last such connection has
+/// closed.
 pub const PLAINTEXT_HOST_RETENTION: Duration = Duration::from_mins(15);
 
-/// How long a client that has ended its sending direction may take to read the queued answers.
+/// How long a client that has shut down its sending direction may take to read the queued responses.
 pub const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Clients and operators of one shard. Fewer where descriptors are few. Others are refused with a code.
+/// The maximum number of client and operator connections per shard. A low limit on open files reduces it. Further
+/// clients are refused with an error code.
 /// Test: `a_full_server_refuses_clients_with_the_code`.
 pub const CLIENTS_MAX: usize = 8_192;
 
-/// Connections above [`CLIENTS_MAX`] whose hello is still read, so that peers always find a place. If these are taken,
-/// the connection that has been silent longest is closed.
+/// The number of connections that a shard accepts beyond [`CLIENTS_MAX`], so that peers can connect even when clients
+/// have reached their limit. If these slots are taken too, a new connection evicts the connection that has gone longest
+/// without sending a hello.
 /// Test: `a_newcomer_takes_the_place_of_whoever_has_been_silent_longest`.
 pub const PEERS_RESERVED: usize = 256;
 
-/// Operators above [`CLIENTS_MAX`], out of [`PEERS_RESERVED`], so that an operator can find out why there is no place.
+/// The number of operator connections that a shard admits beyond [`CLIENTS_MAX`], so that an operator can investigate
+/// why clients are refused. They use slots of [`PEERS_RESERVED`].
 /// Test: `an_operator_finds_a_place_where_clients_find_none`.
 pub const OPERATORS_RESERVED: usize = 16;
 
-/// Connections that had to make place for others, and that the kernel is not done with.
+/// The number of descriptors per shard for connections that were evicted in favour of new connections, but whose
+/// operations the kernel has not completed yet.
 pub const EVICTED_CONNECTIONS_MAX: usize = 32;
 
-/// Descriptors of a process, whatever runs in it: the standard streams, lock, signals, listing, name service.
+/// The number of descriptors that are reserved for the process as a whole: for the standard streams, the directory
+/// lock, signals, directory listings and DNS lookups.
 pub const PROCESS_DESCRIPTORS: usize = 32;
 
-/// Descriptors of a shard beside its segments and its connections: rings, bells, port, files that are open for a
-/// moment, such as manifests, and connections that were just accepted.
+/// The number of descriptors that are reserved for each shard, in addition to those of its log segments and
+/// connections. They cover I/O rings, eventfds, the listening socket, briefly opened files such as manifests, and
+/// connections that were just accepted.
 pub const SHARD_DESCRIPTORS: usize = 64;
 
-/// Descriptors that a shard keeps for the segments of its log, however few there are.
+/// The minimum number of descriptors that are reserved for the segment files of each shard's log, even if it has fewer
+/// segments.
 pub const SEGMENTS_RESERVED: usize = 128;
 
-/// Bytes that may wait for one client. Beyond that, large answers wait until it has read. The limit is above the
-/// largest answer, so an idle client can always get one. The kernel closes the connection of a client that reads
-/// nothing at all, after [`margay_wire::vanishing::UNACKNOWLEDGED_MAX`]. Test:
-/// `a_client_has_room_for_so_much_and_always_when_nothing_waits_for_it`.
+/// The maximum number of unsent bytes for one client. Beyond it, large responses are held back until the client has
+/// read more. The limit exceeds the largest response, so a client with an empty backlog can always get a response. If a
+/// client reads nothing at all, the kernel closes its connection after [`margay_wire::vanishing::UNACKNOWLEDGED_MAX`].
+/// Test: `a_client_has_room_for_so_much_and_always_when_nothing_waits_for_it`.
 pub const CLIENT_BACKLOG_BYTES_MAX: u64 = 8 << 20;
 
-/// Bytes that may wait for all clients of a shard. Beyond that, the client that reads slowest is disconnected.
+/// The maximum number of unsent bytes for all clients of a shard together. Beyond it, the slowest reader is
+/// disconnected: the client with the greatest product of backlog size and waiting time.
 /// Test: `when_too_much_waits_for_all_whoever_held_most_for_longest_goes`.
 pub const CLIENT_BACKLOGS_BYTES_MAX: u64 = 128 << 20;
 
-/// Bytes of unfinished frames of all clients of a shard. Beyond that, the client that holds the most for the longest
-/// time is disconnected. Test: `when_unfinished_frames_take_too_much_whoever_held_most_for_longest_goes`.
+/// The maximum number of bytes that a shard buffers for partly received frames of clients. Beyond it, the client that
+/// has held the most bytes for the longest time is disconnected.
+/// Test: `when_unfinished_frames_take_too_much_whoever_held_most_for_longest_goes`.
 pub const PARTIAL_FRAMES_BYTES_MAX: usize = 128 << 20;
 
-/// The longest pause within an unfinished frame. After that, its connection is closed.
+/// The longest pause that a client may make in the middle of sending a frame. After that, its connection is closed.
 /// Test: `a_frame_that_stands_still_ends_its_connection_and_a_slow_one_does_not`.
 pub const FRAME_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// A frame that has begun ends within this time: a line that carries 4 KiB in a second is fast enough for any.
+/// The maximum time that a client may take to send one frame. It is enough for the largest frame at 4 KiB per second.
 pub const FRAME_TIME_MAX: Duration = Duration::from_mins(5);
 
-/// Records up to this size are copied into the send buffer, because sending one piece is cheaper than sending three.
+/// The size up to which log records are copied into a connection's send buffer. Larger records are sent from the log's
+/// own buffer. For small records, one contiguous buffer is cheaper to send than three separate buffers.
 pub const COPIED_RECORDS_BYTES_MAX: usize = 4 << 10;
 
-/// A send buffer above this size is not kept for the next send.
+/// The maximum capacity of a send buffer that is kept for reuse by the connection's next send.
 pub const KEPT_SEND_BUFFER_BYTES_MAX: usize = 256 << 10;
 
-/// All send buffers that a shard keeps.
+/// The maximum total capacity of the send buffers that a shard keeps for reuse.
 pub const KEPT_SEND_BUFFERS_BYTES_MAX: usize = 64 << 20;
 
-/// Messages that may wait for a core. Further ones wait at their sender, where `FORWARDED_BYTES_MAX` and
-/// `FORWARDED_ANSWER_BYTES_MAX` bound them. Test: `a_full_mailbox_gives_the_letter_back`.
+/// The capacity of a core's mailbox, the queue for messages from other threads. If it is full, messages from other
+/// shards wait at their sender, where `FORWARDED_BYTES_MAX` and `FORWARDED_ANSWER_BYTES_MAX` limit them.
+/// Test: `a_full_mailbox_gives_the_letter_back`.
 pub const MAILBOX_MESSAGES_MAX: usize = 4_096;
 
-/// Connections that a core accepts in one turn. Each is a request to the kernel of its own, and may open a descriptor
-/// before the core knows whether it has a place for it.
+/// The maximum number of accept operations that a core has in flight, and so of connections that it accepts in one
+/// turn. Each operation may open a descriptor before the core has checked its connection limit.
 pub const PENDING_ACCEPTS_MAX: usize = 32;
 
-/// Messages that a core takes in one turn. After that come heartbeats, sends and writes.
+/// The maximum number of mailbox messages that a core handles in one turn. The limit leaves time for heartbeats, sends
+/// and writes.
 /// Test: `letters_without_end_leave_time_for_clients`.
 pub const MESSAGES_PER_TURN_MAX: usize = 1_024;
 
-/// How long a core takes messages in one turn.
+/// The maximum time that a core spends on mailbox messages in one turn.
 pub const MESSAGES_TIME_MAX: Duration = Duration::from_millis(1);
 
-/// Sockets that may wait for another core, which has a full mailbox or no descriptor left. They take places of the core
-/// where they wait, and must leave some to its peers. Further ones are closed, and their clients connect again.
+/// The maximum number of accepted sockets that a core holds for other cores whose mailboxes are full, or that have no
+/// descriptors left. These sockets occupy connection slots of the holding core, and must leave some slots for its
+/// peers. Further sockets are closed, and their clients reconnect.
 /// Test: `a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for`.
 pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 
-/// Sockets that may wait for a core that is still recovering. Further ones are closed, and their clients connect again.
+/// The maximum number of sockets that a core buffers while its shard is still recovering. Further sockets are closed,
+/// and their clients reconnect.
 /// Test: `so_many_sockets_wait_for_a_shard_that_recovers_and_no_more`.
 pub const EARLY_SOCKETS_MAX: usize = 256;
 
-/// How long a node with a greater id waits after its start for a peer to dial, before it does so itself, once.
+/// The delay before a node's first attempt to connect to a peer whose node id is smaller. Normally the node with the
+/// smaller id connects, so that node gets a head start.
 pub const FIRST_DIAL_DELAY: Duration = Duration::from_millis(40);
 
-/// Longest time for which a core that starts waits for an answer at its node's own address, before it dials peers.
+/// The maximum time that a starting core waits for the result of probing its node's own address, before it connects to
+/// peers. The probe detects whether another process is already running as this node.
 pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
 
-/// Pause between two probes of an address: the node's own, or that of a given-up node.
+/// The interval between two probes (test connections) of an address, such as the node's own address, or that of a node
+/// which a forced recovery has excluded.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often a core asks its shard for the addresses to probe, and for the counts of moves.
+/// The interval at which a core asks its shard for the addresses to probe, and for the number of times that the node
+/// has changed its address.
 pub const LOCATIONS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Shortest wait before a peer is dialed again.
+/// The shortest backoff before reconnecting to a peer.
 pub const REDIAL_MIN: Duration = Duration::from_millis(20);
 
-/// Bytes after a hello that are moved along with a socket to another core. If there are more, the connection is closed.
+/// The maximum number of bytes, received after the hello, that are handed to another core together with a socket. If
+/// more have arrived, the connection is closed.
 /// Test: `so_many_bytes_behind_a_hello_go_along_and_more_end_the_connection`.
 pub const HANDOVER_BYTES_MAX: usize = 64 << 10;
 
-/// Different reasons why a peer is not reached that are told while it stays away.
+/// The maximum number of distinct connection errors that are logged for a peer during one outage.
 pub const LOGGED_REASONS_MAX: usize = 8;
 
-/// Longest wait before a peer is dialed again.
+/// The longest backoff before reconnecting to a peer.
 pub const REDIAL_MAX: Duration = Duration::from_secs(1);
 
-/// How long a blank node accepts connections before it may found a cluster: five seconds. It is counted in ticks, so
-/// that a pause of the process does not count.
+/// How long a node without a cluster accepts connections before it may found a new cluster: five seconds. The time is
+/// counted in ticks, so that a pause of the process does not count.
 ///
-/// A member that knows this address needs less time to contact the node. Its pending attempt ends within
-/// [`HANDSHAKE_TIMEOUT`], and the next one begins within twice [`REDIAL_MAX`].
+/// If a member of an existing cluster knows this node's address, it needs less time to contact the node. Its pending
+/// connection attempt ends within [`HANDSHAKE_TIMEOUT`], and its next attempt begins within twice [`REDIAL_MAX`].
 /// Test: `a_wiped_founder_never_founds_beside_the_nodes_that_joined_it`.
 pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
 
-/// How long a peer must refuse this node before that is logged, if a peer that starts refuses in the same way.
+/// How long a peer must keep refusing this node before the refusal is logged. This applies to the kinds of refusal that
+/// a healthy peer also sends while it is starting.
 /// Test: `a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed`.
 pub(crate) const REFUSAL_GRACE: Duration = Duration::from_secs(2);
 
-/// How long cold tasks may run between two turns.
+/// How long a shard's cold tasks (background futures) may run between two turns.
 pub const COLD_SLICE_TIME: Duration = Duration::from_micros(200);
 
-/// How long a core may take to get ready to stop. After that it is dropped.
+/// How long a shard may take to get ready to stop, unless it requests more time. After that, it is stopped anyway.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a stopping core waits for its last bytes to be sent.
+/// How long a stopping core waits for its connections to send their remaining bytes.
 pub const LINGER: Duration = Duration::from_secs(1);
 
-/// How long a node that stops waits for its shards. A shard that takes longer hangs, and the process ends without it.
+/// How long a stopping node waits for its shards, unless a shard requests more time. A shard that takes longer is
+/// considered hung, and the process exits without it.
 /// Test: `sigterm_ends_a_node_whose_first_shard_hangs_and_nothing_is_lost`.
 pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(15);
 
-// A shard that does not hang keeps its own limits first.
+// A shard's own timeouts must expire before the node considers the shard hung.
 const _: () = assert!(STOP_TIMEOUT.as_secs() + LINGER.as_secs() < END_TIMEOUT.as_secs());
 
-/// After this time the executor would preempt its tasks: never. The loop of a core slices its time by itself.
+/// The interval of the preemption timer of glommio, the async executor. It is so long that the timer never fires. The
+/// event loop limits the run time of background tasks itself.
 ///
-/// glommio 0.9.0 goes to sleep, although tasks can run, if this timer fires before the first of them has run. Nothing
-/// would wake it again, and one pause of the thread is enough. Without the timer it never leaves its tasks, as long as
-/// no other thread wakes one of them: other threads answer through the mailbox.
+/// This avoids a bug in glommio 0.9.0. If the timer fires before the first task has run, glommio goes to sleep although
+/// tasks are ready, and is never woken. A single pause of the thread can trigger that. Without the timer, glommio does
+/// not leave its run queue, provided that no other thread wakes one of its tasks. Other threads therefore reply through
+/// the mailbox.
 /// Test: `a_node_serves_and_stops_with_a_pause_at_each_system_call_of_its_executors`.
 pub(crate) const EXECUTOR_PREEMPT_TIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// Memory that each of the executor's three rings locks. They carry none of our I/O, and glommio takes no less.
+/// The memory that each of the three io_uring rings of glommio (the async executor) locks. These rings carry none of
+/// Margay's I/O, so this is the minimum that glommio allows.
 pub const EXECUTOR_IO_MEMORY_BYTES: usize = 64 << 10;
 
-/// The executor is used only if the limit of locked memory has this much for each shard. It takes about 220 KiB, and
-/// the rings of all nodes of a user share that limit.
+/// The amount of lockable memory per shard below which glommio is not used. An executor locks about 220 KiB, but the
+/// rings of all nodes that run under the same user share one limit.
 pub(crate) const EXECUTOR_LOCKABLE_BYTES: u64 = 1 << 20;
 
-/// Threads of a shard for all work on files but durable writes, unless io_uring does it. Further work waits its turn.
+/// The number of worker threads per shard for file operations other than durable writes, if io_uring does not run them.
+/// Further operations wait in a queue.
 /// Test: `a_durable_write_does_not_wait_for_cold_work`.
 pub(crate) const COLD_FILE_THREADS: usize = 2;
 
-/// The stack of a thread that only makes system calls.
+/// The stack size of a worker thread for file operations. It is small because the thread only makes system calls.
 pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
 
-/// Entries of each of the executor's rings: enough for the executor's own timers.
+/// The number of entries in each ring of glommio (the async executor). The rings only need to hold glommio's own
+/// timers.
 pub const EXECUTOR_RING_ENTRIES: usize = 8;
 
-/// How long a start in a script waits for its address. Then it ends as it does at a terminal.
+/// How long a node that was started by a script waits for its listening address to become available. After that the
+/// start fails, as it does immediately at a terminal.
 pub const ADDRESS_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a service waits for its address or its directory if it cannot tell its manager that it is not ready.
+/// How long a node that runs as a service waits for its listening address or its data directory to become available.
+/// This applies if the node has no way to notify the service manager that it is not ready yet.
 pub const SERVICE_WAIT_TIMEOUT: Duration = Duration::from_mins(5);
 
 const _: () = assert!(

@@ -1,8 +1,9 @@
-//! What the loop of a core counts, readable from any thread: also while the core hangs.
+//! The counters of a shard's event loop. They are atomics, so other threads can read them even while the shard hangs.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-/// Counters of one core. Each is written by its core only, except `handed_sockets`.
+/// The counters of one shard's event loop. Any thread can read them. Only the shard's own thread writes them, except
+/// for `handed_sockets`.
 #[derive(Debug, Default)]
 pub struct LoopCounters {
     turns: AtomicU64,
@@ -11,7 +12,7 @@ pub struct LoopCounters {
     is_asked_to_stop: AtomicBool,
     stop_delay_ns: AtomicU64,
     connections: AtomicUsize,
-    /// Sockets in its mailbox.
+    /// The number of sockets that other shards have put into this shard's mailbox, and that it has not taken yet.
     handed_sockets: AtomicUsize,
     clients: AtomicUsize,
     tls_refusals: AtomicU64,
@@ -19,19 +20,21 @@ pub struct LoopCounters {
 }
 
 impl LoopCounters {
-    /// Turns of the loop so far. It stands still only when the core hangs: a tick comes every 10 ms.
+    /// Returns the number of iterations of the event loop so far. A timer causes an iteration every 10 ms, so if the
+    /// number stops growing while the node runs, the shard hangs.
     #[must_use]
     pub fn turns(&self) -> u64 {
         self.turns.load(Ordering::Relaxed)
     }
 
-    /// Receives that were armed so far: about one for each connection, and more when receive buffers run out.
+    /// Returns the number of receive operations that were started so far. That is about one per connection, plus
+    /// restarts after the receive buffers ran out.
     #[must_use]
     pub fn receives(&self) -> u64 {
         self.receives.load(Ordering::Relaxed)
     }
 
-    /// Has the shard read its log, and begun to serve?
+    /// Returns whether the shard has recovered its log and begun to serve.
     pub(crate) fn has_recovered(&self) -> bool {
         self.has_recovered.load(Ordering::Relaxed)
     }
@@ -40,19 +43,19 @@ impl LoopCounters {
         self.is_asked_to_stop.load(Ordering::Relaxed)
     }
 
-    /// Open sockets, as of the last tick or later.
+    /// Returns the number of open connections. The number is updated at least at each 10 ms tick.
     #[must_use]
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
 
-    /// Clients and operators among them.
+    /// Returns how many of the open connections belong to clients and operators.
     #[must_use]
     pub fn clients(&self) -> usize {
         self.clients.load(Ordering::Relaxed)
     }
 
-    /// Connections that failed because of TLS so far.
+    /// Returns the number of connections that have failed because of TLS so far.
     pub(crate) fn tls_refusals(&self) -> u64 {
         self.tls_refusals.load(Ordering::Relaxed)
     }
@@ -61,7 +64,7 @@ impl LoopCounters {
         self.tls_refusals.store(count, Ordering::Relaxed);
     }
 
-    /// Connections that ended because of a damaged or invalid frame so far.
+    /// Returns the number of connections that were closed because of a damaged or invalid frame so far.
     pub(crate) fn broken_frames(&self) -> u64 {
         self.broken_frames.load(Ordering::Relaxed)
     }
@@ -70,12 +73,12 @@ impl LoopCounters {
         self.broken_frames.store(count, Ordering::Relaxed);
     }
 
-    /// A socket is about to be put into the mailbox. Returns how many are there before it.
+    /// Counts a socket that is about to be put into the shard's mailbox. Returns the previous count.
     pub(crate) fn add_handed_socket(&self) -> usize {
         self.handed_sockets.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A socket has left the mailbox, or did not get in.
+    /// Reverses `add_handed_socket`, after the socket was taken from the mailbox or could not be put into it.
     pub(crate) fn remove_handed_socket(&self) {
         self.handed_sockets.fetch_sub(1, Ordering::Relaxed);
     }
@@ -92,7 +95,7 @@ impl LoopCounters {
         self.has_recovered.store(true, Ordering::Relaxed);
     }
 
-    /// How much longer than usual its stop may take.
+    /// Returns the extra time that the shard has requested for its shutdown, in nanoseconds.
     pub(crate) fn stop_delay_ns(&self) -> u64 {
         self.stop_delay_ns.load(Ordering::Relaxed)
     }

@@ -1,18 +1,20 @@
-//! The queue through which other threads reach a core, with an eventfd that wakes the core.
+//! A bounded queue through which other threads send messages to a core (the thread of a shard).
+//!
+//! The core sleeps in its I/O driver, so a sender wakes it through an eventfd that the driver watches:
 //!
 //! ```text
-//!     sender    push; fence; was the core asleep?  ── yes ──> write the eventfd
-//!     core      asleep := yes; fence; look again; block in the ring, which watches the eventfd
+//!     sender    push the message; fence; if `asleep` is set, write the eventfd
+//!     core      set `asleep`; fence; check the queue again; if it is empty, block in the I/O driver
 //! ```
 //!
 //! No wake-up is lost: either the sender sees `asleep` and writes the eventfd, or the core sees the message and does
-//! not sleep. Sending to a core that is awake takes no system call.
+//! not sleep. Sending to a core that is awake needs no system call.
 //!
-//! The request to stop is a flag, not a message, so it works even if the queue is full. The core itself may send it,
-//! and could not wait for its own queue.
+//! A stop request is a flag and not a message, so it works even if the queue is full. That matters because a core may
+//! send the request to itself, and cannot wait for space in its own queue.
 //!
-//! Answers of helper threads are also always accepted. Otherwise a core that hangs would block the helper, and with it
-//! all other cores.
+//! `force_send` also works if the queue is full, by using an overflow list. The helper threads, which all cores share,
+//! send their answers with it. Otherwise one hung core would block a helper thread, and with it all other cores.
 
 use crossbeam::queue::ArrayQueue;
 use std::collections::VecDeque;
@@ -24,7 +26,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The state that senders and the core share.
 struct Shared<T> {
     messages: ArrayQueue<T>,
-    /// Answers that found no room among the letters: no more than were asked for.
+    /// Messages from `force_send` that did not fit into `messages`. The list is bounded in practice, because nearly all
+    /// of them answer requests of this core.
     overflow: Mutex<VecDeque<T>>,
     has_overflow: AtomicBool,
     asleep: AtomicBool,
@@ -32,12 +35,12 @@ struct Shared<T> {
     wake_fd: OwnedFd,
 }
 
-/// The side of the other threads; cheap to clone.
+/// The sending side of a mailbox. It is cheap to clone.
 pub(crate) struct MailboxSender<T> {
     shared: Arc<Shared<T>>,
 }
 
-/// The core's side.
+/// The receiving side of a mailbox, which the core owns.
 pub(crate) struct Mailbox<T> {
     shared: Arc<Shared<T>>,
 }
@@ -50,7 +53,7 @@ impl<T> Shared<T> {
 }
 
 impl<T> Mailbox<T> {
-    /// A mailbox for at most `messages_max` letters.
+    /// Creates a mailbox with a capacity of `messages_max` messages.
     pub(crate) fn new(messages_max: usize) -> std::io::Result<Self> {
         let flags = rustix::event::EventfdFlags::CLOEXEC | rustix::event::EventfdFlags::NONBLOCK;
         Ok(Self {
@@ -65,19 +68,19 @@ impl<T> Mailbox<T> {
         })
     }
 
-    /// A sender for another thread.
+    /// Returns a new sender for this mailbox.
     pub(crate) fn sender(&self) -> MailboxSender<T> {
         MailboxSender {
             shared: Arc::clone(&self.shared),
         }
     }
 
-    /// A descriptor that becomes readable when a sender rings, for the ring to watch.
+    /// Returns a duplicate of the eventfd that senders write to wake the core. The core's I/O driver must watch it.
     pub(crate) fn wake_fd(&self) -> std::io::Result<OwnedFd> {
         self.shared.wake_fd.try_clone()
     }
 
-    /// Takes the oldest letter, and before all others an answer that found no room.
+    /// Takes the next message. Messages in the overflow list come first, and then the oldest message of the queue.
     pub(crate) fn take(&self) -> Option<T> {
         if self.shared.has_overflow.load(Ordering::Relaxed) {
             let mut overflow = self.shared.overflow();
@@ -92,21 +95,22 @@ impl<T> Mailbox<T> {
         self.shared.messages.pop()
     }
 
-    /// Was the core asked to stop since it looked last?
+    /// Returns whether a stop was requested since the last call.
     pub(crate) fn take_stop_request(&self) -> bool {
         let is_requested = &self.shared.is_stop_requested;
-        // A plain look costs a turn next to nothing.
+        // This runs in every iteration of the event loop, so do a cheap load before the more expensive swap.
         is_requested.load(Ordering::Relaxed) && is_requested.swap(false, Ordering::Relaxed)
     }
 
-    /// Is a letter there, or a wish to stop?
+    /// Returns whether a message or a stop request is pending.
     pub(crate) fn has_input(&self) -> bool {
         !self.shared.messages.is_empty()
             || self.shared.has_overflow.load(Ordering::Relaxed)
             || self.shared.is_stop_requested.load(Ordering::Relaxed)
     }
 
-    /// May the core sleep? Yes unless a letter is there, or a wish to stop; senders ring from now on.
+    /// Announces that the core is about to sleep, so that senders write the eventfd. Returns `false`, and withdraws the
+    /// announcement, if a message or a stop request is already pending.
     pub(crate) fn prepare_sleep(&self) -> bool {
         self.shared.asleep.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
@@ -117,31 +121,32 @@ impl<T> Mailbox<T> {
         may_sleep
     }
 
-    /// The core is awake: senders need not ring.
+    /// Announces that the core is awake, so that senders need not write the eventfd.
     pub(crate) fn mark_awake(&self) {
         self.shared.asleep.store(false, Ordering::Relaxed);
     }
 
-    /// The bell was heard: makes it silent again.
+    /// Resets the eventfd after it has woken the core.
     pub(crate) fn clear_wake_fd(&self) {
         let mut count = [0; 8];
-        // Nothing to read means that it was silent already.
+        // The read fails if the eventfd was already reset, which is harmless.
         let _ = rustix::io::read(self.shared.wake_fd.as_fd(), &mut count);
     }
 }
 
 impl<T> MailboxSender<T> {
-    /// Puts a letter in.
+    /// Queues a message, and wakes the core if it sleeps.
     ///
     /// # Errors
-    /// Gives the letter back when the mailbox is full.
+    /// Returns the message if the mailbox is full.
     pub(crate) fn send(&self, message: T) -> Result<(), T> {
         self.shared.messages.push(message)?;
         self.wake();
         Ok(())
     }
 
-    /// Puts in what the core has asked for, however full its mailbox is.
+    /// Queues a message even if the mailbox is full. Only for messages whose number is limited in another way, such as
+    /// the answers to the core's own requests.
     pub(crate) fn force_send(&self, message: T) {
         if let Err(message) = self.shared.messages.push(message) {
             let mut overflow = self.shared.overflow();
@@ -151,17 +156,17 @@ impl<T> MailboxSender<T> {
         self.wake();
     }
 
-    /// Asks the core to stop, however full its mailbox is.
+    /// Asks the core to stop. This works even if the mailbox is full.
     pub(crate) fn request_stop(&self) {
         self.shared.is_stop_requested.store(true, Ordering::Relaxed);
         self.wake();
     }
 
-    /// Rings if the core sleeps: what it is to see was written before.
+    /// Writes the eventfd if the core sleeps. The caller must have stored its message or stop request first.
     fn wake(&self) {
         fence(Ordering::SeqCst);
         if self.shared.asleep.swap(false, Ordering::Relaxed) {
-            // A counter of the kernel can only be full when the bell is ringing anyway.
+            // The write can fail only if the eventfd's counter is full, and then the core is woken anyway.
             let _ = rustix::io::write(self.shared.wake_fd.as_fd(), &1_u64.to_ne_bytes());
         }
     }

@@ -1,19 +1,22 @@
-//! The only part of the server that touches Linux: it drives the shards with io_uring, or with epoll and threads.
+//! Runs the shards of a node on Linux, with io_uring or with epoll and worker threads.
+//!
+//! The engine does no I/O of its own, so that it can also run in a simulator. This module provides its threads,
+//! sockets, files and clock. A *core* is the thread that runs one shard.
 //!
 //! ```text
-//!     cores     a thread for each shard, and its loop: completions -> shard -> sends and writes; then cold tasks
+//!     cores     a thread and an event loop for each shard
 //!      │
-//!      ├ sockets   connections to clients and other nodes, from the hello to the last byte
-//!      ├ cold      tasks that wait for files, and the disk of a shard
+//!      ├ sockets    connections to clients and other nodes
+//!      ├ cold       the shard's disk, and background tasks that wait for files
 //!      │   │
-//!      └───┴ kernel    the I/O driver of a core, and what it lends to Linux
+//!      └───┴ kernel    the I/O driver of a core, and the memory that the kernel accesses
 //!
-//!     security  the certificates of the node, and the thread of its handshakes
-//!     host      what this machine offers: checked before a server starts, and watched while it runs
+//!     security  the node's certificates, and the thread for TLS handshakes
+//!     host      checks the host before the server starts, and watches it while the server runs
 //! ```
 //!
-//! The runtime makes no protocol decisions. It reports events to a [`Core`], and carries out what the core puts into
-//! its outbox and its disk.
+//! The runtime makes no protocol decisions. It reports events to a [`Core`], and performs the sends and disk operations
+//! that the `Core` has queued.
 
 mod clock;
 mod cold;

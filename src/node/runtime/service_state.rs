@@ -1,7 +1,8 @@
-//! Holds the state of a node's founding and of its child processes, for the whole process.
+//! Holds process-wide state: the progress of founding a cluster, and the health of the node's child processes.
 //!
-//! Threads outside of the shards found the cluster and supervise the door and the gateway, but only shards answer
-//! requests. Those threads write their state here, and a shard reads it when an operator or another node asks.
+//! The child processes are the *door* (`margay etcd`, an etcd proxy) and the *gateway* (`margay gateway`, a JSON
+//! proxy). Threads other than the shards found the cluster and supervise these children, but only shards answer
+//! requests. So those threads write their state here, and a shard reads it when an operator or another node asks.
 
 use margay_engine::codes::Code;
 use margay_types::ClusterId;
@@ -14,19 +15,19 @@ static SHARED: LazyLock<Mutex<Shared>> = LazyLock::new(Mutex::default);
 #[derive(Default)]
 struct Shared {
     state: ServiceState,
-    /// The last report of each child process, by its verb.
+    /// The latest report about each child process, by the subcommand that the child runs.
     children: BTreeMap<String, ChildReport>,
 }
 
-/// The state of a door or a gateway that this node runs.
+/// The state of a child process of this node, which runs either `margay etcd` or `margay gateway`.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ChildReport {
-    /// What the child does instead of serving, such as "hangs". `None` while it serves.
+    /// The reason why the child is not serving, as a phrase such as "hangs". `None` while it serves.
     pub outage: Option<String>,
-    /// The problems of its certificates.
+    /// The problems with the child's certificates, each as a code and a description.
     pub certificate_problems: Vec<(Code, String)>,
-    /// When its first certificate expires, in seconds since 1970.
+    /// The earliest expiry time of the child's certificates, in seconds since 1970.
     pub expiry_seconds: Option<u64>,
 }
 
@@ -46,19 +47,20 @@ pub fn current() -> ServiceState {
     state
 }
 
-/// Changes the state. A shard may wait for the lock, so `change` must not block.
+/// Applies `change` to the state under a lock. A shard may be waiting for that lock, so `change` must not block.
 pub fn update(change: impl FnOnce(&mut ServiceState)) {
     change(&mut shared().state);
 }
 
-/// Records that a member of `cluster` has contacted this node while it is blank.
+/// Records that a member of `cluster` has contacted this node while the node belongs to no cluster. Only the first
+/// contact is kept.
 pub(crate) fn note_member_contact(cluster: ClusterId) {
     update(|it| {
         it.contacted_by.get_or_insert_with(|| cluster.to_string());
     });
 }
 
-/// Replaces the report of the child process that runs this verb.
+/// Replaces the report about the child process that runs the subcommand `verb`.
 pub fn report_child(verb: &str, report: ChildReport) {
     shared().children.insert(verb.to_owned(), report);
 }

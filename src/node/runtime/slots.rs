@@ -1,11 +1,12 @@
-//! A slot map: slots are reused, keys never are.
+//! A slot map: a table with constant-time lookup, which holds operations, connections and waiting tasks.
 //!
-//! Operations, connections and waiting tasks are found by their place, in constant time; a generation beside
-//! the place tells a late completion or a late frame for an earlier tenant from one for the present tenant.
+//! Slots are reused, so a late completion or frame could refer to a slot that holds another value by then. To detect
+//! that, a key contains the slot's *generation* as well as its index. The generation is incremented whenever a value is
+//! removed, so a stale key finds nothing.
 
 use std::fmt;
 
-/// Names one tenant of a place.
+/// Identifies one value in a `Slots` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     index: u32,
@@ -13,12 +14,12 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// The key as one number, for what carries only that (`user_data`, `ConnectionId`).
+    /// Returns the key as a single number, for use as io_uring's `user_data` or as a `ConnectionId`.
     pub(crate) fn number(self) -> u64 {
         u64::from(self.generation) << 32 | u64::from(self.index)
     }
 
-    /// Converts a number back to a key. Any number is valid; one that was never used as a key finds nothing.
+    /// Converts a number back to a key. Any number is accepted, but a key that was never issued finds no value.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "the two halves are taken apart"
@@ -37,20 +38,20 @@ impl fmt::Display for Key {
     }
 }
 
-/// A place, and how often it was given away.
+/// One entry of the table. `generation` starts at 1, and is incremented each time that the value is removed.
 struct Slot<T> {
     generation: u32,
     value: Option<T>,
 }
 
-/// The table.
+/// A table of values that are addressed by `Key`.
 pub(crate) struct Slots<T> {
     slots: Vec<Slot<T>>,
     free: Vec<u32>,
 }
 
 impl<T> Slots<T> {
-    /// An empty table; it grows to the largest number of tenants at one time.
+    /// Creates an empty table. It grows to the largest number of values that it holds at one time, and does not shrink.
     pub(crate) const fn new() -> Self {
         Self {
             slots: Vec::new(),
@@ -58,12 +59,12 @@ impl<T> Slots<T> {
         }
     }
 
-    /// Tenants now.
+    /// Returns the number of values in the table.
     pub(crate) fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }
 
-    /// Gives `value` a place.
+    /// Stores `value` in a free slot, and returns its key.
     pub(crate) fn insert(&mut self, value: T) -> Key {
         if let Some(index) = self.free.pop() {
             let slot = &mut self.slots[index as usize];
@@ -85,7 +86,7 @@ impl<T> Slots<T> {
         }
     }
 
-    /// The tenant called `key`, if it is still there.
+    /// Returns the value of `key`, or `None` if it has been removed.
     pub(crate) fn find(&self, key: Key) -> Option<&T> {
         let slot = self.slots.get(key.index as usize)?;
         slot.value
@@ -93,7 +94,7 @@ impl<T> Slots<T> {
             .filter(|_| slot.generation == key.generation)
     }
 
-    /// The tenant called `key`, to be changed.
+    /// Returns a mutable reference to the value of `key`, or `None` if it has been removed.
     pub(crate) fn find_mut(&mut self, key: Key) -> Option<&mut T> {
         let slot = self.slots.get_mut(key.index as usize)?;
         slot.value
@@ -101,7 +102,8 @@ impl<T> Slots<T> {
             .filter(|_| slot.generation == key.generation)
     }
 
-    /// Ends the tenancy of `key`; the name is never given out again.
+    /// Removes and returns the value of `key`. The key is not issued again, unless the slot's 32-bit generation wraps
+    /// around.
     pub(crate) fn remove(&mut self, key: Key) -> Option<T> {
         let slot = self.slots.get_mut(key.index as usize)?;
         if slot.generation != key.generation {
@@ -113,7 +115,7 @@ impl<T> Slots<T> {
         Some(value)
     }
 
-    /// All tenants in the order of their places.
+    /// Returns all keys and values, in the order of their slots.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, &T)> {
         (0..).zip(&self.slots).filter_map(|(index, slot)| {
             let key = Key {
@@ -124,12 +126,12 @@ impl<T> Slots<T> {
         })
     }
 
-    /// All tenants, to be changed.
+    /// Returns mutable references to all values.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.slots.iter_mut().filter_map(|slot| slot.value.as_mut())
     }
 
-    /// Ends all tenancies.
+    /// Removes and returns all values.
     pub(crate) fn take_all(&mut self) -> Vec<T> {
         let keys: Vec<Key> = self.iter().map(|(key, _)| key).collect();
         keys.into_iter()

@@ -1,25 +1,25 @@
-//! Why a server has no io_uring, and what an administrator can do about it.
+//! Explains why io_uring is not available, and what an administrator can do about it.
 
 use rustix::io::Errno;
 use std::fmt;
 use std::fs;
 use std::io;
 
-/// Why io_uring is not available.
+/// The reason why io_uring is not available. Its `Display` output also suggests how to fix the problem.
 #[derive(Clone, Debug)]
 pub struct UringRefusal {
     /// The system call that failed.
     pub(crate) call: &'static str,
-    /// The kernel's reason.
+    /// The error that the system call returned.
     pub(crate) error: Errno,
-    /// `kernel.io_uring_disabled`, when the kernel has it.
+    /// The value of the sysctl `kernel.io_uring_disabled`, if the kernel has that setting.
     pub(crate) disabled: Option<u8>,
-    /// Is a seccomp filter in force for this process?
+    /// Whether a seccomp filter is in force for this process.
     pub(crate) is_filtered: bool,
 }
 
 impl UringRefusal {
-    /// The refusal of a system call, with the settings of this machine that can cause it.
+    /// Records a failed system call, and reads the settings of the host that could have caused the failure.
     pub(crate) fn new(call: &'static str, error: &io::Error) -> Self {
         let disabled = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok();
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -34,7 +34,7 @@ impl UringRefusal {
         }
     }
 
-    /// The likely cause and the error, on one line.
+    /// Returns the likely cause and the error, as one line.
     pub(crate) fn summary(&self) -> String {
         let cause = match self.error {
             Errno::NOMEM => "too little memory may be locked, see ulimit -l",

@@ -1,8 +1,10 @@
-//! Threads for operations that block, so that no core blocks: one lists directories and reads free space, others
-//! resolve host names.
+//! Runs blocking calls on helper threads, so that the event loops of the shards never block.
 //!
-//! A name service may take half a minute to time out. Each name has its own thread, so that neither the log nor other
-//! peers wait for it. Long computations also get a thread of their own.
+//! A core (the thread of a shard) sends a `Job`, and later receives a `JobAnswer` in its mailbox. One thread, `helper`,
+//! lists directories and reads the free disk space. It also starts a new thread for each long computation.
+//!
+//! A DNS lookup may take half a minute to time out. Each host name is therefore resolved on its own thread, so that a
+//! slow lookup delays neither the log's file operations nor the lookups of other peers.
 
 use crate::runtime::clock::BootClock;
 use crate::runtime::kernel::priority;
@@ -19,22 +21,23 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
 
-/// The maximum number of waiting jobs. Further jobs fail and can be retried later.
+/// The maximum number of jobs in the queue of one thread. Further jobs fail and can be retried later.
 /// Test: `so_many_jobs_wait_and_one_more_fails_until_there_is_room`.
 const JOBS_MAX: usize = 1024;
 
-/// Names with a thread at a time: more than a cluster has nodes. Past it those threads end that have nothing to do.
+/// The maximum number of host names that have a resolver thread, which is more than a cluster has nodes. When a further
+/// name is requested, the existing threads finish their queued jobs and exit.
 const RESOLVER_THREADS_MAX: usize = 256;
 
-/// Something that may block.
+/// A call that may block.
 pub(crate) enum Job {
-    /// Find the addresses of `host:port`.
+    /// Resolves `host:port` to a socket address.
     Resolve(String),
-    /// List the files of a directory.
+    /// Lists the files of a directory.
     List(PathBuf),
-    /// Ask how much room a file system has.
+    /// Reads the free space of the file system that contains the path.
     FreeBytes(PathBuf),
-    /// Compute on a thread of its own.
+    /// Starts a long computation on a new thread.
     Blocking(BlockingJob),
 }
 
@@ -49,20 +52,20 @@ impl fmt::Debug for Job {
     }
 }
 
-/// What came of it.
+/// The result of a `Job`.
 #[derive(Debug)]
 pub(crate) enum JobAnswer {
-    /// One of the addresses found.
+    /// One of the addresses of the host.
     Resolved(io::Result<SocketAddr>),
     /// The names of the files, sorted.
     Listed(io::Result<Vec<String>>),
     /// The free space in bytes.
     FreeBytes(io::Result<u64>),
-    /// The thread is there.
+    /// Whether the thread of a computation was started. The computation itself may still be running.
     Spawned(io::Result<()>),
 }
 
-/// A job on its way, and where its answer goes.
+/// A job in the queue of a helper thread. The answer is sent to `answer_to`, together with `key`.
 struct JobRequest<T> {
     job: Job,
     requested_ns: u64,
@@ -70,7 +73,8 @@ struct JobRequest<T> {
     answer_to: MailboxSender<T>,
 }
 
-/// The cores' side of the threads. They end when the last of these is dropped and they have done what they are at.
+/// A handle through which a core sends jobs to the helper threads. The threads exit when the last handle has been
+/// dropped and they have finished their jobs.
 pub(crate) struct BlockingThreads<T> {
     files: SyncSender<JobRequest<T>>,
     lookups: SyncSender<JobRequest<T>>,
@@ -86,18 +90,21 @@ impl<T> Clone for BlockingThreads<T> {
 }
 
 impl<T: From<(Key, JobAnswer)> + Send + 'static> BlockingThreads<T> {
-    /// Starts the threads, and gives the one to wait for at the end. Nobody waits for those that resolve names: what
-    /// they are at cannot be interrupted, and changes nothing; a stop must not take as long as a name service likes.
+    /// Starts the helper threads. Also returns the join handle of the `helper` thread, which the caller joins at
+    /// shutdown.
+    ///
+    /// The resolver threads are not joined. A lookup cannot be interrupted and has no side effects, and a slow DNS
+    /// server must not delay the shutdown.
     pub(crate) fn start() -> io::Result<(Self, JoinHandle<()>)> {
         let (files, files_thread) = thread("helper", run)?;
         let (lookups, _) = thread("names", dispatch_lookups)?;
         Ok((Self { files, lookups }, files_thread))
     }
 
-    /// Sends the thread that does such jobs on an errand.
+    /// Queues a job for the thread that handles its kind.
     ///
     /// # Errors
-    /// Gives the job back when too many wait.
+    /// Returns the job if the thread's queue is full, or if the thread has exited.
     pub(crate) fn send(&self, job: Job, key: Key, answer_to: MailboxSender<T>) -> Result<(), Job> {
         let request = JobRequest {
             job,
@@ -116,7 +123,7 @@ impl<T: From<(Key, JobAnswer)> + Send + 'static> BlockingThreads<T> {
 }
 
 impl Job {
-    /// Does it; it was asked for at this time.
+    /// Runs the job on the calling thread. `requested_ns` is the time at which the job was sent.
     fn run(self, names: &mut LookupCache, requested_ns: u64) -> JobAnswer {
         match self {
             Self::Resolve(address) => JobAnswer::Resolved(names.resolve(&address, requested_ns)),
@@ -126,7 +133,7 @@ impl Job {
         }
     }
 
-    /// The answer if the helper cannot be asked.
+    /// Returns the `EAGAIN` answer for a job that could not be queued.
     pub(crate) fn busy_answer(&self) -> JobAnswer {
         let error = || io::Error::from_raw_os_error(libc::EAGAIN);
         match self {
@@ -138,7 +145,8 @@ impl Job {
     }
 }
 
-/// Starts the thread from here: one that a shard started would inherit its core.
+/// Runs `work` on a new thread. Called on the `helper` thread, because a thread that a shard spawned would inherit the
+/// shard's CPU affinity.
 fn spawn_blocking(work: BlockingJob) -> io::Result<()> {
     let thread = std::thread::Builder::new().name("aside".to_owned());
     thread.spawn(move || {
@@ -148,7 +156,7 @@ fn spawn_blocking(work: BlockingJob) -> io::Result<()> {
     Ok(())
 }
 
-/// A thread that does errands, and what it is sent on them by.
+/// The sender for a helper thread's job queue, and the thread's join handle.
 type JobThread<T> = (SyncSender<JobRequest<T>>, JoinHandle<()>);
 
 fn thread<T>(name: &str, run: fn(&Receiver<JobRequest<T>>)) -> io::Result<JobThread<T>>
@@ -162,7 +170,7 @@ where
     Ok((requests, thread))
 }
 
-/// Passes each name on to the thread that looks it up.
+/// Forwards each lookup to the resolver thread for its host name, and starts that thread if necessary.
 fn dispatch_lookups<T: From<(Key, JobAnswer)> + Send + 'static>(
     requests: &Receiver<JobRequest<T>>,
 ) {
@@ -200,21 +208,23 @@ fn run<T: From<(Key, JobAnswer)>>(requests: &Receiver<JobRequest<T>>) {
     }
 }
 
-/// Names that were looked up while others asked for them, too.
+/// Recent lookup results, which also answer the requests that were queued while the lookup ran.
 ///
-/// All shards of a node lose a peer at once, and ask for the same name. A name service that is lost takes its time to
-/// say nothing, so the last of them would wait as many times as long.
+/// When a peer goes down, all shards of the node resolve its name at the same time. If the DNS server is unreachable,
+/// each lookup runs into a timeout. Without this cache, the last of eight shards would wait for eight timeouts in a
+/// row.
 #[derive(Default)]
 struct LookupCache(BTreeMap<String, CachedLookup>);
 
-/// The result of a look-up, and its time.
+/// The result of a lookup, and the time at which the lookup finished.
 struct CachedLookup {
     at_ns: u64,
     found: Result<SocketAddr, (io::ErrorKind, String)>,
 }
 
 impl LookupCache {
-    /// Gives what was heard since `requested_ns`, or looks the name up.
+    /// Returns the result of a lookup that finished at or after `requested_ns`. If there is none, performs a new
+    /// lookup.
     fn resolve(&mut self, address: &str, requested_ns: u64) -> io::Result<SocketAddr> {
         self.resolve_with(resolve, address, requested_ns)
     }
@@ -225,7 +235,7 @@ impl LookupCache {
         address: &str,
         requested_ns: u64,
     ) -> io::Result<SocketAddr> {
-        // Later requests only need newer results.
+        // Results that are too old for this request are also too old for the requests queued after it.
         self.0.retain(|_, cached| cached.at_ns >= requested_ns);
         if let Some(cached) = self.0.get(address) {
             let found = cached.found.clone();
@@ -244,8 +254,8 @@ impl LookupCache {
     }
 }
 
-/// Takes the first IPv4 address, or else the first: a server may listen on 0.0.0.0 alone, and `localhost` is ::1
-/// first on many machines.
+/// Resolves `host:port`, and prefers the first IPv4 address. A server may listen only on `0.0.0.0`, while `localhost`
+/// resolves to `::1` first on many hosts.
 fn resolve(address: &str) -> io::Result<SocketAddr> {
     #[cfg(test)]
     if address == tests::SILENT {
@@ -269,7 +279,7 @@ fn list(path: &Path) -> io::Result<Vec<String>> {
     )?;
     let mut names = Vec::new();
     for entry in Dir::read_from(&directory)? {
-        // A name that is not text is none of ours.
+        // Skip names that are not UTF-8. Margay does not create such files.
         if let Ok(name) = entry?.file_name().to_str()
             && name != "."
             && name != ".."
@@ -283,7 +293,7 @@ fn list(path: &Path) -> io::Result<Vec<String>> {
 
 fn free_bytes(path: &Path) -> io::Result<u64> {
     let found = statvfs(path)?;
-    // A file system without a size, such as ramfs, reports no blocks at all. Only memory limits it.
+    // A file system without a size, such as ramfs, reports zero blocks. It is limited only by memory.
     if found.f_blocks == 0 {
         let host = rustix::system::sysinfo();
         return Ok(host.totalram.saturating_mul(host.mem_unit.into()));

@@ -1,7 +1,9 @@
-//! `storage::Disk` over the ring of a core.
+//! Implements the engine's `Disk` trait on top of the *ring*, which is the asynchronous I/O driver of a core (the
+//! thread of a shard).
 //!
-//! A durable write goes straight into the next submission of the loop; all else is a cold operation that its
-//! future waits for. Listing a directory and asking for room are done by the helper thread.
+//! A durable log write is queued here, and the event loop submits it to the ring directly. All other operations are
+//! *cold*: they are futures that run in background tasks, and are submitted through `ColdIo`. Listing a directory and
+//! reading the free space are blocking calls, which run on the helper thread.
 
 use super::blocking_threads::{Job, JobAnswer};
 use super::io::{ColdIo, OperationResult};
@@ -29,24 +31,26 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct RingFile(Descriptor);
 
-/// A durable write that waits for the loop.
+/// A durable write that the event loop has not submitted yet.
 pub(crate) type QueuedWrite = (WriteToken, Operation);
 
-/// The disk of one core.
+/// The disk as seen by one shard. Operations run asynchronously, through the shard's I/O driver or a helper thread.
 #[derive(Clone)]
 pub struct RingDisk {
     io: Rc<ColdIo>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
-    /// `None` if the node has no other shard.
+    /// Paces background I/O across the shards of the node. `None` if the node has only one shard.
     budgets: Option<Arc<BackgroundIoBudgets>>,
+    /// The configured IOPS and bandwidth limits of the disk, if any.
     budget: Option<Arc<DiskBudget>>,
-    /// Until the log writes, there is no command to protect: recovery reads as fast as it can.
+    /// Whether the log has started a durable write. Until then, there are no commands that other I/O could delay, so
+    /// recovery reads without a rate limit.
     has_written: Rc<Cell<bool>>,
     access: FileAccess,
 }
 
 impl RingDisk {
-    /// The disk whose cold operations go through `io`.
+    /// Creates a disk whose cold operations are submitted through `io`.
     pub(crate) fn new(
         io: Rc<ColdIo>,
         budgets: Option<Arc<BackgroundIoBudgets>>,
@@ -63,15 +67,15 @@ impl RingDisk {
         }
     }
 
-    /// The next durable write for the ring.
+    /// Takes the oldest queued durable write, for submission to the ring.
     pub(crate) fn take_write(&self) -> Option<QueuedWrite> {
         self.writes.borrow_mut().pop_front()
     }
 
-    /// Waits until the budget allows a read or write beside the log.
+    /// Waits until the disk's limits allow a read or write of `bytes` that is not a log write.
     async fn wait_for_budget(&self, bytes: usize) {
         if let Some(budget) = self.budget.as_ref().filter(|_| self.has_written.get()) {
-            // When the shard stops, the operation itself says so.
+            // A pause is cancelled when the shard stops. Ignore that error: the following read or write reports it too.
             let pause = async |it: Duration| drop(self.pause(it).await);
             budget
                 .admit(bytes as u64, || BootClock.now_ns(), pause)
@@ -261,7 +265,7 @@ impl Disk for RingDisk {
     async fn pause(&self, duration: Duration) -> io::Result<()> {
         match self.run(Operation::Pause { duration }).await {
             Err(error) if error.raw_os_error() == Some(libc::ECANCELED) => Err(error),
-            // ETIME is what was waited for.
+            // A pause that has run for its full duration completes with `ETIME`.
             Ok(()) | Err(_) => Ok(()),
         }
     }
@@ -271,7 +275,7 @@ impl Disk for RingDisk {
     }
 
     fn book(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
-        // A removal moves no bytes.
+        // Removing a file transfers no bytes, so it is not booked against the disk's limits.
         if let Some(budget) = self
             .budget
             .as_ref()

@@ -1,18 +1,22 @@
-//! Cold work: ordinary futures that do their I/O through the ring of the core.
+//! Connects *cold tasks* to the event loop of their core (the thread of a shard).
+//!
+//! A cold task is an ordinary future that does background work, such as reading a file. It submits its I/O to the same
+//! *ring* (the core's I/O driver) as the shard, but must not delay the shard's commands.
 //!
 //! ```text
-//!     future ── Io::run(operation) ──> requests ──> ring ──> kernel
-//!       ^                                                      │
-//!       └── polled <── loop wakes one at a time <── ready <── Io::complete
+//!     future ── ColdIo::run(operation) ──> requests ──> ring ──> kernel
+//!       ^                                                          │
+//!       └── polled <── loop wakes one at a time <── ready <── ColdIo::complete
 //! ```
 //!
-//! A completion only queues the waker; the loop wakes tasks between two turns, so that the foreground always
-//! goes first. Answers of the helper thread arrive the same way.
+//! A completion therefore only queues the task's waker. The loop wakes tasks between two *turns* (the iterations in
+//! which the shard handles its events), so the shard's own work goes first. Jobs, which are blocking calls that run on
+//! a helper thread, complete in the same way.
 //!
 //! Invariants:
-//! * The operation, with its memory, belongs to the ring until it completes; a future that is dropped leaves an
-//!   orphan behind, whose operation is cancelled and whose completion frees the place.
-//! * After `stop` nothing starts: what is asked for answers with ECANCELED at once.
+//! * The ring owns an operation and its memory until the operation completes. If the future is dropped earlier, the
+//!   operation is cancelled, and its slot in `ColdIo::waiting` stays allocated until the completion arrives.
+//! * After `stop`, no operation or job starts. Each new one fails immediately with `ECANCELED`.
 
 use super::blocking_threads::{Job, JobAnswer};
 use crate::runtime::kernel::operation::Operation;
@@ -32,27 +36,27 @@ use std::task::{Context, Poll, Wake, Waker};
 /// The result of an operation of a cold task.
 #[derive(Debug)]
 pub(crate) struct OperationResult {
-    /// Bytes moved, or the error.
+    /// The number of bytes transferred, or the error.
     pub(crate) result: io::Result<u32>,
-    /// What it made.
+    /// The descriptor or file size that the operation produced, if any.
     pub(crate) output: OperationOutput,
-    /// The operation, with its memory.
+    /// The completed operation, which returns its buffer to the caller.
     pub(crate) operation: Operation,
 }
 
-/// What a future waits for.
+/// The state of an operation or job that a future has started.
 enum WaitState {
-    /// For the kernel.
+    /// The ring has not completed the operation yet.
     Kernel(Option<Waker>),
-    /// For the helper thread.
+    /// A helper thread has not answered the job yet.
     Job(Option<Waker>),
-    /// The kernel is done.
+    /// The operation has completed, and the future has not taken the result yet.
     Finished(OperationResult),
-    /// The helper is done.
+    /// The job was answered, and the future has not taken the answer yet.
     Answered(JobAnswer),
-    /// The core stops, and the helper's answer is not waited for.
+    /// The core is stopping, and does not wait for the job's answer.
     Stopped,
-    /// The future is gone; the kernel or the helper is not done.
+    /// The future was dropped before its operation or job completed.
     Orphan,
 }
 
@@ -65,15 +69,15 @@ impl WaitState {
     }
 }
 
-/// What the loop takes out of [`ColdIo`] for the ring.
+/// A request that the event loop takes from [`ColdIo`] and passes to the ring.
 pub(crate) enum Request {
-    /// Start this for that place.
+    /// Starts the operation of the slot with this key.
     Start(Key, Operation),
-    /// The future of that place is gone.
+    /// Cancels the operation of the slot with this key, because its future was dropped.
     Cancel(Key),
 }
 
-/// All cold work of a core.
+/// The state that the cold tasks of a core share with its event loop.
 pub(crate) struct ColdIo {
     waiting: RefCell<Slots<WaitState>>,
     requests: RefCell<VecDeque<Request>>,
@@ -87,7 +91,6 @@ pub(crate) struct ColdIo {
 }
 
 impl ColdIo {
-    /// No cold work yet.
     pub(crate) fn new() -> Rc<Self> {
         Rc::new(Self {
             waiting: RefCell::new(Slots::new()),
@@ -102,7 +105,7 @@ impl ColdIo {
         })
     }
 
-    /// Runs one operation in the ring.
+    /// Queues an operation for the ring, and returns the future of its result.
     pub(crate) fn run(self: &Rc<Self>, operation: Operation) -> OperationFuture {
         if self.stopping.get() {
             return OperationFuture::Refused(Some(operation));
@@ -117,7 +120,8 @@ impl ColdIo {
         })
     }
 
-    /// Has the helper thread do something that may block.
+    /// Runs a blocking call on a helper thread, and waits for the answer. Fails with `ECANCELED` if the core is
+    /// stopping.
     pub(crate) async fn run_job(self: &Rc<Self>, job: Job) -> io::Result<JobAnswer> {
         if self.stopping.get() {
             return Err(cancelled());
@@ -140,7 +144,7 @@ impl ColdIo {
         }
     }
 
-    /// Starts a task; the loop runs it between two turns.
+    /// Queues a new task. The event loop starts it between two turns.
     pub(crate) fn spawn(self: &Rc<Self>, task: ColdTask) {
         self.live.set(self.live.get() + 1);
         self.spawned.borrow_mut().push_back(Box::pin(CountedTask {
@@ -149,28 +153,28 @@ impl ColdIo {
         }));
     }
 
-    /// Drops the tasks that never ran. They refer to this and it refers to them, so without this call they would
-    /// outlive a loop that could not start, and nothing that they own would ever be released.
+    /// Drops the tasks that were spawned but never started, for example because the event loop failed to start. The
+    /// tasks and this `ColdIo` form an `Rc` cycle, so without this call the tasks and their resources would leak.
     pub(crate) fn abandon_spawned(&self) {
         drop(self.spawned.take());
     }
 
-    /// A task for the executor, if one was spawned.
+    /// Takes the next spawned task that has not been passed to the executor yet.
     pub(crate) fn take_spawned(&self) -> Option<ColdTask> {
         self.spawned.borrow_mut().pop_front()
     }
 
-    /// Something for the ring, if anything was asked for.
+    /// Takes the next queued request for the ring.
     pub(crate) fn take_request(&self) -> Option<Request> {
         self.requests.borrow_mut().pop_front()
     }
 
-    /// Something for the helper thread, if anything was asked for.
+    /// Takes the next queued job for the helper threads.
     pub(crate) fn take_job(&self) -> Option<(Key, Job)> {
         self.jobs.borrow_mut().pop_front()
     }
 
-    /// The kernel completed the operation of `key`.
+    /// Stores the result of the operation with this key, and queues the waker of its task.
     pub(crate) fn complete(&self, key: Key, completion: Completion) {
         let operation = completion.operation.expect("cold operations complete once");
         self.settle(
@@ -183,9 +187,9 @@ impl ColdIo {
         );
     }
 
-    /// The helper thread did the job of `key`.
+    /// Stores the answer to the job with this key, and queues the waker of its task.
     pub(crate) fn answer(&self, key: Key, answer: JobAnswer) {
-        // If the core has stopped, nothing waits for it any more.
+        // If `stop` has already cancelled the job, its answer is discarded.
         if self
             .waiting
             .borrow()
@@ -196,7 +200,7 @@ impl ColdIo {
         }
     }
 
-    /// Wakes one task that can go on.
+    /// Wakes the task whose result has been ready longest. Returns `false` if no waker is queued.
     pub(crate) fn wake_one(&self) -> bool {
         let waker = self.ready.borrow_mut().pop_front();
         let woke = waker.is_some();
@@ -206,29 +210,30 @@ impl ColdIo {
         woke
     }
 
-    /// Can a task go on?
+    /// Returns whether a task is ready to run: it has a result, was just spawned, or was woken.
     pub(crate) fn has_ready(&self) -> bool {
         !self.ready.borrow().is_empty()
             || !self.spawned.borrow().is_empty()
             || self.woken.load(Ordering::Relaxed)
     }
 
-    /// Was a task woken since the last call? It is in the executor's queue now.
+    /// Returns whether a task was woken since the last call. A woken task is in the executor's run queue.
     pub(crate) fn take_woken(&self) -> bool {
         self.woken.swap(false, Ordering::Relaxed)
     }
 
-    /// Polls of tasks so far. If a yield does not change it, no task ran.
+    /// Returns how often tasks have been polled. If the count is unchanged after the loop has yielded, no task ran.
     pub(crate) fn polls(&self) -> u64 {
         self.polls.get()
     }
 
-    /// Tasks that have not ended.
+    /// Returns the number of spawned tasks that have not ended.
     pub(crate) fn live_count(&self) -> usize {
         self.live.get()
     }
 
-    /// From now on nothing starts, and what has not reached the ring is answered.
+    /// Refuses all further operations and jobs. Pending jobs, and operations that have not reached the ring yet, fail
+    /// with `ECANCELED`.
     pub(crate) fn stop(&self) {
         self.stopping.set(true);
         let unsent: Vec<Request> = self.requests.borrow_mut().drain(..).collect();
@@ -242,7 +247,7 @@ impl ColdIo {
                         operation,
                     }),
                 ),
-                // The ring cancels all that waits when the core stops.
+                // A stopping core cancels all operations that could wait forever, so this request is not needed.
                 Request::Cancel(_) => {}
             }
         }
@@ -259,6 +264,7 @@ impl ColdIo {
         pending.map(|(key, _)| key).collect()
     }
 
+    /// Stores the outcome in the slot of `key` and queues the task's waker. Frees the slot if the future was dropped.
     fn settle(&self, key: Key, outcome: WaitState) {
         let mut waiting = self.waiting.borrow_mut();
         let slot = waiting
@@ -269,7 +275,7 @@ impl ColdIo {
             WaitState::Orphan => {
                 let outcome = waiting.remove(key);
                 drop(waiting);
-                // An opened file is closed here, and blocks go back to their pools.
+                // Dropping the outcome closes a file that the operation opened, and returns its buffers to their pools.
                 drop(outcome);
                 return;
             }
@@ -282,12 +288,12 @@ impl ColdIo {
     }
 }
 
-/// The error of what is not done because the core stops.
+/// Returns the error for an operation or job that is abandoned because the core is stopping.
 pub(crate) fn cancelled() -> io::Error {
     io::Error::from_raw_os_error(libc::ECANCELED)
 }
 
-/// A future's place in the table.
+/// A future's handle to its slot in `ColdIo::waiting`. Dropping it cancels an operation that is still in flight.
 pub(crate) struct SlotGuard {
     io: Rc<ColdIo>,
     key: Key,
@@ -343,9 +349,9 @@ impl Drop for SlotGuard {
 
 /// The future of one operation.
 pub(crate) enum OperationFuture {
-    /// It is under way.
+    /// The operation was queued for the ring.
     Started(SlotGuard),
-    /// The core stops.
+    /// The operation was refused because the core is stopping.
     Refused(Option<Operation>),
 }
 
@@ -374,7 +380,7 @@ impl Future for OperationFuture {
     }
 }
 
-/// Counts the polls and the end of a task, and notices when it is woken.
+/// Wraps a task in order to count its polls, and to record when it is woken and when it ends.
 struct CountedTask {
     io: Rc<ColdIo>,
     task: ColdTask,
@@ -393,8 +399,8 @@ impl Future for CountedTask {
     }
 }
 
-/// Wakes a task and tells the loop that it did: a shard may wake tasks itself, and the executor cannot be asked
-/// whether something is ready.
+/// A waker that also sets `ColdIo::woken`. A shard may wake a task directly, and the event loop has no other way to
+/// notice that, because the executor does not reveal whether a task is ready.
 struct NotifyingWaker {
     waker: Waker,
     woken: Arc<AtomicBool>,

@@ -1,7 +1,8 @@
-//! Takes connections from the port of the node. The first core waits for them; the others help when it falls behind.
+//! Accepts connections on the node's listening socket, which all cores (the threads of the shards) share.
 //!
-//! Only one core waits in the kernel, because that wakes only one waiter for a connection, and may choose one that
-//! hangs. The others look at the port in each tick. If connections wait at two looks in a row, they take what is there.
+//! The kernel wakes only one waiter for each new connection. If all cores waited, it could choose a core that hangs. So
+//! only the first core keeps accept operations pending. The other cores help if it falls behind: they poll the socket
+//! at each 10 ms tick, and if connections are queued at two ticks in a row, they accept the queued connections.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use crate::runtime::core_trait::Core;
@@ -14,16 +15,18 @@ use margay_types::ShardId;
 use std::rc::Rc;
 
 impl<C: Core + 'static> CoreLoop<C> {
-    /// Starts the accepts that are missing, if this core is to accept now.
+    /// Starts accept operations until `PENDING_ACCEPTS_MAX` are in flight. A core other than the first does so only if
+    /// the first core has fallen behind.
     pub(crate) fn arm_missing_accepts(&mut self) {
         if self.parts.shard == ShardId::FIRST || self.poll_accept_backlog() {
             (self.pending_accepts..PENDING_ACCEPTS_MAX).for_each(|_| self.arm_accept());
         }
     }
 
-    /// Returns whether the first core needs help.
+    /// Polls the listening socket. Returns whether a connection was queued both at this call and at the previous call.
     fn poll_accept_backlog(&mut self) -> bool {
-        // Until the first shard has recovered, the others know neither peers nor grants.
+        // Do not help before the first shard has recovered. Until then, the other shards know neither the cluster's
+        // nodes nor the roles that were granted to clients.
         let is_waiting = listener::has_pending_connection(&self.parts.listener)
             && self
                 .parts
@@ -38,7 +41,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         let accept = ring.start(Purpose::Accept, Operation::Accept { listener });
         self.pending_accepts += 1;
         if self.parts.shard != ShardId::FIRST {
-            // The kernel tries once before it sees this.
+            // The kernel tries the accept once before it processes the cancellation. So the operation takes a queued
+            // connection, but does not wait for a new one.
             ring.cancel(accept);
         }
     }
@@ -55,7 +59,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         match completion.result {
             Ok(_) => self.arm_accept(),
             Err(error) if error.raw_os_error() == Some(libc::ECANCELED) => {}
-            // Out of descriptors, most likely: the next tick tries again.
+            // The process has most likely run out of descriptors. A later tick starts the accept again.
             Err(error) => network.on_accept_failed(&error, now_ns),
         }
     }

@@ -1,16 +1,22 @@
-//! The loop of a core: a task of its executor that blocks only in the ring of the core.
+//! The event loop of a *core*, which is the thread that runs one shard.
 //!
-//! ```text
-//!     turn     completions -> shard;  letters;  end_turn;  sends, writes and cold requests -> ring
-//!     slice    for at most 200 µs: wake one cold task, yield; what it asks for -> ring
-//!     enter    poll for a while and then block when nothing can go on, else take what is there
-//! ```
+//! The loop shares its thread with *cold tasks*: futures that do background work, such as reading files. To keep these
+//! tasks from delaying commands, the loop decides when they run. It blocks only in the *ring*, the core's I/O driver
+//! (io_uring or epoll). Each iteration has three steps:
+//!
+//! 1. **Turn.** Pass the I/O completions and the messages from other threads to the shard, and call its `end_turn`.
+//!    Then start the resulting sends, log writes and other operations in the ring.
+//! 2. **Cold slice.** Wake cold tasks one at a time and yield to them, until none is ready or 200 µs have passed. Then
+//!    start the operations that they have requested.
+//! 3. **Enter the ring.** If work is left, only collect the available completions. Otherwise busy-poll for the
+//!    configured time, and then block.
 //!
 //! Invariants:
-//! * The foreground's requests are submitted before cold code runs.
-//! * The loop blocks only after a yield that ran nothing: a task that was woken by a task may sit behind the loop
-//!   in the executor's queue.
-//! * It ends only when the kernel has completed everything and every cold task has ended.
+//! * The I/O of a turn is submitted to the kernel before cold tasks run.
+//! * After cold tasks have run, the loop blocks only once a yield has run no task. A task that was woken by another
+//!   task may still be in the executor's queue, behind the loop.
+//! * Unless the ring itself fails, the loop ends only when all operations in the ring have completed and no cold task
+//!   can make progress.
 
 use super::mailbox_message::{MailboxMessage, ShardVisitor};
 use super::shards::Shards;
@@ -36,75 +42,79 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A shard that is being made, or why it cannot be.
+/// The cell in which the startup task stores the shard, or the error that prevented its creation. It is `None` until
+/// the task has finished.
 pub(crate) type StartupResult<C> = Rc<RefCell<Option<Result<C, RuntimeError>>>>;
 
-/// The stage of the loop.
+/// The stage of a core between its start and its end. `stage.rs` implements the transitions.
 pub(crate) enum Stage {
-    /// The shard is being made; its log is read.
+    /// The shard is being created, which includes recovering its log.
     Starting,
     /// The shard runs and accepts connections.
     Running,
-    /// Last bytes leave, until this time at most.
+    /// The shard has stopped. The connections send their remaining bytes, at the latest until `until_ns`.
     Leaving { until_ns: u64 },
-    /// Waiting for the kernel to complete all operations.
+    /// The loop waits for the kernel to complete all operations.
     Draining,
 }
 
-/// The executor, as far as the loop needs it.
+/// The two functions of the async executor that the loop needs.
 pub(crate) struct TaskHooks<'a, Y> {
-    /// Hands a task to the executor.
+    /// Spawns a task on the executor.
     pub(crate) spawn: &'a dyn Fn(ColdTask),
-    /// Lets every task that is ready run once.
+    /// Yields to the executor, so that every task that is ready runs once.
     pub(crate) yield_once: Y,
 }
 
-/// The parts of a loop.
+/// The resources from which a `CoreLoop` is built.
 pub(crate) struct LoopParts<C> {
     pub(crate) ring: Ring,
     pub(crate) io: Rc<ColdIo>,
     pub(crate) disk: RingDisk,
     pub(crate) network: Network,
-    /// The shard of this core.
+    /// The number of this core's shard.
     pub(crate) shard: ShardId,
-    /// The port of the node. All cores have the same socket.
+    /// The node's listening socket, which all cores share.
     pub(crate) listener: Descriptor,
     pub(crate) mailbox: Mailbox<MailboxMessage<C>>,
     pub(crate) blocking_threads: BlockingThreads<MailboxMessage<C>>,
     pub(crate) startup: StartupResult<C>,
     pub(crate) counters: Arc<LoopCounters>,
-    /// All shards of the process.
+    /// The mailboxes and counters of all shards of the node.
     pub(crate) shards: Shards<C>,
 }
 
-/// The loop of a core.
+/// The event loop of one core.
 pub(crate) struct CoreLoop<C> {
     pub(crate) parts: LoopParts<C>,
     pub(crate) sender: MailboxSender<MailboxMessage<C>>,
+    /// The shard. `None` until its creation has succeeded.
     pub(crate) core: Option<C>,
     pub(crate) stage: Stage,
     pub(crate) failure: Option<RuntimeError>,
-    /// Writes of the shard that is being made; it hears of them when it is there.
+    /// The results of durable writes that completed while the shard was being created. Like the other `early_*` lists,
+    /// they are delivered when the shard is ready.
     pub(crate) early_writes: Vec<(WriteToken, io::Result<usize>)>,
-    /// Visits of a shard that is being made.
+    /// Closures that other threads sent to run on the shard, and that arrived before the shard was ready.
     pub(crate) early_visits: Vec<ShardVisitor<C>>,
-    /// Sockets for it.
+    /// Sockets that other cores handed over before the shard was ready.
     pub(crate) early_sockets: Vec<HandedSocket>,
     /// Messages from other shards that arrived before the shard was ready.
     pub(crate) early_messages: Vec<(ShardId, SiblingMessage)>,
     pub(crate) next_tick_ns: u64,
+    /// The time by which the shard must be ready to stop. `None` until a running shard is asked to stop.
     pub(crate) stop_by_ns: Option<u64>,
-    /// Accepts that are under way.
+    /// The number of accept operations in flight.
     pub(crate) pending_accepts: usize,
-    /// Whether a connection waited at the last look at the port.
+    /// Whether a connection was queued on the listening socket when this core last polled it.
     pub(crate) saw_accept_backlog: bool,
-    /// For how long it polls after its last work, and when that was. A tick is no work.
+    /// How long the loop busy-polls after `last_work_ns` before it blocks.
     poll_ns: u64,
+    /// The start of the last turn that handled a message, or a completion other than the periodic tick.
     pub(super) last_work_ns: u64,
 }
 
 impl<C: Core + 'static> CoreLoop<C> {
-    /// A loop that has not begun.
     pub(crate) fn new(parts: LoopParts<C>, poll: Duration) -> Self {
         Self {
             sender: parts.mailbox.sender(),
@@ -125,8 +135,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Runs until the core has stopped; gives the shard back, for its last words, unless it was stopped before the
-    /// shard was there.
+    /// Runs the loop until the core has stopped. Returns the shard, so that the caller can ask it whether it has
+    /// failed. Returns `None` if the core was stopped before the shard had been created.
     pub(crate) async fn run<Y: AsyncFn()>(
         mut self,
         tasks: TaskHooks<'_, Y>,
@@ -136,7 +146,7 @@ impl<C: Core + 'static> CoreLoop<C> {
                 what: "watch the mailbox",
                 source,
             })?;
-        // The first slice starts the tasks that were spawned before the loop began.
+        // Start with `true`, so that the first cold slice runs the tasks that were spawned before the loop began.
         let mut again = true;
         loop {
             self.turn();
@@ -146,7 +156,8 @@ impl<C: Core + 'static> CoreLoop<C> {
                 (again, ran) = self.run_cold_slice(&tasks).await;
                 self.submit_pending_io();
             }
-            // What machines have not applied when a shard stops, its next life applies.
+            // Ignore the shard's remaining work while draining. Entries that it has not applied are applied after a
+            // restart.
             let core = self.core.as_ref().filter(|_| self.is_armed());
             let has_more =
                 self.parts.network.has_starved_receives() || core.is_some_and(Core::has_more);
@@ -170,14 +181,15 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Looks for work without sleeping, until the time for that is over. Returns whether there is some.
+    /// Polls for completions and messages without sleeping, until `poll_ns` has passed since the last work. Returns
+    /// whether any have arrived.
     fn busy_poll(&mut self) -> Result<bool, RuntimeError> {
         while BootClock.now_ns() < self.last_work_ns + self.poll_ns {
             self.enter(Wait::Poll)?;
             if self.parts.ring.peek_completion() || self.parts.mailbox.has_input() {
                 return Ok(true);
             }
-            // The kernel ends a durable write on a thread of its own, which may need this core.
+            // The kernel completes a durable write on one of its own threads, which may need this CPU.
             std::thread::yield_now();
         }
         Ok(false)
@@ -193,6 +205,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             })
     }
 
+    /// Starts watching the mailbox's eventfd, and starts the timer for the first tick.
     fn arm_wake_and_tick(&mut self) -> io::Result<()> {
         let wake_fd = Rc::new(self.parts.mailbox.wake_fd()?);
         self.parts
@@ -202,8 +215,11 @@ impl<C: Core + 'static> CoreLoop<C> {
         Ok(())
     }
 
-    /// The next tick is one tick after the one before, unless the process slept through it. The ring is told how long
-    /// to wait and not until when: it counts by the machine's clock, which is another one in a name space of time.
+    /// Starts the timer for the next tick. It is due one `TICK` after the previous tick was due, or immediately if that
+    /// time has already passed.
+    ///
+    /// The ring gets a duration and not a deadline. The ring uses the host's clock, which differs from the clock of a
+    /// process in a time namespace.
     fn arm_tick(&mut self, now_ns: u64) {
         self.next_tick_ns = (self.next_tick_ns + nanoseconds(TICK)).max(now_ns);
         let wait_ns = self.next_tick_ns - BootClock.now_ns().min(self.next_tick_ns);
@@ -213,7 +229,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             .start(Purpose::Tick, Operation::Pause { duration });
     }
 
-    /// Everything that is there, once.
+    /// Runs one turn: handles I/O completions and messages from other threads, lets the shard finish its turn, and
+    /// flushes the sockets.
     fn turn(&mut self) {
         let now_ns = BootClock.now_ns();
         if let Some(core) = &mut self.core {
@@ -240,8 +257,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         self.submit_pending_io();
     }
 
-    /// Takes what the kernel has done, while the turn has time: small questions by the thousand would else hold up
-    /// ticks, heartbeats and sends.
+    /// Handles the available completions, for at most about `COMPLETIONS_TIME_MAX`. Without the limit, thousands of
+    /// small requests could delay ticks, heartbeats and sends.
     fn take_completions(&mut self, now_ns: u64) {
         let end_ns = BootClock.now_ns() + nanoseconds(COMPLETIONS_TIME_MAX);
         while let Some(completion) = self.parts.ring.next_completion() {
@@ -255,7 +272,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Hands to the ring what the disk and cold tasks ask for.
+    /// Starts the queued log writes and the operations of cold tasks in the ring, and sends queued blocking jobs to the
+    /// helper threads.
     pub(crate) fn submit_pending_io(&mut self) {
         let LoopParts {
             ring,
@@ -282,7 +300,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Lets cold tasks run. Says whether more of them can go on, and whether any ran.
+    /// Runs cold tasks until none is ready, or until `COLD_SLICE_TIME` has passed. Returns two flags: whether the time
+    /// ran out, so that more tasks may be ready, and whether any task ran.
     async fn run_cold_slice<Y: AsyncFn()>(&mut self, tasks: &TaskHooks<'_, Y>) -> (bool, bool) {
         let io = Rc::clone(&self.parts.io);
         let begin_ns = BootClock.now_ns();
@@ -335,7 +354,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Are many-shot requests still wanted?
+    /// Returns whether the tick timer and the watch on the mailbox should still be restarted when they end. That is the
+    /// case until the core begins to drain.
     fn is_armed(&self) -> bool {
         !matches!(self.stage, Stage::Draining)
     }

@@ -1,7 +1,9 @@
-//! Chooses the I/O driver, once for all shards and before any log is opened.
+//! Chooses the I/O driver (io_uring or epoll), once for all shards and before any log is opened.
 //!
-//! Each shard makes its real io_uring, and receives through it. A smaller probe would miss limits that are charged for
-//! each ring, and kernels that refuse one of the features. If any shard fails, all take epoll.
+//! Unless epoll is configured, each shard creates the io_uring that it will really use, and tests it with a receive
+//! operation. A smaller test would miss resource limits that are charged per ring, and kernels that refuse one of the
+//! required features. If the test fails on any shard, all shards use epoll, or the start fails if `io.driver` requires
+//! io_uring.
 
 use crate::config::Driver;
 use crate::runtime::error::RuntimeError;
@@ -13,7 +15,8 @@ use crate::runtime::uring_refusal::UringRefusal;
 use crossbeam::sync::WaitGroup;
 use std::sync::{Arc, OnceLock};
 
-/// A choice that is being made. It is final once every clone has been used or dropped.
+/// The shared state of the choice. Each shard gets a clone, and the choice is final when every clone has been consumed
+/// or dropped.
 #[derive(Clone)]
 pub(super) struct DriverChoice {
     wanted: Driver,
@@ -30,7 +33,8 @@ impl DriverChoice {
         }
     }
 
-    /// Makes the ring of the calling shard, and says why it is not an io_uring.
+    /// Creates the I/O driver of the calling shard. Blocks until all shards have tested io_uring. If epoll is chosen,
+    /// also returns the reason.
     pub(super) fn ring(
         self,
         sizes: ReceiveBufferSizes,
@@ -48,7 +52,8 @@ impl DriverChoice {
         Ok((ring, epoll_because))
     }
 
-    /// Waits until all shards have tried. Returns why they take epoll, if they do.
+    /// Blocks until all shards have tested io_uring. Returns the reason for using epoll, or `None` if io_uring is used.
+    /// Fails if io_uring is required but unavailable.
     pub(super) fn wait(self) -> Result<Option<String>, RuntimeError> {
         self.trying.wait();
         match (self.wanted, self.refusal.get().cloned()) {
@@ -59,13 +64,14 @@ impl DriverChoice {
     }
 }
 
-/// Tries the rings of so many shards, as a start would.
+/// Checks that io_uring works, by creating and testing one ring for each of `shard_count` shards, as a starting node
+/// would.
 ///
 /// # Errors
-/// `NoIoUring`, with everything that an administrator needs to know.
+/// Returns `NoIoUring` if the kernel refuses a ring. The error explains what an administrator can change.
 pub fn try_io_uring(shard_count: usize) -> Result<(), RuntimeError> {
     let _raised = process_limits();
-    // The buffers themselves are not locked.
+    // Receive buffers do not count towards the limit on locked memory, so tiny buffers are enough for the test.
     let sizes = ReceiveBufferSizes {
         buffer_bytes: 1,
         ..ReceiveBufferSizes::DEFAULT

@@ -1,4 +1,8 @@
-//! Starts the shards of a server, each on a thread and an executor of its own, and waits for them.
+//! Starts the shards of a node, and waits for them to stop.
+//!
+//! `Executor::start` binds the node's port and spawns one thread for each shard. Each thread creates its I/O driver,
+//! and runs an event loop (`CoreLoop`). The shard itself is created by an async task on that loop, because recovering
+//! its log needs disk I/O.
 
 use super::core_loop::{CoreLoop, LoopParts, StartupResult};
 use super::driver::DriverChoice;
@@ -46,42 +50,43 @@ use std::time::Duration;
 /// The configuration of the runtime.
 #[derive(Clone, Debug)]
 pub struct ExecutorConfig {
-    /// One shard for each.
+    /// The CPU placement of each shard. One shard is started for each element.
     pub shards: Vec<ShardPlacement>,
-    /// The address of the node. With port 0 the kernel chooses the port.
+    /// The address to listen on. With port 0, the kernel chooses the port.
     pub listen: SocketAddr,
-    /// The I/O driver that is wanted.
+    /// The requested I/O driver.
     pub driver: Driver,
-    /// Whether files go through the page cache.
+    /// Whether files use direct I/O or the page cache.
     pub access: FileAccess,
-    /// Batches that each log writes at once.
+    /// The maximum number of durable writes that each shard's log has in flight.
     pub writes_in_flight: usize,
-    /// The limits of the disk.
+    /// The IOPS and bandwidth limits of the disk, or `None` if it has no configured limits.
     pub disk_budget: Option<Arc<DiskBudget>>,
-    /// For how long a shard polls after its last work.
+    /// How long a shard busy-polls after its last work, before it sleeps.
     pub poll: Duration,
-    /// Receive buffers of each shard.
+    /// The number and size of each shard's receive buffers.
     pub receive_buffers: ReceiveBufferSizes,
-    /// Clients of each shard at most; the descriptor limit may allow fewer.
+    /// The maximum number of clients per shard. The limit on open files may reduce it.
     pub clients_max: usize,
-    /// Bytes that may wait for one client before large answers wait in the shard.
+    /// The maximum number of unsent bytes for one client. Beyond it, the shard holds large responses back.
     pub client_backlog_bytes_max: u64,
-    /// Bytes that may wait for all clients of a shard.
+    /// The maximum number of unsent bytes for all clients of a shard together.
     pub client_backlogs_bytes_max: u64,
-    /// Bytes of frames of clients that have begun and not ended, for each shard.
+    /// The maximum number of bytes that a shard buffers for partly received frames of clients.
     pub partial_frames_bytes_max: usize,
-    /// The longest pause within an unfinished frame.
+    /// The longest pause that a client may make in the middle of sending a frame.
     pub frame_pause: Duration,
-    /// Time for a hello.
+    /// The time within which a new connection must complete its hello (its first message).
     pub handshake_timeout: Duration,
-    /// The lock of the data directory. The kernel keeps it until the I/O of all shards has completed.
+    /// The descriptor that holds the lock on the data directory. It is kept open until the I/O of all shards has
+    /// completed.
     pub directory_lock: Option<Arc<OwnedFd>>,
-    /// `None` without TLS.
+    /// The node's TLS state, or `None` if the node does not use TLS.
     pub security: Option<Arc<Security>>,
 }
 
 impl ExecutorConfig {
-    /// The usual numbers for shards placed so.
+    /// Returns the default configuration for the given shards and listening address.
     #[must_use]
     pub fn new(shards: Vec<ShardPlacement>, listen: SocketAddr) -> Self {
         Self {
@@ -105,35 +110,35 @@ impl ExecutorConfig {
     }
 }
 
-/// What a shard gets from the runtime: its disk, its sockets, its clock and its place in the node.
+/// The resources that the runtime provides to a shard, and the shard's position in the node.
 #[derive(Clone)]
 pub struct CoreEnvironment {
     /// The shard's number.
     pub shard: ShardId,
-    /// Number of shards on the node.
+    /// The number of shards on the node.
     pub shard_count: u16,
     /// The address that the node listens on.
     pub address: SocketAddr,
-    /// Its disk; recovery may use it at once.
+    /// The shard's disk. It can be used while the shard is being created, to recover the log.
     pub disk: RingDisk,
-    /// Sends to clients, peers and other shards.
+    /// The queue for messages to clients, to other nodes, and to the other shards of this node.
     pub outbox: RingOutbox,
-    /// The clock of the machine.
+    /// The host's clock.
     pub clock: BootClock,
-    /// Why the node does not use io_uring; `None` if it does.
+    /// The reason why the node uses epoll, or `None` if it uses io_uring.
     pub epoll_because: Option<String>,
-    /// Counters of the loop.
+    /// The counters of the shard's event loop.
     pub counters: Arc<LoopCounters>,
 }
 
 /// How a server ended, if the runtime itself did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
-    /// The reason if a shard stopped by itself; `None` if all were told to stop.
+    /// The code of the failure if a shard has failed, or `None` if all shards stopped on request.
     pub failure: Option<Code>,
 }
 
-/// A running server.
+/// A handle to a running server. It owns the threads of the shards.
 pub struct Executor<C> {
     address: SocketAddr,
     senders: Vec<MailboxSender<MailboxMessage<C>>>,
@@ -155,11 +160,14 @@ struct ShardLaunch<C> {
 }
 
 impl<C: Core + 'static> Executor<C> {
-    /// Binds the port and starts the threads. `make_core` creates each shard on its own thread. Returns when the
-    /// threads run; recovery may take longer, and connections are accepted only after it.
+    /// Binds the port and starts one thread for each shard. `make_core` is called on each of these threads to create
+    /// the shard.
+    ///
+    /// Returns as soon as the threads are running and have chosen their I/O driver. The shards may still be recovering
+    /// their logs at that point, and accept connections only afterwards.
     ///
     /// # Errors
-    /// If the operating system refuses something that a server needs: see [`RuntimeError`].
+    /// Fails if the operating system refuses a resource that the server needs. See [`RuntimeError`].
     pub fn start<F, M>(
         config: ExecutorConfig,
         signals: Option<&Signals>,
@@ -228,24 +236,26 @@ impl<C: Core + 'static> Executor<C> {
         Ok(executor)
     }
 
-    /// The address that the node listens on.
+    /// Returns the address that the node listens on.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// A way to reach the shards from other threads.
+    /// Returns a handle through which other threads can reach the shards.
     #[must_use]
     pub fn shards(&self) -> Shards<C> {
         Shards::new(&self.senders, &self.counters)
     }
 
-    /// Waits until all shards have stopped. A signal asks them to, and so does the end of any of them.
+    /// Blocks until a stop signal arrives or any shard ends. Then asks all shards to stop, and waits for their threads.
     ///
-    /// A shard that has not ended 15 seconds later is left behind, and the caller should end the process.
+    /// A shard that has not ended after 15 seconds, plus any extra time that a shard has requested, is abandoned. The
+    /// caller should therefore exit the process after this call.
     ///
     /// # Errors
-    /// The first failure of a shard.
+    /// Fails if the thread of a shard returned an error or panicked. If several did, returns the error of the shard
+    /// with the lowest number. Also fails if waiting for signals fails, or if the helper thread panicked.
     pub fn wait(self) -> Result<Exit, RuntimeError> {
         let deadline = self.shutdown.wait_for_stop();
         self.shards().stop();
@@ -265,7 +275,8 @@ impl<C: Core + 'static> Executor<C> {
                 (Ok(_), Ok(_)) | (_, Err(_)) => {}
             }
         }
-        // A shard that hangs keeps the helper, too, and a disk that hangs may hold it.
+        // The helper thread, which makes blocking file system calls for the shards, may never exit: a hung shard keeps
+        // its queue open, and a hung disk blocks its calls. So this wait has the deadline too.
         if !deadline.wait_until(&self.counters, || self.files_thread.is_finished()) {
             return ended;
         }
@@ -305,7 +316,8 @@ impl<C: Core + 'static> ShardLaunch<C> {
     fn file_options(&self) -> FileOptions {
         FileOptions {
             access: self.config.access,
-            // The witness of an idle log is written beside the batches.
+            // An idle log makes one extra write in addition to its batches: the *witness* record, which states that the
+            // earlier batches are durable.
             writes_max: self.config.writes_in_flight + 1,
             directory_lock: self.config.directory_lock.clone(),
             unpin: || avoid_shard_cores(&[]),
@@ -393,7 +405,7 @@ impl<C: Core + 'static> ShardLaunch<C> {
     }
 }
 
-/// The cold work of a core, which ends with its thread.
+/// Drops the background tasks that never started, when the shard's thread ends.
 struct SpawnedTasksGuard(Rc<ColdIo>);
 
 impl Drop for SpawnedTasksGuard {
@@ -402,7 +414,7 @@ impl Drop for SpawnedTasksGuard {
     }
 }
 
-/// Why the thread of a shard failed.
+/// Converts the panic payload of a shard's thread into an error.
 fn panic_error(shard: u16, panic: &(dyn Any + Send)) -> RuntimeError {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());

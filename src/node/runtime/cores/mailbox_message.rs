@@ -1,4 +1,4 @@
-//! The messages that other threads send to a core.
+//! Defines the messages that other threads send to the mailbox of a core (the thread of a shard).
 
 use crate::runtime::cold::blocking_threads::JobAnswer;
 use crate::runtime::security::handshakes::StepResult;
@@ -7,21 +7,21 @@ use crate::runtime::sockets::handed_socket::HandedSocket;
 use margay_engine::shard::SiblingMessage;
 use margay_types::ShardId;
 
-/// What other threads can put into a core's mailbox.
+/// A message in the mailbox of a core. `C` is the type of the shard.
 pub(crate) enum MailboxMessage<C> {
-    /// A helper thread has an answer for a cold task.
+    /// A helper thread's answer to a blocking job that a background task of this core has requested.
     JobAnswer(Key, JobAnswer),
-    /// Another core accepted a socket that is for this one.
+    /// A connection that another core accepted, but that is addressed to this core's shard.
     Socket(HandedSocket),
-    /// Another core's shard says something to this one's.
+    /// A message from the given shard of this node.
     Sibling(ShardId, SiblingMessage),
-    /// A step of a handshake is done.
+    /// The result of a TLS handshake step, from the handshake thread.
     HandshakeStep(Box<StepResult>),
-    /// Look at the shard, or ask it something, between two events.
+    /// A closure to run on the shard between two events.
     Visit(ShardVisitor<C>),
 }
 
-/// A function that another thread runs on a shard.
+/// A closure that another thread sends to a shard. It runs on the shard's thread.
 pub(crate) type ShardVisitor<C> = Box<dyn FnOnce(&mut C) + Send>;
 
 impl<C> From<(Key, JobAnswer)> for MailboxMessage<C> {

@@ -1,13 +1,21 @@
-//! Messages between the threads of a node: messages of other shards, sockets, answers of helper threads, and visits.
+//! Sends and handles the messages between the threads of a node.
+//!
+//! Each core (the thread of a shard) has a bounded mailbox. It receives messages from *siblings* (the other shards of
+//! the node), sockets that another core accepted, the results of helper threads, and *visits* (closures to run on the
+//! shard).
 //!
 //! ```text
-//!   core 0 ── Socket, Sibling ──> mailbox of core 1 ──> on_letter ──> its shard, or kept until there is one
-//!   helper ── Answer ───────────>        │
-//!   others ── Visit ────────────>        └ a full one: siblings' messages and sockets wait here
+//!   other cores ──────── Sibling, Socket ───┐
+//!   helper threads ───── JobAnswer ─────────┼──> mailbox ──> on_mailbox_message
+//!   handshake thread ─── HandshakeStep ─────┤
+//!   any thread ───────── Visit ─────────────┘
 //! ```
 //!
-//! If a mailbox is full, the sender tries again in every turn. A tick causes one soon, so a core does not stay awake
-//! for another one that hangs.
+//! Sibling messages, sockets and visits that arrive while the shard is still starting are buffered until it is ready.
+//!
+//! If the destination's mailbox is full, the sending core keeps its sibling messages and sockets, and retries in each
+//! turn (iteration of its event loop). The sender still goes to sleep in between, so that it does not spin because
+//! another core hangs. The 10 ms tick ensures that it retries soon.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use super::mailbox_message::MailboxMessage;
@@ -21,7 +29,7 @@ use crate::runtime::sockets::network::CoreContext;
 use margay_engine::shard::Clock;
 
 impl<C: Core + 'static> CoreLoop<C> {
-    /// Delivers messages for other shards of this node to their mailboxes.
+    /// Moves the shard's messages for other shards into their mailboxes. Messages that do not fit stay queued.
     pub(crate) fn send_to_siblings(&mut self) {
         let LoopParts {
             network,
@@ -32,7 +40,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         let own = *shard;
         let mut outgoing = network.outgoing.borrow_mut();
         if matches!(self.stage, Stage::Draining) {
-            // A sibling that is gone stops the node; what it was told does not matter any more.
+            // This shard is about to end, which stops the whole node. So its unsent messages no longer matter.
             return;
         }
         outgoing.deliver_to_siblings(|to, message| {
@@ -49,7 +57,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         });
     }
 
-    /// Moves sockets to the cores that their hellos name. If a core has no room, a limited number of them waits.
+    /// Sends accepted sockets to the cores whose shards they are addressed to. If the destination cannot take a socket,
+    /// the socket waits here for a retry. It is refused if `HANDED_SOCKETS_MAX` sockets are already waiting.
     pub(crate) fn hand_sockets_over(&mut self, now_ns: u64) {
         let LoopParts {
             network, shards, ..
@@ -70,7 +79,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Takes messages for a limited time: others keep writing meanwhile, and ticks, heartbeats and sends are waiting.
+    /// Handles messages from the mailbox, up to a limit on their number and on the time. Other threads may keep filling
+    /// the mailbox, and must not delay this core's ticks, heartbeats and sends.
     pub(crate) fn take_messages(&mut self, now_ns: u64) {
         let mut end_ns = None;
         for _ in 0..MESSAGES_PER_TURN_MAX {
@@ -86,7 +96,6 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// A letter came for this core.
     fn on_mailbox_message(&mut self, message: MailboxMessage<C>, now_ns: u64) {
         match message {
             MailboxMessage::JobAnswer(key, answer) => self.parts.io.answer(key, answer),
@@ -99,12 +108,12 @@ impl<C: Core + 'static> CoreLoop<C> {
             }
             MailboxMessage::Sibling(from, message) => match &mut self.core {
                 Some(core) => core.on_sibling_message(from, message),
-                // These are few, because requests hop only to shards that serve.
+                // The list stays short, because client requests are forwarded only to shards that are already serving.
                 None => self.early_messages.push((from, message)),
             },
             MailboxMessage::Visit(visit) => match &mut self.core {
                 Some(core) => visit(core),
-                // The visitor waits with a deadline. Beyond the limit it gets no answer.
+                // Beyond this limit, the visit is dropped. Its sender waits for the answer with a timeout.
                 None if self.early_visits.len() < MAILBOX_MESSAGES_MAX => {
                     self.early_visits.push(visit)
                 }
@@ -124,7 +133,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         match (&self.stage, &mut self.core) {
             (Stage::Running, Some(core)) => {
                 network.on_handed_socket(ring, handed, &mut CoreContext { core, now_ns });
-                // The next tick may never come, and other cores go by this count.
+                // Publish the count immediately, because this core might hang before its next tick. Other cores use the
+                // count to decide whether to hand over more sockets.
                 counters.set_connections(network.connection_count(), network.client_count());
             }
             (Stage::Starting, _) if network.can_queue_early_socket(self.early_sockets.len()) => {

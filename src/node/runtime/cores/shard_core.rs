@@ -1,4 +1,7 @@
-//! A shard as the loop drives it.
+//! Adapts the engine's `Shard` to the `Core` trait, through which the event loop drives it.
+//!
+//! Most calls are simply forwarded. The adapter also logs the shard's notices and failures, and reports the node's TLS
+//! state to the first shard, because the engine has no access to certificates.
 
 use crate::config::MODE_WARNING;
 use crate::runtime::clock::BootClock;
@@ -23,7 +26,7 @@ use margay_wire::{AnyCode, AnyFrame, Hello, HelloKind};
 use std::io;
 use std::sync::Arc;
 
-/// The seams of a server: the ring's disk and sockets, and the machine's clock.
+/// The environment of a shard in a real server: disk and sockets through io_uring or epoll, and the host's clock.
 pub struct RingEnvironment;
 
 impl margay_engine::shard::Environment for RingEnvironment {
@@ -48,21 +51,23 @@ impl margay_engine::shard::Environment for RingEnvironment {
     }
 }
 
-/// A server's shard.
+/// A shard of a real server, in the form that the event loop can drive.
 pub struct ShardCore {
     shard: Shard<RingEnvironment>,
     facts: NodeFacts,
+    /// The code of the first failure that has stopped the shard.
     failure: Option<Code>,
-    /// Only the first shard has it, and tells operators of it.
+    /// The node's TLS state. Only the first shard has it, and reports it to operators.
     security: Option<Arc<Security>>,
     ticks: u64,
     lacks_security_mode: bool,
-    /// Whether the log has told that the certificate is for another cluster.
+    /// Whether the warning that the node's certificate names another cluster has been logged. Reset when the warning no
+    /// longer applies.
     has_foreign_certificate: bool,
 }
 
 impl ShardCore {
-    /// The shard of a node.
+    /// Wraps `shard`. `facts` describes the shard and its node.
     #[must_use]
     pub fn new(facts: NodeFacts, shard: Shard<RingEnvironment>) -> Self {
         Self {
@@ -76,19 +81,22 @@ impl ShardCore {
         }
     }
 
-    /// The same in a node that has this security, or none.
+    /// Sets the node's TLS state, which is `None` if TLS is off, and reports it to the shard. Shards other than the
+    /// first ignore the argument.
     pub fn with_security(mut self, security: Option<Arc<Security>>) -> Self {
         self.security = security.filter(|_| self.facts.shard == ShardId::FIRST);
         self.report_security();
         self
     }
 
-    /// The same in a node that may have a certificate and no `security.mode`, which `health` then tells.
+    /// Sets whether the node has a certificate but no `security.mode` setting, which leaves it unprotected. The first
+    /// shard then reports this as a problem in `health`. Call this before `with_security`, which sends the report.
     pub fn lacking_security_mode(mut self, is_lacking: bool) -> Self {
         self.lacks_security_mode = is_lacking && self.facts.shard == ShardId::FIRST;
         self
     }
 
+    /// Passes the current TLS state and any certificate problems to the shard.
     fn report_security(&mut self) {
         let Some(security) = &self.security else {
             let mut report = SecurityReport::default();
@@ -116,12 +124,13 @@ impl ShardCore {
         self.shard.on_security(security.report(), problems);
     }
 
-    /// The shard, for a visitor who looks at it.
+    /// Returns the wrapped shard, for closures that other threads run through `Shards::visit`.
     pub(crate) fn shard(&mut self) -> &mut Shard<RingEnvironment> {
         &mut self.shard
     }
 
-    /// Stops at once, as after a write that failed: nothing more is acknowledged.
+    /// Marks the shard as failed with `code`, unless it has already failed. As after a failed log write, the shard
+    /// stops without a graceful shutdown, and acknowledges nothing more.
     pub fn give_up(&mut self, code: Code) {
         self.failure.get_or_insert(code);
     }
@@ -260,7 +269,8 @@ impl Core for ShardCore {
             return;
         };
         if self.failure.is_none() && self.shard.is_ready_to_stop() {
-            // What leaving cancels, such as the filling of a spare, is no failure of the device.
+            // A shutdown cancels background I/O, such as the filling of a preallocated log segment. The resulting error
+            // is not a failure of the disk.
             return;
         }
         let code = code_of(&failure);

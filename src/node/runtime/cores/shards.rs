@@ -1,4 +1,5 @@
-//! How other threads reach the shards of a running server.
+//! Provides the handle through which other threads send messages to the shards of a running server, and read their
+//! counters.
 
 use super::mailbox_message::{MailboxMessage, ShardVisitor};
 use crate::runtime::loop_counters::LoopCounters;
@@ -7,14 +8,14 @@ use crate::runtime::sockets::handed_socket::HandedSocket;
 use margay_types::ShardId;
 use std::sync::Arc;
 
-/// Reaches the shards of a running server from other threads; cheap to clone.
+/// A handle through which any thread can reach the shards of a running server. It is cheap to clone.
 pub struct Shards<C> {
     senders: Arc<[MailboxSender<MailboxMessage<C>>]>,
     counters: Arc<[Arc<LoopCounters>]>,
 }
 
 impl<C> Shards<C> {
-    /// The shards with these mailboxes and counters, by number.
+    /// Creates a handle from the mailboxes and counters of all shards. Both slices are indexed by shard number.
     pub(crate) fn new(
         senders: &[MailboxSender<MailboxMessage<C>>],
         counters: &[Arc<LoopCounters>],
@@ -32,10 +33,10 @@ impl<C> Shards<C> {
         }
     }
 
-    /// Puts a letter into a core's mailbox.
+    /// Puts a message into the mailbox of the shard `to`. The message is dropped if there is no such shard.
     ///
     /// # Errors
-    /// Gives it back when the mailbox is full. To a core that is not there it is lost.
+    /// Returns the message if the mailbox is full.
     #[expect(
         clippy::result_large_err,
         reason = "it is the letter itself, which the caller still needs"
@@ -51,11 +52,14 @@ impl<C> Shards<C> {
         }
     }
 
-    /// Puts a socket into a core's mailbox, unless that core has `sockets_max` with those that are there already.
-    /// Otherwise the sockets for a core that hangs would take the descriptors of the others' logs.
+    /// Puts an accepted socket into the mailbox of the shard `to`.
+    ///
+    /// The shard may have at most `sockets_max` sockets, counting both its connections and the sockets in its mailbox.
+    /// Without this limit, sockets for a hung shard would use up the descriptors that the other shards need for their
+    /// logs.
     ///
     /// # Errors
-    /// Gives it back when there is no room.
+    /// Returns the message with the socket if the shard has reached that limit, or if its mailbox is full.
     #[expect(
         clippy::result_large_err,
         reason = "it is the letter itself, which the caller still needs"
@@ -77,33 +81,36 @@ impl<C> Shards<C> {
         sent.inspect_err(|_| counters.remove_handed_socket())
     }
 
-    /// All of them.
+    /// Returns the ids of all shards.
     pub fn ids(&self) -> impl Iterator<Item = ShardId> + use<C> {
         (0..).map(ShardId::new).take(self.senders.len())
     }
 
-    /// The counters of a shard's loop, which can be read even while the shard hangs.
+    /// Returns the counters of a shard's event loop. They can be read even while the shard hangs.
     ///
     /// # Panics
-    /// If there is no such shard.
+    /// Panics if there is no such shard.
     #[must_use]
     pub fn counters_of(&self, shard: ShardId) -> Arc<LoopCounters> {
         let counters = self.counters.get(usize::from(shard.number()));
         Arc::clone(counters.expect("the shards of a server are known by their number"))
     }
 
-    /// Has a shard run `visit` between two events. The visitor answers by a channel of its own, and waits with a
-    /// deadline: a shard that is still recovering, or hangs, does not answer.
+    /// Queues the closure `visit`, which the shard's thread runs between two events.
+    ///
+    /// To get a result, let the closure send it through a channel, and wait for it with a timeout. A shard does not run
+    /// the closure while it is recovering its log, or while it hangs.
     ///
     /// # Errors
-    /// Gives false when there is no such shard, or its mailbox is full.
+    /// Returns `false` if there is no such shard, or if its mailbox is full.
     #[must_use]
     pub fn visit(&self, shard: ShardId, visit: ShardVisitor<C>) -> bool {
         let sender = self.senders.get(usize::from(shard.number()));
         sender.is_some_and(|sender| sender.send(MailboxMessage::Visit(visit)).is_ok())
     }
 
-    /// The same, however full the mailbox is: for what ends a shard, and is said once.
+    /// Queues the closure `visit` for the shard's thread, even if the shard's mailbox is full. Because this bypasses
+    /// the mailbox's limit, it is meant for one-time requests, such as stopping the shard after a failure.
     pub fn force_visit(&self, shard: ShardId, visit: ShardVisitor<C>) {
         if let Some(sender) = self.senders.get(usize::from(shard.number())) {
             sender.force_send(MailboxMessage::Visit(visit));

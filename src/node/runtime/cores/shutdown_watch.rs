@@ -1,4 +1,6 @@
-//! Waits for the end of a node, on a thread that runs no shard, so that a shard that hangs cannot keep the node alive.
+//! Waits until a node should stop, and limits how long its shutdown may take.
+//!
+//! The waiting is done on a thread that runs no shard, so a hung shard cannot keep the process alive.
 //!
 //! ```text
 //!   running ── a signal, or a shard has ended ──> stopping ── all shards have ended, or END_TIMEOUT ──> over
@@ -20,29 +22,30 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// The pause between two looks at the threads of a node that stops.
+/// The interval at which a stopping node checks whether its threads have ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Learns when a node should stop, and which of its shards have ended.
+/// Detects when the node should stop, and tracks which of its shards have ended.
 pub(super) struct ShutdownWatch {
     signals: Option<OwnedFd>,
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    /// Readable once any shard has ended.
+    /// An eventfd that becomes readable when any shard has ended.
     wake_fd: OwnedFd,
     has_ended: Box<[AtomicBool]>,
 }
 
-/// Owned by the thread of a shard. Dropping it, also in a panic, marks the shard as ended and stops all others.
+/// A guard that the thread of a shard owns. Dropping it, even in a panic, marks the shard as ended and asks all other
+/// shards to stop.
 pub(super) struct ShardGuard<C> {
     shard: ShardId,
     shards: Shards<C>,
     shared: Arc<Shared>,
 }
 
-/// The time by which the threads of a node that stops must have ended.
+/// The time by which the threads of a stopping node must have ended.
 #[derive(Clone, Copy)]
 pub(super) struct Deadline {
     at_ns: u64,
@@ -66,11 +69,11 @@ impl ShutdownWatch {
         }
     }
 
-    /// Sleeps until a signal comes or a shard ends.
+    /// Blocks until a signal arrives or a shard ends. Returns the deadline for the shutdown.
     pub(super) fn wait_for_stop(&self) -> io::Result<Deadline> {
         let watched = [&self.shared.wake_fd].into_iter().chain(&self.signals);
         let mut watched: Vec<_> = watched.map(|it| PollFd::new(it, PollFlags::IN)).collect();
-        // SIGSTOP followed by SIGCONT interrupts the wait.
+        // `SIGSTOP` followed by `SIGCONT` can interrupt the wait, so retry after `EINTR`.
         while let Err(error) = poll(&mut watched, None) {
             if error != Errno::INTR {
                 return Err(error.into());
@@ -93,13 +96,14 @@ impl<C> Drop for ShardGuard<C> {
     fn drop(&mut self) {
         self.shared.has_ended[usize::from(self.shard.number())].store(true, Ordering::Release);
         self.shards.stop();
-        // A counter that rises by one for each shard cannot be full.
+        // The write cannot fail: each shard adds only 1 to the eventfd, so its counter cannot overflow.
         let _ = write(&self.shared.wake_fd, &1_u64.to_ne_bytes());
     }
 }
 
 impl Deadline {
-    /// Waits until `is_done`, and says whether that came in time. These shards may ask for more.
+    /// Blocks until `is_done` returns `true`. Returns `false` if the deadline passes first. The deadline is extended by
+    /// the longest delay that any of the `shards` has requested.
     pub(super) fn wait_until(
         self,
         shards: &[Arc<LoopCounters>],

@@ -1,9 +1,14 @@
-//! The stages of a core, from its start to its end. Each waits for the one before:
+//! Moves a core (the thread of a shard) through its stages, from startup to shutdown.
 //!
 //! ```text
-//!     Starting ── the shard is made ──> Running ── is_stopped ──> Leaving ── sent ──> Draining ── 0 ──> end
-//!         └────────────── stop, or the shard cannot be made ────────────────────────────^
+//!     Starting ──> Running ──> Leaving ──> Draining ──> the event loop ends
+//!         └── stop requested, or startup failed ──^
 //! ```
+//!
+//! * `Starting` ends when the shard has been created, which includes recovering its log.
+//! * `Running` ends when the shard has stopped, or has not stopped within a timeout after it was asked to.
+//! * `Leaving` ends when the connections have sent their remaining bytes, or after `LINGER`.
+//! * `Draining` ends when the kernel has completed all operations of the core.
 
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use crate::runtime::clock::{BootClock, nanoseconds};
@@ -14,7 +19,8 @@ use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
 
 impl<C: Core + 'static> CoreLoop<C> {
-    /// Has the kernel completed everything? Called when no task can go on.
+    /// Returns whether the core is draining and the kernel has completed all its operations. Called when no background
+    /// task can make progress, so tasks that still exist will be dropped. A warning is logged if there are any.
     pub(crate) fn is_drained(&self) -> bool {
         let is_drained =
             matches!(self.stage, Stage::Draining) && self.parts.ring.started_count() == 0;
@@ -72,7 +78,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// The shard is there, or will never be.
+    /// Checks whether the task that creates the shard has finished. On success, delivers the events that arrived in the
+    /// meantime, and enters `Running`. On failure, begins to drain.
     fn take_startup_result(&mut self, now_ns: u64) {
         let startup = self.parts.startup.borrow_mut().take();
         match startup {
@@ -108,7 +115,8 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// No new work; what waits on others is cancelled, what the disk has is awaited.
+    /// Enters `Draining`: closes all connections, refuses new background I/O, and cancels the operations that could
+    /// wait forever. File operations in flight are left to complete.
     fn drain(&mut self) {
         self.stage = Stage::Draining;
         let now_ns = BootClock.now_ns();

@@ -1,6 +1,8 @@
-//! Runs the loop of a core together with its cold tasks. This is the only file that knows glommio.
+//! Runs the event loop of a shard together with the shard's background tasks. This is the only file that uses the async
+//! executor glommio.
 //!
-//! glommio needs io_uring, and locks memory for rings of its own. Without either, the loop polls a set of futures.
+//! glommio needs io_uring, and locks memory for its own rings. If io_uring is not in use or too little memory can be
+//! locked, the loop polls the tasks itself, in a `FuturesUnordered`.
 
 use super::core_loop::{CoreLoop, TaskHooks};
 use crate::runtime::core_trait::Core;
@@ -14,14 +16,14 @@ use futures_util::{FutureExt, StreamExt};
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use std::cell::RefCell;
 
-/// Runs a loop on this thread, until it ends.
+/// Runs the event loop on the calling thread until the loop ends. Returns the result of `CoreLoop::run`.
 pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>, RuntimeError> {
     let parts = &core_loop.parts;
     if parts.ring.is_uring()
         && let Some(executor) = executor(parts.shards.ids().count())
     {
         return executor.run(core_loop.run(TaskHooks {
-            // `Io` counts the task until it ends, and the loop waits for it.
+            // The join handle is not needed, because `ColdIo` tracks the task until it ends.
             spawn: &|task| drop(glommio::spawn_local(task).detach()),
             yield_once: async || glommio::executor().yield_now().await,
         }));
@@ -36,6 +38,7 @@ pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>
     ended.expect("the loop waits only in its ring")
 }
 
+/// Creates a glommio executor. Returns `None` if the limit on locked memory is too low, or if the creation fails.
 fn executor(shard_count: usize) -> Option<LocalExecutor> {
     let allowed = process_limits().locked_memory_bytes;
     if allowed.is_some_and(|it| it < shard_count as u64 * EXECUTOR_LOCKABLE_BYTES) {
@@ -48,6 +51,7 @@ fn executor(shard_count: usize) -> Option<LocalExecutor> {
             .preempt_timer(EXECUTOR_PREEMPT_TIME)
             .make()
     };
-    // Other processes of this user may have used up the limit. glommio panics if its very first ring is refused.
+    // Other processes of the same user may have used up the limit on locked memory. glommio panics if the kernel
+    // refuses its very first ring.
     std::panic::catch_unwind(make).ok()?.ok()
 }

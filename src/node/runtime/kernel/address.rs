@@ -1,15 +1,15 @@
-//! Socket addresses as the kernel reads them.
+//! Converts socket addresses to the C structures that the kernel expects.
 
 use std::net::SocketAddr;
 
-/// An address in the kernel's layout.
+/// A socket address in the kernel's layout.
 pub(crate) enum RawAddress {
     V4(libc::sockaddr_in),
     V6(libc::sockaddr_in6),
 }
 
 impl RawAddress {
-    /// Lays out `address`.
+    /// Converts `address` to the kernel's layout.
     pub(crate) fn new(address: SocketAddr) -> Self {
         match address {
             SocketAddr::V4(address) => Self::V4(libc::sockaddr_in {
@@ -32,7 +32,7 @@ impl RawAddress {
         }
     }
 
-    /// A pointer to it, valid until `self` is moved or dropped.
+    /// Returns a pointer to the address. The pointer is valid until `self` is moved or dropped.
     pub(crate) fn pointer(&self) -> *const libc::sockaddr {
         match self {
             Self::V4(address) => std::ptr::from_ref(address).cast(),
@@ -40,7 +40,7 @@ impl RawAddress {
         }
     }
 
-    /// Its size in bytes.
+    /// Returns the size of the address structure in bytes.
     pub(crate) fn size_bytes(&self) -> libc::socklen_t {
         let size = match self {
             Self::V4(_) => size_of::<libc::sockaddr_in>(),

@@ -1,23 +1,25 @@
-//! The receive buffers that all sockets of a core share.
+//! The pool of receive buffers that all sockets of a core (the thread of a shard) share.
 //!
-//! Sockets have no receive buffers of their own. The kernel takes one from this ring when bytes arrive, so thousands of
-//! idle connections need no memory. The core reads the bytes in place and returns the buffer at once.
+//! Sockets have no receive buffers of their own, so thousands of idle connections need no buffer memory. With io_uring,
+//! the buffers are registered as a *provided buffer ring*, from which the kernel takes a buffer when bytes arrive. The
+//! core reads the bytes in place, and returns the buffer immediately. `PlainBuffers` is the equivalent for epoll.
 //!
 //! ```text
-//!     entries   [addr len id][addr len id] ...      shared with the kernel; the tail says how many are on offer
+//!     entries   [addr len id][addr len id] ...      shared with the kernel; advancing the tail offers a buffer
 //!                    |             |
 //!     memory    [ buffer 0 ][ buffer 1 ] ...        one allocation, page aligned
 //! ```
 //!
 //! Invariants:
-//! * A buffer is either on offer (the kernel may write to it) or lent to the core, by its [`ReceivedBuffer`].
-//! * The memory outlives the ring that it is registered with: the ring owns this, and leaks it when it must go
-//!   while the kernel still holds requests.
+//! * Each buffer is either offered to the kernel, which may write to it, or lent to the core as a [`ReceivedBuffer`].
+//! * The memory outlives the io_uring with which it is registered. `Uring` owns the buffers, and leaks them if it is
+//!   dropped while requests are still in flight.
 
 use io_uring::types::BufRingEntry;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// The kernel wants the entries aligned to its own pages, which have 4, 16 or 64 KiB.
+/// A unit of aligned memory. The kernel requires the ring's entries to be aligned to its page size, which is 4, 16 or
+/// 64 KiB.
 #[repr(C, align(65536))]
 #[derive(Clone)]
 struct Page([u8; Page::SIZE]);
@@ -30,12 +32,12 @@ impl Page {
     }
 }
 
-/// Number and size of the buffers.
+/// The number and size of a shard's receive buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReceiveBufferSizes {
-    /// Buffers; a power of two, at most 32,768.
+    /// The number of buffers. It must be a power of two, and at most 32,768.
     pub count: u16,
-    /// Bytes in each.
+    /// The size of each buffer in bytes.
     pub buffer_bytes: u32,
 }
 
@@ -63,7 +65,7 @@ pub(crate) struct ReceivedBuffer {
     bytes: u32,
 }
 
-/// The ring of buffers.
+/// The receive buffers of an io_uring, and the ring of entries through which they are offered to the kernel.
 pub(crate) struct ReceiveBuffers {
     entries: Box<[Page]>,
     memory: Box<[Page]>,
@@ -72,7 +74,7 @@ pub(crate) struct ReceiveBuffers {
 }
 
 impl ReceiveBuffers {
-    /// Allocates the buffers and offers all of them.
+    /// Allocates the buffers, and offers all of them to the kernel.
     pub(crate) fn new(sizes: ReceiveBufferSizes) -> Self {
         sizes.check();
         let count = usize::from(sizes.count);
@@ -88,17 +90,17 @@ impl ReceiveBuffers {
         buffers
     }
 
-    /// Address of the entries, for the registration.
+    /// Returns the address of the entries, for registering the ring with the kernel.
     pub(crate) fn entries_address(&self) -> u64 {
         self.entries.as_ptr() as u64
     }
 
-    /// Entries in the ring.
+    /// Returns the number of buffers, which is also the number of entries in the ring.
     pub(crate) fn count(&self) -> u16 {
         self.sizes.count
     }
 
-    /// Takes a buffer that a completion names.
+    /// Returns the handle for buffer `id`, after a completion has reported that the kernel wrote `bytes` bytes to it.
     pub(crate) fn lend(&self, id: u16, bytes: u32) -> ReceivedBuffer {
         assert!(
             id < self.sizes.count,
@@ -112,11 +114,12 @@ impl ReceiveBuffers {
         ReceivedBuffer { id, bytes }
     }
 
-    /// The received bytes.
+    /// Returns the bytes that were received into `buffer`.
     pub(crate) fn bytes(&self, buffer: &ReceivedBuffer) -> &[u8] {
         let offset = usize::from(buffer.id) * self.sizes.buffer_bytes as usize;
-        // SAFETY: `lend` checked that the buffer lies inside `memory`. The kernel does not write to it: it is not on
-        // offer until `give_back` consumes the one `ReceivedBuffer`, which cannot happen while it is borrowed here.
+        // SAFETY: `lend` checked that the buffer lies inside `memory`. The kernel does not write to the buffer until
+        // `give_back` offers it again. `give_back` consumes the only `ReceivedBuffer`, which is impossible during this
+        // borrow.
         unsafe {
             std::slice::from_raw_parts(
                 self.memory.as_ptr().cast::<u8>().add(offset),
@@ -135,9 +138,10 @@ impl ReceiveBuffers {
         let index = usize::from(self.tail & (self.sizes.count - 1));
         let entries = self.entries.as_mut_ptr().cast::<BufRingEntry>();
         self.tail = self.tail.wrapping_add(1);
-        // SAFETY: `index` is below the entry count, for which `entries` was allocated, and entries at or behind the
-        // tail belong to us until the tail passes them. The buffer's address lies inside `memory`. The tail shares
-        // the first entry with fields that `set_*` writes beside it; the kernel reads it atomically.
+        // SAFETY: `index` is less than the number of entries that were allocated. The kernel does not use the entry at
+        // `index` until the tail has advanced past it. The buffer's address lies inside `memory`. The tail is stored in
+        // a reserved field of the first entry, which the `set_*` calls do not write, and the kernel reads the tail
+        // atomically.
         unsafe {
             let entry = &mut *entries.add(index);
             entry.set_addr(self.memory.as_ptr().cast::<u8>().add(offset) as u64);
@@ -149,10 +153,11 @@ impl ReceiveBuffers {
     }
 }
 
-/// The same buffers for a core without io_uring, which fills them itself.
+/// The receive buffers of a core that uses epoll. The core fills them itself, by calling `recv`.
 pub(super) struct PlainBuffers {
     buffers: Vec<Vec<u8>>,
-    /// The last one was used last, and may still be in the processor's cache.
+    /// The ids of the free buffers. This is a stack, because the most recently used buffer may still be in the CPU
+    /// cache.
     free: Vec<u16>,
 }
 
@@ -169,7 +174,7 @@ impl PlainBuffers {
         self.free.len()
     }
 
-    /// The buffer that `lend` takes next.
+    /// Returns the free buffer that the next call of `lend` will take, so that the caller can fill it first.
     pub(super) fn next_free(&mut self) -> Option<&mut [u8]> {
         Some(&mut self.buffers[usize::from(*self.free.last()?)])
     }

@@ -1,17 +1,22 @@
-//! Sockets and pauses without io_uring: an operation is tried whenever epoll says that it can go on, and sends and
-//! accepts also at once.
+//! Runs socket operations and timers with epoll, for a shard that does not use io_uring.
+//!
+//! The event loop expects a completion for each operation, but epoll only reports readiness. So this driver makes the
+//! non-blocking system call itself whenever epoll reports the descriptor as ready, and queues the result as an
+//! `Outcome`. Sends and accepts are also attempted immediately, without waiting for epoll.
 //!
 //! ```text
-//!     fresh ── try ──> outcomes <── try ── epoll <── waiters, by descriptor
-//!               └───────────── would block ────────────^
+//!     submitted ── attempt ──> outcomes <── attempt ── ready <── epoll <── waiters, by descriptor
+//!                     └──────────────────── would block ──────────────────────^
 //! ```
 //!
-//! Sockets are level-triggered. So the kernel remembers those that still have bytes, and reports them in turn.
+//! Sockets are registered as level-triggered. So the kernel remembers which sockets still have unread bytes, and
+//! reports them in round-robin order.
 //!
 //! Invariants:
-//! * Bytes are received only in `enter`, so the clock of a turn is read after all that the turn takes has arrived.
-//! * A descriptor is registered only while an operation waits for it. So it is never closed, or handed to another core,
-//!   while it is registered.
+//! * Bytes are received only in `enter`. The event loop reads the clock after that call, so all bytes that it handles
+//!   in one iteration arrived before the timestamp of that iteration.
+//! * A socket is registered with epoll only while an operation waits for it. So a socket is never closed, or handed to
+//!   another shard, while it is registered.
 
 use super::buffers::{PlainBuffers, ReceiveBufferSizes};
 use super::operation::{Operation, OperationOutput, Outcome, SendPart, Wait};
@@ -29,18 +34,20 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
-/// Each write to an eventfd and each expiry of a timer is one event, even if nobody reads them.
+/// The flags for eventfds and timers. Edge triggering reports each write or expiry once, even if the descriptor is
+/// never read.
 const EDGE_TRIGGERED: EventFlags = EventFlags::IN.union(EventFlags::ET);
 
-/// The epoll of a core.
+/// The epoll driver of one shard.
 pub(super) struct Epoll {
     epoll: OwnedFd,
     events: Vec<Event>,
-    /// Operations that were not tried yet.
+    /// Operations that have not been attempted yet.
     submitted: VecDeque<Key>,
-    /// Operations that wait, each with the event that it waits for.
+    /// The operations that wait for each descriptor, each with the event that it needs. The key is the descriptor's
+    /// number.
     waiters: BTreeMap<u64, Vec<(Key, EventFlags)>>,
-    /// Operations to try in this call of `enter`.
+    /// Operations to attempt in the current call of `enter`.
     ready: VecDeque<Key>,
     pauses: Pauses,
     outcomes: VecDeque<Outcome>,
@@ -51,7 +58,8 @@ impl Epoll {
     pub(super) fn new(sizes: ReceiveBufferSizes) -> io::Result<Self> {
         let this = Self {
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
-            // The other half of the buffers is for sockets with much to say, such as those of peers.
+            // One poll reports at most half as many sockets as there are buffers. That leaves the other half for
+            // sockets that fill several buffers, such as connections to other nodes.
             events: Vec::with_capacity(usize::from(sizes.count).div_ceil(2)),
             submitted: VecDeque::new(),
             waiters: BTreeMap::new(),
@@ -64,7 +72,7 @@ impl Epoll {
         Ok(this)
     }
 
-    /// Lets a descriptor end the sleep in `enter`.
+    /// Registers an eventfd or a timer, so that each of its events wakes a blocked `enter`.
     pub(super) fn wake_on(&self, wake_fd: &OwnedFd) -> io::Result<()> {
         let data = EventData::new_u64(fd_number(wake_fd));
         Ok(epoll::add(&self.epoll, wake_fd, data, EDGE_TRIGGERED)?)
@@ -74,6 +82,7 @@ impl Epoll {
         self.submitted.push_back(key);
     }
 
+    /// Begins the submitted operations, polls epoll, and attempts the operations that are ready. Queues their outcomes.
     pub(super) fn enter(
         &mut self,
         started: &Slots<StartedOperation>,
@@ -82,14 +91,16 @@ impl Epoll {
         while let Some(key) = self.submitted.pop_front() {
             self.begin(started, key);
         }
-        // A socket that is reported and finds no buffer would lose its turn.
+        // Poll only if there is a free buffer for every socket that could be reported. A reported socket that gets no
+        // buffer would lose its position in the round-robin order.
         if self.buffers.free_count() >= self.events.capacity() {
             self.poll(wait)?;
         }
         while let Some(key) = self.ready.pop_front() {
             self.attempt(key, operation_of(started, key));
         }
-        // After the sockets, so that a process that was stopped hears its peers before its tick.
+        // Report expired timers after the sockets. A process that was suspended then sees the messages from other nodes
+        // before it handles its next tick.
         while let Some(key) = self.pauses.take_ended() {
             self.outcomes
                 .push_back(Outcome::last(key, Err(Errno::TIME)));
@@ -128,7 +139,7 @@ impl Epoll {
         }
     }
 
-    /// Asks the kernel which operations can go on.
+    /// Calls `epoll_wait`, and adds the operations whose descriptors are ready to `ready`.
     fn poll(&mut self, wait: Wait) -> io::Result<()> {
         let sleeps = wait == Wait::Block && self.outcomes.is_empty() && self.pauses.arm()?;
         let mut timeout = (!sleeps).then(Timespec::default);
@@ -152,7 +163,8 @@ impl Epoll {
         Ok(())
     }
 
-    /// Does what can be done without waiting. Returns whether the operation has ended.
+    /// Makes the operation's system call without blocking, and queues the outcome if there is one. Returns whether the
+    /// operation has ended.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the others wait for no descriptor"
@@ -220,7 +232,7 @@ impl Epoll {
         Ok(())
     }
 
-    /// Ends the wait of an operation. Returns whether it waited.
+    /// Removes an operation from the waiters of its descriptor, or from the timers. Returns whether it was waiting.
     fn forget(&mut self, key: Key, operation: &Operation) -> bool {
         let Some((descriptor, _)) = awaited_event(operation) else {
             return self.pauses.remove(key);
@@ -242,13 +254,14 @@ impl Epoll {
     }
 }
 
-/// When an operation is tried for the first time.
+/// Whether a new operation is attempted immediately, or only when epoll reports its descriptor as ready.
 enum FirstTry {
     Now,
     WhenReady,
 }
 
-/// Sends and receives have a flag that keeps them from blocking. The other calls need it on their socket.
+/// Prepares a new operation, and returns when to attempt it first. For an accept or a connect, this makes the socket
+/// non-blocking, and a connect is also initiated. Sends and receives pass `MSG_DONTWAIT` instead.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others need no preparation"
@@ -268,7 +281,8 @@ fn prepare(operation: &Operation) -> Result<FirstTry, Errno> {
     }
 }
 
-/// The descriptor that an operation may have to wait for, and the event.
+/// Returns the descriptor and the event that an operation may have to wait for, or `None` if it waits for no
+/// descriptor.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others wait for no descriptor"
@@ -327,11 +341,12 @@ fn send(socket: &OwnedFd, parts: &[SendPart], sent_bytes: usize) -> Result<usize
     net::sendmsg(socket, rest, &mut SendAncillaryBuffer::default(), flags)
 }
 
-/// Pauses by their end. They have a timer, because epoll's own timeout is in milliseconds before Linux 5.11.
+/// The pending `Pause` operations, ordered by deadline. They use a timerfd, because before Linux 5.11 the timeout of
+/// epoll has only millisecond resolution.
 struct Pauses {
     ends_ns: BTreeSet<(u64, Key)>,
     timer: OwnedFd,
-    /// The end that the timer was last set for.
+    /// The deadline for which the timer was last set.
     armed_ns: u64,
 }
 
@@ -363,7 +378,7 @@ impl Pauses {
         self.ends_ns.pop_first().map(|(_, key)| key)
     }
 
-    /// Sets the timer for the first end. Returns false if that has come already.
+    /// Sets the timer for the earliest deadline, if there is one. Returns `false` if that deadline has already passed.
     fn arm(&mut self) -> io::Result<bool> {
         let Some(&(end_ns, _)) = self.ends_ns.first() else {
             return Ok(true);

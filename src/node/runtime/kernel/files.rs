@@ -1,14 +1,19 @@
-//! Operations on files, done by threads: for a core without io_uring, and for buffered files.
+//! Runs a shard's file operations as blocking system calls on worker threads.
+//!
+//! This is needed if the shard does not use io_uring, or if its files go through the page cache. Durable log writes
+//! have their own threads. All other operations are called *cold*, and share a second pool.
 //!
 //! ```text
-//!     durable writes ──> writers ──────┐
-//!     all others ──────> cold threads ─┴──> outcomes, and a bell that wakes the core
+//!     durable writes ──> "log-writer" threads ──┐
+//!     cold operations ─> "files" threads ───────┴──> queue of outcomes, and an eventfd that wakes the shard
 //! ```
 //!
 //! Invariants:
-//! * An operation stays with its core. A thread borrows its descriptor and its bytes until it sends the outcome.
-//! * A durable write never waits for cold work.
-//! * Each thread holds the lock of the data directory, so no late write reaches a log that another process has opened.
+//! * The shard keeps ownership of an operation. A worker only borrows its descriptor and its buffer, until the worker
+//!   has queued the outcome.
+//! * A durable write never waits in a queue behind cold operations.
+//! * Each worker keeps the lock on the data directory alive. So a delayed write cannot reach a log that another process
+//!   has opened in the meantime.
 
 use super::operation::{DIRECTORY_MODE, FILE_MODE, Operation, OperationOutput, Outcome};
 use crate::runtime::limits::{COLD_FILE_THREADS, FILE_THREAD_STACK_BYTES};
@@ -27,19 +32,19 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::{self, JoinHandle};
 
-/// How a core uses its files.
+/// The options for the file I/O of a shard.
 #[derive(Clone, Debug)]
 pub(crate) struct FileOptions {
     pub(crate) access: FileAccess,
-    /// Durable writes that may be under way at once.
+    /// The maximum number of durable writes in flight.
     pub(crate) writes_max: usize,
-    /// The lock of the data directory.
+    /// The descriptor that holds the lock on the data directory.
     pub(crate) directory_lock: Option<Arc<OwnedFd>>,
-    /// Called by each thread, to leave the core of its shard.
+    /// A function that each worker calls when it starts, to move off the CPU to which its shard is pinned.
     pub(crate) unpin: fn(),
 }
 
-/// The threads of one core.
+/// The worker threads of one shard.
 pub(super) struct FileThreads {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -54,7 +59,7 @@ struct Shared {
     _directory_lock: Option<Arc<OwnedFd>>,
 }
 
-/// The system calls of one operation.
+/// A closure that makes the system calls of one operation.
 type Call<'a> = Box<dyn FnOnce() -> Outcome + Send + 'a>;
 
 impl FileThreads {
@@ -72,7 +77,8 @@ impl FileThreads {
         };
         let writers = match options.access {
             FileAccess::Direct => options.writes_max,
-            // Of two syncs of one descriptor, either could get the error of the other.
+            // Use a single writer. If two threads synced the same descriptor, either could receive the error that
+            // belongs to the other's write.
             FileAccess::Buffered => 1,
         };
         for _ in 0..writers {
@@ -91,7 +97,7 @@ impl FileThreads {
             unpin();
             while let Some(call) = queue(&shared).take() {
                 shared.outcomes.push(call());
-                // Nobody reads the counter, but it has 64 bits.
+                // The eventfd is never read, but its 64-bit counter does not overflow in practice.
                 let _ = rustix::io::write(&shared.wake_fd, &1_u64.to_ne_bytes());
             }
         })?;
@@ -99,22 +105,24 @@ impl FileThreads {
         Ok(())
     }
 
-    /// An eventfd that is written after each outcome.
+    /// Returns the eventfd that a worker signals after it has queued an outcome.
     pub(super) fn wake_fd(&self) -> &OwnedFd {
         &self.shared.wake_fd
     }
 
-    /// Hands an operation to a thread.
+    /// Queues a file operation for a worker thread.
     ///
     /// # Safety
-    /// Until its outcome is taken, the operation may be moved or leaked, but not dropped, and its bytes not used.
+    /// Until the outcome has been taken, the caller must not drop the operation or access its buffer. The caller may
+    /// move or leak the operation.
     pub(super) unsafe fn submit(&self, key: Key, operation: &mut Operation) {
         let queue = match matches!(operation, Operation::WriteDurable { .. }) {
             true => &self.shared.durable,
             false => &self.shared.cold,
         };
         let call = call_of(key, operation, self.access);
-        // SAFETY: the call borrows only a descriptor and memory on the heap, which the caller keeps for it.
+        // SAFETY: the closure borrows only a descriptor and heap memory. The caller keeps both alive until it has taken
+        // the outcome.
         queue.push(Some(unsafe {
             std::mem::transmute::<Call<'_>, Call<'static>>(call)
         }));
@@ -129,7 +137,8 @@ impl FileThreads {
     }
 }
 
-/// Waits for the calls that are under way, so that the lock is free when the core has ended.
+/// Waits for the workers to finish their calls, so that they no longer hold the directory lock when the shard has
+/// ended.
 impl Drop for FileThreads {
     fn drop(&mut self) {
         for _ in &self.threads {
@@ -137,13 +146,14 @@ impl Drop for FileThreads {
             self.shared.cold.push(None);
         }
         for thread in self.threads.drain(..) {
-            // A panic was printed when it happened.
+            // If the worker panicked, its message has already been printed.
             let _ = thread.join();
         }
     }
 }
 
-/// Calls that wait for a thread; `None` ends one. A channel would spin before it sleeps, on the cores of the shards.
+/// A queue of calls for the worker threads. `None` makes one worker exit. A channel is not used, because its receivers
+/// spin before they sleep, which would take CPU time from the shards.
 #[derive(Default)]
 struct Queue {
     calls: Mutex<VecDeque<Option<Call<'static>>>>,
@@ -165,7 +175,8 @@ impl Queue {
     }
 }
 
-/// The call must not borrow the operation itself, which moves when the table of the ring grows.
+/// Returns the closure that performs a file operation. The closure may borrow the operation's descriptor and heap
+/// buffer, but not the `Operation` value itself, which moves when the table in `Ring` grows.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others are not about files"
@@ -247,15 +258,17 @@ fn open(path: &CStr, flags: i32) -> Result<OwnedFd, Errno> {
     let flags = OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC;
     let file = retry_on_intr(|| fs::open(path, flags, Mode::from_raw_mode(FILE_MODE)))?;
     if !flags.intersects(OFlags::DIRECT | OFlags::DIRECTORY) {
-        // Reading ahead would fill the cache with pages that nobody evicts.
+        // Disable readahead. It would fill the page cache with pages outside the ranges that `evict` is called for.
         let _ = fs::fadvise(&file, 0, None, Advice::Random);
-        // Another reader may have left folios that are larger than any range that we evict.
+        // Evict the whole file once. Another reader may have cached it in large folios, and evicting a small range does
+        // not drop a folio that extends beyond the range.
         File(file.as_fd(), FileAccess::Buffered).evict(0, 0);
     }
     Ok(file)
 }
 
-/// An open file, with calls that block. A sync is never repeated: after a failure its pages count as clean.
+/// An open file with blocking methods. A failed sync is never retried: the kernel marks the affected pages as clean, so
+/// a retry could succeed although the data was lost.
 #[derive(Clone, Copy)]
 struct File<'a>(BorrowedFd<'a>, FileAccess);
 
@@ -274,7 +287,8 @@ impl File<'_> {
         Ok(count)
     }
 
-    /// Eviction starts the writeback, so a paced caller does not leave all its work to one sync.
+    /// Writes without syncing. Evicting the pages starts their writeback, so a caller that paces its writes does not
+    /// leave all the disk I/O to its final sync.
     fn write(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
         let count = self.write_all(offset_bytes, bytes)?;
         self.evict(offset_bytes, count);
@@ -287,7 +301,8 @@ impl File<'_> {
         })
     }
 
-    /// Recovery and scrubs want to know what the disk has.
+    /// Reads from the file. Cached pages are evicted first, because recovery and scrubbing must see the bytes that are
+    /// on the disk.
     fn read(self, offset_bytes: u64, bytes: &mut [u8]) -> Result<usize, Errno> {
         self.evict(offset_bytes, bytes.len());
         let read = self.transfer_all(bytes.len(), |at| {
@@ -297,7 +312,8 @@ impl File<'_> {
         read
     }
 
-    /// Repeats a short transfer for the rest. Not with direct I/O, where the rest may not be aligned.
+    /// Calls `transfer` with the number of bytes done so far, until all bytes are done or it returns 0. With direct
+    /// I/O, a short transfer is not continued, because the remainder may be unaligned.
     fn transfer_all(
         self,
         size_bytes: usize,
@@ -330,7 +346,8 @@ impl File<'_> {
         retry_on_intr(|| fs::fallocate(self.0, mode, offset_bytes, size_bytes))
     }
 
-    /// Advises the kernel to drop pages, which a control group counts. A size of 0 means all.
+    /// Advises the kernel to drop a range of a buffered file from the page cache, because cached pages count towards
+    /// the memory of the cgroup. A size of 0 means up to the end of the file.
     fn evict(self, offset_bytes: u64, size_bytes: usize) {
         if self.1 == FileAccess::Buffered {
             let size_bytes = NonZeroU64::new(size_bytes as u64);

@@ -1,7 +1,7 @@
-//! Sockets: the well-known port of a node, accepted sockets, and sockets that dial.
+//! Creates and configures TCP sockets: listening sockets, accepted connections, and outgoing connections.
 //!
-//! The port is bound without SO_REUSEPORT: a second server on the same port must fail and not take half of the
-//! connections. SO_REUSEADDR only lets a port be bound again while old connections linger.
+//! Ports are bound without `SO_REUSEPORT`, so that a second server on the same port fails instead of taking half of the
+//! connections. `SO_REUSEADDR` is set, which only allows a port to be bound again while old connections linger.
 
 use crate::runtime::error::RuntimeError;
 use margay_tls::unmapped;
@@ -13,14 +13,15 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-/// Connections that the kernel completes before the core accepts them: all clients may come back at once. The kernel
-/// takes fewer if `net.core.somaxconn` says so.
+/// The length of the listen queue. It is large because all clients may reconnect at once. The kernel caps it at
+/// `net.core.somaxconn`.
 const BACKLOG: i32 = 8192;
 
-/// Binds `address` and listens; port 0 lets the kernel choose.
+/// Binds `address` and listens on it. With port 0, the kernel chooses the port.
 ///
 /// # Errors
-/// `PortInUse` when any process listens there, or on the wildcard address with this port; `Listen` otherwise.
+/// Returns `PortInUse` if a process already listens on the address, or on the wildcard address with the same port.
+/// Returns `Listen` for any other failure.
 pub(crate) fn bind(address: SocketAddr) -> Result<OwnedFd, RuntimeError> {
     listen(address).map(OwnedFd::from).map_err(|error| {
         if error.kind() == io::ErrorKind::AddrInUse {
@@ -34,18 +35,21 @@ pub(crate) fn bind(address: SocketAddr) -> Result<OwnedFd, RuntimeError> {
     })
 }
 
-/// Listens, for any port of Margay. `[::]` takes both families whatever `net.ipv6.bindv6only` says, and IPv4 alone
-/// where there is no IPv6.
+/// Binds `address` and listens on it, with the socket options that Margay uses for its ports.
+///
+/// The address `[::]` accepts both IPv4 and IPv6, regardless of `net.ipv6.bindv6only`. On a host without IPv6, it falls
+/// back to IPv4.
 ///
 /// # Errors
-/// Those of the kernel.
+/// Fails if the kernel refuses to create or bind the socket, or to listen on it.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = bind_socket(address)?;
     rustix::net::listen(&socket, BACKLOG)?;
     Ok(socket.into())
 }
 
-/// Does another socket listen there? The probe itself does not listen, so it is in the way of no server that starts.
+/// Returns whether another socket listens on `address`. The check binds a socket but does not listen, so it does not
+/// obstruct a server that starts at the same time.
 #[must_use]
 pub fn is_taken(address: SocketAddr) -> bool {
     bind_socket(address).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
@@ -65,19 +69,19 @@ fn bind_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Does a connection wait to be accepted? It does not block.
+/// Returns whether a connection is waiting to be accepted. Does not block.
 pub(crate) fn has_pending_connection(listener: &OwnedFd) -> bool {
     let mut watched = [PollFd::new(listener, PollFlags::IN)];
     poll(&mut watched, Some(&Timespec::default())) == Ok(1)
 }
 
-/// The local address of a socket.
+/// Returns the local address of a socket.
 pub(crate) fn local_address(socket: &OwnedFd) -> io::Result<SocketAddr> {
     let address = rustix::net::getsockname(socket)?;
     SocketAddr::try_from(address).map_err(io::Error::from)
 }
 
-/// The address of the other side, for log lines.
+/// Returns the remote address of a connection, or `None` if the kernel does not report one.
 pub(crate) fn remote_address(socket: &OwnedFd) -> Option<SocketAddr> {
     rustix::net::getpeername(socket)
         .ok()
@@ -86,15 +90,15 @@ pub(crate) fn remote_address(socket: &OwnedFd) -> Option<SocketAddr> {
         .map(unmapped)
 }
 
-/// A socket to dial `address` with.
+/// Creates a socket for an outgoing connection to `address`. The socket is not connected yet.
 pub(crate) fn dialing_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     let socket = new_socket(address)?;
     set_connection_options(&socket)?;
     Ok(socket)
 }
 
-/// Sets the options of every connection: small frames are sent at once, and a machine that disappears is noticed, even
-/// if the connection is idle.
+/// Sets the options that every connection has. `TCP_NODELAY` sends small frames immediately. Keepalives and
+/// `TCP_USER_TIMEOUT` detect that the remote host has disappeared, even if the connection is idle.
 pub(crate) fn set_connection_options(socket: &OwnedFd) -> io::Result<()> {
     sockopt::set_tcp_nodelay(socket, true)?;
     sockopt::set_socket_keepalive(socket, true)?;
@@ -105,8 +109,10 @@ pub(crate) fn set_connection_options(socket: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-/// Does the error mean that the other side disappeared without closing the connection? After a router or
-/// firewall has rejected packets, a timeout is reported as that rejection.
+/// Returns whether `error` means that the remote host disappeared without closing the connection.
+///
+/// The cause is a timeout. But if a router or firewall rejected packets before the timeout, the kernel reports that
+/// rejection instead, so several other error kinds count too.
 pub(crate) fn is_vanished(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -119,19 +125,19 @@ pub(crate) fn is_vanished(error: &io::Error) -> bool {
     )
 }
 
-/// Ends both directions; whatever the kernel does on the socket completes.
+/// Shuts down both directions of a socket, which makes its pending operations complete.
 pub(crate) fn shut_down(socket: &OwnedFd) {
-    // A socket that is not connected any more is shut down already.
+    // The error is ignored, because a socket that is no longer connected needs no shutdown.
     let _ = rustix::net::shutdown(socket, rustix::net::Shutdown::Both);
 }
 
-/// Lets the end of a connection be a reset. An ordinary end does not reach whoever writes without reading: it would be
-/// stuck for minutes.
+/// Makes closing the socket send a TCP reset. A client that only writes and never reads would not notice an orderly
+/// close, and would be stuck for minutes.
 pub(crate) fn end_by_reset(socket: &OwnedFd) {
     let _ = sockopt::set_socket_linger(socket, Some(Duration::ZERO));
 }
 
-/// Tells the other side that nothing follows.
+/// Shuts down the sending direction of a socket, so that the other side reads the end of the stream.
 pub(crate) fn shut_down_sending(socket: &OwnedFd) {
     let _ = rustix::net::shutdown(socket, rustix::net::Shutdown::Write);
 }

@@ -1,7 +1,8 @@
-//! What a core can ask of the kernel, with everything that the kernel reads and writes while it does it.
+//! Defines the asynchronous operations that a shard can start, and their results.
 //!
-//! An operation owns its memory and its descriptors, and the ring owns the operation until the kernel is done.
-//! So a future that is dropped, or a connection that is closed, can never free bytes under the kernel.
+//! The kernel accesses an operation's memory until the operation completes. So each operation owns its buffers and
+//! descriptors, and `Ring` owns the operation until the completion. Dropping a future or closing a connection therefore
+//! cannot free memory that the kernel is still using.
 
 use super::buffers::ReceivedBuffer;
 use crate::runtime::slots::Key;
@@ -14,47 +15,48 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Files of the data directory are the server's own business.
+/// The permissions of new files. Only the server's user and group can read the files of the data directory.
 pub(super) const FILE_MODE: libc::mode_t = 0o640;
 pub(super) const DIRECTORY_MODE: libc::mode_t = 0o750;
 
-/// An open file or socket. It is closed when nothing refers to it and the kernel has completed its operations.
+/// A shared handle to an open file or socket. Operations in flight hold a clone, so the descriptor stays open until
+/// they have completed.
 pub(crate) type Descriptor = Rc<OwnedFd>;
 
-/// For whom an operation runs; comes back with its completion.
+/// The reason for which an operation was started. It is returned with each completion, and selects the handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// New connections of the core's listener.
+    /// Accepting a connection on the listening socket.
     Accept,
-    /// Bytes for a connection.
+    /// Receiving on the connection with this key.
     Receive(Key),
-    /// Bytes of a connection have left.
+    /// Sending on the connection with this key.
     Send(Key),
-    /// A connection that we dial.
+    /// Establishing the outgoing connection with this key.
     Connect(Key),
     /// A durable write of the log.
     Write(WriteToken),
-    /// An operation of a cold task.
+    /// An operation of a cold task (a background future). The key identifies its slot in `ColdIo`.
     Cold(Key),
-    /// Another thread put something into the mailbox.
+    /// Watching the eventfd through which other threads signal new messages in the shard's mailbox.
     Wake,
-    /// Time for a tick.
+    /// The timer for the next 10 ms tick.
     Tick,
-    /// Nobody waits for the completion.
+    /// An operation whose completion is ignored.
     Detached,
 }
 
-/// Bytes that leave in one send, pinned until they have.
+/// One buffer of a send operation. The operation keeps the buffer alive until it completes.
 #[derive(Debug)]
 pub(crate) enum SendPart {
-    /// Frames that were copied together.
+    /// Frames that were copied into one contiguous buffer.
     Bytes(Vec<u8>),
-    /// Records out of a batch.
+    /// Log records that are sent directly from the log's buffer, without a copy.
     Records(Slice),
 }
 
 impl SendPart {
-    /// The bytes to send.
+    /// Returns the bytes to send.
     pub(crate) fn bytes(&self) -> &[u8] {
         match self {
             Self::Bytes(bytes) => bytes,
@@ -63,15 +65,17 @@ impl SendPart {
     }
 }
 
-/// An operation for the kernel.
+/// An asynchronous operation, together with the descriptors and the memory that it needs.
 #[derive(Debug)]
 pub(crate) enum Operation {
-    /// Accepts one connection; several of these wait at once. Not as many as there are: the kernel would open sockets
-    /// without regard to how many descriptors are meant for them, and take those of files.
+    /// Accepts one connection. Several of these operations are in flight at once.
+    ///
+    /// A multishot accept is not used. The kernel would accept connections without limit, and use up the descriptors
+    /// that are reserved for files.
     Accept { listener: Descriptor },
-    /// Receives into the shared buffers until the peer is done (many completions).
+    /// Receives into the shard's shared receive buffers, until the other side stops sending. Completes many times.
     Receive { socket: Descriptor },
-    /// Sends all parts, from `sent_bytes` of the first on.
+    /// Sends the concatenation of `parts`, without its first `sent_bytes` bytes. The kernel may send only a prefix.
     Send {
         socket: Descriptor,
         parts: Vec<SendPart>,
@@ -82,7 +86,7 @@ pub(crate) enum Operation {
         socket: Descriptor,
         address: SocketAddr,
     },
-    /// Writes, and returns when the bytes are durable.
+    /// Writes to a file, and completes when the bytes are durable.
     WriteDurable {
         file: Descriptor,
         offset_bytes: u64,
@@ -90,23 +94,23 @@ pub(crate) enum Operation {
     },
     /// Opens a file.
     Open { path: CString, flags: i32 },
-    /// Asks for a file's length.
+    /// Reads the size of a file.
     Size { file: Descriptor },
     /// Reserves disk space for a file.
     Allocate { file: Descriptor, size_bytes: u64 },
-    /// Gives room back, in the middle of a file.
+    /// Frees the disk space of a range within a file. The size of the file does not change.
     PunchHole {
         file: Descriptor,
         offset_bytes: u64,
         size_bytes: u64,
     },
-    /// Reads into a block.
+    /// Reads from a file into `block`.
     Read {
         file: Descriptor,
         offset_bytes: u64,
         block: Block,
     },
-    /// Writes without making durable, from `done_bytes` on.
+    /// Writes to a file, without making the bytes durable.
     Write {
         file: Descriptor,
         offset_bytes: u64,
@@ -114,21 +118,21 @@ pub(crate) enum Operation {
     },
     /// Makes a file or a directory durable.
     Sync { file: Descriptor },
-    /// Makes a directory.
+    /// Creates a directory.
     MakeDirectory { path: CString },
     /// Removes a file.
     Remove { path: CString },
-    /// Waits for a span of time.
+    /// Completes when `duration` has passed.
     Pause { duration: Duration },
-    /// Tells whenever a descriptor becomes readable (many completions).
+    /// Completes each time that the descriptor becomes readable.
     Watch { file: Descriptor },
     /// Cancels another operation.
     Cancel { operation: Key },
 }
 
 impl Operation {
-    /// May it be cancelled when the core stops? Work on files ends by itself, and a write that has begun must not
-    /// be half done; all else may wait for ever.
+    /// Returns whether the operation might not complete by itself, so that a stopping shard must cancel it. File
+    /// operations are left to complete: they end by themselves, and a write must not be left half done.
     pub(crate) fn can_wait_forever(&self) -> bool {
         match self {
             Self::Accept { .. }
@@ -151,13 +155,13 @@ impl Operation {
         }
     }
 
-    /// Does it wait for a disk?
+    /// Returns whether this is an operation on a file or a directory.
     pub(super) fn is_on_file(&self) -> bool {
         !self.can_wait_forever() && !matches!(self, Self::Cancel { .. })
     }
 
-    /// Does it do the same when it is done twice? A sync that failed once may tell nothing of what it lost the next
-    /// time, so it is not repeated.
+    /// Returns whether this is a file operation that can safely be repeated after a transient error. A sync cannot:
+    /// after a failed sync, a second one may succeed although data was lost.
     pub(crate) fn is_retryable(&self) -> bool {
         self.is_on_file() && !matches!(self, Self::Sync { .. })
     }
@@ -166,36 +170,36 @@ impl Operation {
 /// What an operation produces in addition to its result code.
 #[derive(Debug)]
 pub(crate) enum OperationOutput {
-    /// Nothing else.
+    /// The operation has no output.
     Nothing,
     /// An accepted socket or an opened file.
     Descriptor(OwnedFd),
-    /// Bytes from a socket.
+    /// The buffer with the bytes that were received from a socket.
     Received(ReceivedBuffer),
-    /// The length of a file.
+    /// The size of a file in bytes.
     SizeBytes(u64),
 }
 
-/// May the core sleep until something happens?
+/// Whether `Ring::enter` may block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// Take what is there.
+    /// Collect the available completions, and return immediately.
     Poll,
     /// Sleep until there is at least one completion.
     Block,
 }
 
-/// What a driver reports of a started operation.
+/// One result of an operation, as an I/O driver reports it to `Ring`.
 pub(super) struct Outcome {
     pub(super) key: Key,
     pub(super) result: io::Result<u32>,
     pub(super) output: OperationOutput,
-    /// Has the driver let go of the operation?
+    /// Whether this is the operation's final result. If so, the driver no longer accesses the operation.
     pub(super) is_last: bool,
 }
 
 impl Outcome {
-    /// The end of an operation, with the bytes that it has moved.
+    /// Creates the final outcome of an operation, from the number of bytes transferred or the error.
     pub(super) fn last(key: Key, result: Result<usize, Errno>) -> Self {
         let count = |it| u32::try_from(it).expect("a call moves less than 2 GiB");
         Self {

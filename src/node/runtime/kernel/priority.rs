@@ -1,12 +1,13 @@
-//! The priority of threads that compute for long, such as those that encode checkpoints.
+//! Sets the scheduling policy of threads that run long computations, such as encoding a checkpoint.
 //!
-//! They get a fair share of a busy core: with idle time alone, a log grows faster than its checkpoint is written. The
-//! pauses between the pieces of a checkpoint limit what they take.
+//! These threads get a fair share of a busy CPU. If they ran only when the CPU is idle, a log could grow faster than
+//! its checkpoint is written. Their CPU usage is limited instead by the pauses between the pieces of a checkpoint.
 
-/// Gives the calling thread the policy `SCHED_BATCH`: it has its full weight, but does not interrupt a shard when it
-/// wakes. Where that is forbidden, the thread stays as it is.
+/// Gives the calling thread the policy `SCHED_BATCH`. The thread keeps its full scheduling weight, but does not preempt
+/// a shard when it wakes up. If the kernel forbids the change, the thread keeps its current policy.
 pub(crate) fn run_as_batch() {
-    // SAFETY: the structure is plain numbers, and zero is the only priority of this policy. The kernel only reads it.
+    // SAFETY: `sched_param` contains only integers, so all zeroes is a valid value. Zero is also the only priority that
+    // this policy allows. The kernel only reads the structure.
     unsafe {
         let parameters: libc::sched_param = std::mem::zeroed();
         libc::sched_setscheduler(0, libc::SCHED_BATCH, &raw const parameters);

@@ -1,7 +1,8 @@
-//! How an operation is written down for the kernel.
+//! Translates an `Operation` into a *request*, which is an entry for the submission queue of io_uring.
 //!
-//! A request points to the operation's own bytes, and for some operations to a little memory beside them, the
-//! [`Scratch`]. Both stay in place until the request is completed: see `ring`.
+//! A request contains raw pointers to the buffers that the operation owns. Some requests also point to an argument
+//! structure, such as a `msghdr`, which is stored in a [`Scratch`]. Both must stay at the same address until the
+//! request has completed. `Ring` guarantees that.
 
 use super::address::RawAddress;
 use super::operation::{DIRECTORY_MODE, Descriptor, FILE_MODE, Operation, Purpose, SendPart};
@@ -12,15 +13,15 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::ptr;
 
-/// The one group of receive buffers.
+/// The id of the buffer group from which the kernel takes receive buffers. There is only one group.
 pub(crate) const RECEIVE_GROUP: u16 = 0;
 
-/// An operation that is under way, with what io_uring needs beside it.
+/// An operation in flight, together with the additional state that io_uring needs for it.
 pub(super) struct StartedOperation {
     pub(super) purpose: Purpose,
     pub(super) operation: Operation,
     pub(super) scratch: Option<Box<Scratch>>,
-    /// How often the kernel has returned EAGAIN for it.
+    /// The number of times that the operation was resubmitted after `EAGAIN` or `EINTR`.
     pub(super) tries_failed: u8,
 }
 
@@ -35,7 +36,7 @@ impl StartedOperation {
     }
 }
 
-/// Memory that requests point to, in addition to the bytes of the operation.
+/// The argument structure to which a request points, in addition to the buffers of its operation.
 pub(crate) enum Scratch {
     Message {
         header: libc::msghdr,
@@ -46,7 +47,7 @@ pub(crate) enum Scratch {
     Time(Timespec),
 }
 
-/// The small memory that an operation's request needs.
+/// Returns the argument structure that the operation's request needs, if any.
 pub(crate) fn scratch_of(operation: &Operation) -> Option<Scratch> {
     match operation {
         Operation::Send {
@@ -75,7 +76,7 @@ pub(crate) fn scratch_of(operation: &Operation) -> Option<Scratch> {
     }
 }
 
-/// The rest of `parts` after the first `sent_bytes`.
+/// Returns the I/O vectors for the concatenation of `parts`, without its first `sent_bytes` bytes.
 fn vectors_of(parts: &[SendPart], sent_bytes: usize) -> Vec<libc::iovec> {
     let mut skip = sent_bytes;
     let mut vectors = Vec::with_capacity(parts.len());
@@ -105,7 +106,8 @@ fn empty_message() -> libc::msghdr {
     }
 }
 
-/// Builds the request of an operation that is in its place.
+/// Builds the request for an operation. The request points into the operation's buffers and into `scratch`, so these
+/// must already be at their final addresses.
 pub(crate) fn entry_of(operation: &mut Operation, scratch: Option<&mut Scratch>) -> squeue::Entry {
     match (operation, scratch) {
         (Operation::Send { socket, .. }, Some(Scratch::Message { header, vectors })) => {
@@ -129,15 +131,17 @@ pub(crate) fn entry_of(operation: &mut Operation, scratch: Option<&mut Scratch>)
     }
 }
 
-/// A peer that is gone is an error and not a signal. A send may complete in part, and the caller sends the rest: with
-/// MSG_WAITALL the kernel would report the part that left, and lose the error that ended the connection.
+/// The flags of all sends. With `MSG_NOSIGNAL`, a closed connection causes an error instead of `SIGPIPE`.
+///
+/// `MSG_WAITALL` is not set, so a send may complete partially, and the caller sends the remainder. With that flag, a
+/// send that fails midway would report only the bytes sent, and the error that ended the connection would be lost.
 const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
 
 fn fd(descriptor: &Descriptor) -> Fd {
     Fd(descriptor.as_raw_fd())
 }
 
-/// Requests that point to nothing but their operation's own bytes.
+/// Builds the request for an operation that needs no `Scratch`.
 fn plain_entry(operation: &mut Operation) -> squeue::Entry {
     match operation {
         Operation::Accept { listener } => {
@@ -206,7 +210,7 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
     }
 }
 
-/// A send of one part; more of them have a message, see `scratch_of`.
+/// Builds the request for a send that has exactly one part. A send with several parts uses `sendmsg`: see `scratch_of`.
 fn send_entry(socket: Fd, parts: &[SendPart], sent_bytes: usize) -> squeue::Entry {
     let [only] = parts else {
         unreachable!("a send of {} parts has a message", parts.len())
@@ -220,7 +224,7 @@ fn send_entry(socket: Fd, parts: &[SendPart], sent_bytes: usize) -> squeue::Entr
 const READABLE: u32 = 1;
 const _: () = assert!(libc::POLLIN == 1);
 
-/// Completes whenever the descriptor becomes readable.
+/// Builds a multishot poll request, which completes each time that `file` becomes readable.
 pub(super) fn watch_entry(file: &OwnedFd) -> squeue::Entry {
     opcode::PollAdd::new(Fd(file.as_raw_fd()), READABLE)
         .multi(true)

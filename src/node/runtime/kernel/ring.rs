@@ -1,19 +1,22 @@
-//! All operations that a core has started, and the driver that carries them out.
+//! Provides `Ring`, a shard's single interface to asynchronous I/O. It owns all operations in flight, and passes each
+//! to a driver.
 //!
 //! ```text
 //!      start(purpose, operation) ──> [ started: the operation, by key ] ──> io_uring, epoll or a thread
 //!                                                  ^                                      │
 //!      next_completion() <── purpose, result ──────┴────────── outcome, with the key ─────┘
-//!                            and, with the last one, the operation back
+//!                            (the last completion also returns the operation)
 //! ```
 //!
-//! io_uring does everything, except on buffered files. epoll does sockets and pauses. Threads do the rest.
+//! With io_uring, the kernel runs all operations, except that worker threads handle files if these go through the page
+//! cache. With epoll, sockets and timers use epoll, and worker threads run all file operations.
 //!
 //! Invariants:
-//! * An operation is in `started` from its submission to its last completion, and what the kernel may touch is
-//!   owned by it, on the heap, so moving the operation moves nothing that the kernel knows.
-//! * A ring that goes while operations are started leaks them and the receive buffers: the kernel may still
-//!   write to them. After a clean stop there are none.
+//! * An operation stays in `started` from its submission until its last completion. All memory that the kernel may
+//!   access is on the heap and owned by the operation. So moving the operation invalidates no pointer that the kernel
+//!   has.
+//! * If a ring is dropped while operations are in flight, it leaks them and io_uring's receive buffers, because the
+//!   kernel may still write to that memory. After a clean shutdown, no operations are in flight.
 
 use super::buffers::{ReceiveBufferSizes, ReceivedBuffer};
 use super::epoll::Epoll;
@@ -33,19 +36,20 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 
-/// Parts of one send; the kernel's own limit is 1,024.
+/// The maximum number of buffers in one send. The kernel's own limit is 1,024.
 pub(crate) const SEND_PARTS_MAX: usize = 256;
 
-/// A completion as the core sees it.
+/// One result of an operation, as the event loop receives it.
 #[derive(Debug)]
 pub(crate) struct Completion {
-    /// What the operation was for.
+    /// The purpose that was passed to `Ring::start`.
     pub(crate) purpose: Purpose,
-    /// Bytes moved, or zero; or the error.
+    /// The error, or the operation's non-negative result. For a read, write, send or receive, that is the number of
+    /// bytes transferred.
     pub(crate) result: io::Result<u32>,
-    /// What the operation produced, such as a descriptor.
+    /// The descriptor, received buffer or file size that the operation produced, if any.
     pub(crate) output: OperationOutput,
-    /// The operation, when this was its last completion.
+    /// The operation itself, if this is its last completion.
     pub(crate) operation: Option<Operation>,
 }
 
@@ -54,7 +58,7 @@ enum Backend {
     Epoll(Epoll),
 }
 
-/// The operations of a core. It belongs to the thread that made it.
+/// The I/O driver of one shard, and its operations in flight. Only the thread that created it may use it.
 pub(crate) struct Ring {
     backend: Backend,
     files: Option<FileThreads>,
@@ -63,8 +67,8 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// A ring on io_uring that has shown that it works. The kernel holds on to `directory_lock` while anything is under
-    /// way.
+    /// Creates a ring that uses io_uring, and tests it with a receive. The kernel keeps `directory_lock` open as long
+    /// as any operation of the ring is in flight.
     pub(crate) fn uring(
         sizes: ReceiveBufferSizes,
         directory_lock: Option<&OwnedFd>,
@@ -75,7 +79,7 @@ impl Ring {
         Ok(ring)
     }
 
-    /// A ring on epoll.
+    /// Creates a ring that uses epoll.
     pub(crate) fn epoll(sizes: ReceiveBufferSizes) -> io::Result<Self> {
         Ok(Self::new(Backend::Epoll(Epoll::new(sizes)?), sizes))
     }
@@ -89,7 +93,8 @@ impl Ring {
         }
     }
 
-    /// Makes it ready for operations on files.
+    /// Prepares the ring for file operations. Starts worker threads if the ring uses epoll, or if files go through the
+    /// page cache.
     pub(crate) fn with_files(mut self, options: &FileOptions) -> io::Result<Self> {
         if !self.is_uring() || options.access == FileAccess::Buffered {
             let wake_fd = self.files.insert(FileThreads::start(options)?).wake_fd();
@@ -105,7 +110,8 @@ impl Ring {
         matches!(self.backend, Backend::Uring(_))
     }
 
-    /// A receive into the shared buffers needs the newest features of all operations.
+    /// Tests the ring by receiving one byte over a socket pair. Of all operations, a receive into the shared buffers
+    /// needs the most recent kernel features.
     fn try_receiving(&mut self) -> io::Result<()> {
         let (ours, mut theirs) = UnixStream::pair()?;
         theirs.write_all(&[1])?;
@@ -131,18 +137,20 @@ impl Ring {
         Ok(())
     }
 
-    /// Operations that the kernel has.
+    /// Returns the number of operations whose last completion has not been taken yet.
     pub(crate) fn started_count(&self) -> usize {
         self.started.len()
     }
 
-    /// Starts an operation, at the next `enter` or sooner.
+    /// Starts an operation, and returns the key with which it can be cancelled. The operation begins no later than the
+    /// next call of `enter`.
     pub(crate) fn start(&mut self, purpose: Purpose, operation: Operation) -> Key {
         let key = self
             .started
             .insert(StartedOperation::new(purpose, operation));
         let started = self.started.find_mut(key).expect("inserted above");
-        // SAFETY: only its last outcome takes the operation out of `started`, and `drop` leaks what is left there.
+        // SAFETY: the operation stays in `started` until its last outcome is taken, and `drop` leaks the operations
+        // that remain there.
         unsafe {
             match (&self.files, &mut self.backend) {
                 (Some(files), _) if started.operation.is_on_file() => {
@@ -155,7 +163,7 @@ impl Ring {
         key
     }
 
-    /// Cancels every operation that may wait for ever on others.
+    /// Cancels all socket operations, timers and watches, because they might not complete by themselves.
     pub(crate) fn cancel_waiting(&mut self) {
         let waiting: Vec<Key> = self
             .started
@@ -168,12 +176,13 @@ impl Ring {
         }
     }
 
-    /// Cancels an operation that was started.
+    /// Requests the cancellation of an operation. The operation still delivers its last completion.
     pub(crate) fn cancel(&mut self, operation: Key) {
         self.start(Purpose::Detached, Operation::Cancel { operation });
     }
 
-    /// Cancels the operation that runs for `purpose`, if one does: seldom, because it is looked for.
+    /// Cancels the operation that was started with `purpose`, if there is one. This is a linear search, so it is meant
+    /// for rare cases.
     pub(crate) fn cancel_for(&mut self, purpose: Purpose) {
         let found = self
             .started
@@ -184,9 +193,11 @@ impl Ring {
         }
     }
 
-    /// Gives the kernel what was started and lets it make completions.
+    /// Submits the started operations to the kernel, and collects completions. With `Wait::Block`, sleeps if no
+    /// completion is available.
     pub(crate) fn enter(&mut self, wait: Wait) -> io::Result<()> {
-        // Their bell may have been heard by an earlier call.
+        // Do not sleep if the file threads have queued outcomes. An earlier call may already have consumed their
+        // wake-up.
         let has_outcomes = self.files.as_ref().is_some_and(FileThreads::has_outcomes);
         let wait = if has_outcomes { Wait::Poll } else { wait };
         match &mut self.backend {
@@ -195,7 +206,7 @@ impl Ring {
         }
     }
 
-    /// Returns whether a completion is there.
+    /// Returns whether a completion is available, without taking it.
     pub(crate) fn peek_completion(&mut self) -> bool {
         self.files.as_ref().is_some_and(FileThreads::has_outcomes)
             || match &mut self.backend {
@@ -204,7 +215,7 @@ impl Ring {
             }
     }
 
-    /// Takes the next completion that is there.
+    /// Takes the next available completion. Does not block.
     pub(crate) fn next_completion(&mut self) -> Option<Completion> {
         let of_files = self.files.as_ref().and_then(FileThreads::next_outcome);
         let outcome = of_files.or_else(|| match &mut self.backend {
@@ -225,12 +236,12 @@ impl Ring {
         })
     }
 
-    /// Buffers that all receives share.
+    /// Returns the number of receive buffers, which all sockets of the shard share.
     pub(crate) fn buffer_count(&self) -> usize {
         self.buffer_count
     }
 
-    /// The bytes of a received buffer.
+    /// Returns the bytes that were received into `buffer`.
     pub(crate) fn received(&self, buffer: &ReceivedBuffer) -> &[u8] {
         match &self.backend {
             Backend::Uring(uring) => uring.buffers.bytes(buffer),
@@ -238,7 +249,7 @@ impl Ring {
         }
     }
 
-    /// Frees a received buffer for the next bytes.
+    /// Returns a receive buffer to the pool.
     pub(crate) fn give_back(&mut self, buffer: ReceivedBuffer) {
         match &mut self.backend {
             Backend::Uring(uring) => uring.buffers.give_back(buffer),
@@ -255,7 +266,8 @@ impl Drop for Ring {
             Backend::Uring(uring) => uring.leak_buffers(),
             Backend::Epoll(_) => {}
         }
-        // The thread is unwinding. The other sides of our sockets need not wait for the end of the process.
+        // Operations remain only after a panic or a failure of the ring. Leaking them keeps their sockets open, so shut
+        // the sockets down. Otherwise the remote sides would have to wait until the process exits.
         for started in left {
             if let Operation::Receive { socket } = &started.operation {
                 listener::shut_down(socket);

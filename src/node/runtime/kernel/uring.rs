@@ -1,7 +1,8 @@
-//! The io_uring of a core.
+//! Runs the operations of a shard with io_uring.
 //!
-//! It is created and entered by one thread (SINGLE_ISSUER), and completions are made when it is entered
-//! (DEFER_TASKRUN), never in the middle of the core's work. Each request carries the key of its operation.
+//! The ring is created and used by a single thread (`SINGLE_ISSUER`). The kernel posts completions only when that
+//! thread enters the ring (`DEFER_TASKRUN`), and so does not interrupt the shard's work to post them. The `user_data`
+//! of each request is the key of its operation.
 
 use super::buffers::{ReceiveBufferSizes, ReceiveBuffers};
 use super::operation::{Operation, OperationOutput, Outcome, Wait};
@@ -14,34 +15,39 @@ use std::io;
 use std::mem;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
-/// Entries of the submission queue: about what one turn starts under load.
+/// The size of the submission queue. It is about the number of operations that one iteration of the event loop starts
+/// under load.
 const SUBMISSION_ENTRIES: u32 = 512;
-/// Entries of the completion queue: what a turn of thousands of connections completes without overflow.
+/// The size of the completion queue. It holds the completions of thousands of connections without overflowing.
 const COMPLETION_ENTRIES: u32 = 4096;
-/// Calls for more completions in one turn. What is left then waits for the next turn.
+/// The maximum number of additional system calls that `finish_deferred` makes. Remaining completions are collected in
+/// the next iteration of the event loop.
 const FURTHER_ENTERS_MAX: usize = 60;
-/// Stands for the bell in place of a key. No key has this number.
+/// The `user_data` of the request that watches `Uring::wake_fd`. No operation has a key with this number.
 const WAKE_USER_DATA: u64 = 0;
 
-/// How often an operation on a file is repeated if the kernel returns EAGAIN. Some kernels do so for valid reads and
-/// writes when a queue is full or memory is short.
+/// The maximum number of times that a file operation is retried after `EAGAIN` or `EINTR`. Some kernels return `EAGAIN`
+/// for valid reads and writes when a queue is full or memory is short.
 const TRIES_MAX: u8 = 100;
 
-/// The io_uring of a core.
+/// The io_uring driver of one shard.
 pub(super) struct Uring {
     kernel: IoUring,
-    /// Requests for which the submission queue had no room.
+    /// Requests that are not in the submission queue yet, usually because it was full.
     unsent: VecDeque<squeue::Entry>,
     pub(super) buffers: ReceiveBuffers,
-    /// Started operations that wait for a disk.
+    /// The number of file operations in flight.
     on_disk_count: usize,
+    /// The eventfd that worker threads signal when they have finished a file operation. `None` without such threads.
     wake_fd: Option<OwnedFd>,
 }
 
 impl Uring {
-    /// Makes a ring for the calling thread. The kernel holds on to `directory_lock` until nothing of the ring is under
-    /// way any more, even when the process was killed: registered files are let go of when all requests have ended
-    /// (`io_ring_ctx_free` in `io_uring/io_uring.c`).
+    /// Creates an io_uring for the calling thread.
+    ///
+    /// `directory_lock` is registered with the ring. The kernel releases registered files only when all requests have
+    /// ended (`io_ring_ctx_free` in `io_uring/io_uring.c`). So the data directory stays locked while a write is in
+    /// flight, even if the process was killed.
     pub(super) fn new(
         sizes: ReceiveBufferSizes,
         directory_lock: Option<&OwnedFd>,
@@ -61,8 +67,8 @@ impl Uring {
                 .map_err(unregistered)?;
         }
         let buffers = ReceiveBuffers::new(sizes);
-        // SAFETY: the entries are page aligned and stay where they are until this ring is dropped; `leak_buffers` keeps
-        // them alive if the kernel may still use them.
+        // SAFETY: the entries are page aligned, and do not move until this ring is dropped. If the kernel may still use
+        // them at that point, `leak_buffers` keeps them alive.
         unsafe {
             kernel
                 .submitter()
@@ -83,7 +89,7 @@ impl Uring {
         })
     }
 
-    /// Lets each write to an eventfd end the sleep in `enter`.
+    /// Registers an eventfd, so that each write to it wakes a blocked `enter`.
     pub(super) fn wake_on(&mut self, wake_fd: &OwnedFd) -> io::Result<()> {
         self.wake_fd = Some(wake_fd.try_clone()?);
         self.watch_wake_fd();
@@ -98,10 +104,11 @@ impl Uring {
         );
     }
 
-    /// Hands an operation to the kernel, at the next `enter`.
+    /// Queues an operation. The next call of `enter` submits it to the kernel.
     ///
     /// # Safety
-    /// Until its last outcome is taken, the operation may be moved or leaked, but not dropped, and its bytes not used.
+    /// Until the last outcome has been taken, the caller must not drop the operation or access its buffer. The caller
+    /// may move or leak the operation.
     pub(super) unsafe fn submit(&mut self, key: Key, started: &mut StartedOperation) {
         started.scratch = scratch_of(&started.operation).map(Box::new);
         self.on_disk_count += usize::from(started.operation.is_on_file());
@@ -116,8 +123,8 @@ impl Uring {
         self.fill_submissions();
     }
 
-    /// Asks for an operation again for which the kernel only lacked something for a moment. Gives whether it did: then
-    /// there is no completion yet.
+    /// Resubmits a retryable file operation that has failed with `EAGAIN` or `EINTR`. Returns whether the operation was
+    /// resubmitted, in which case the caller must not report this result.
     fn try_again(&mut self, key: Key, started: &mut StartedOperation, result: i32) -> bool {
         if !matches!(-result, libc::EAGAIN | libc::EINTR) {
             return false;
@@ -126,12 +133,14 @@ impl Uring {
             return false;
         }
         started.tries_failed += 1;
-        // A worker of the kernel's may wait for what was missing; a first try may not.
+        // `ASYNC` runs the retry on a kernel worker thread. Unlike the first attempt, a worker may block until the
+        // missing resource is available.
         self.push(key, started, squeue::Flags::ASYNC);
         true
     }
 
-    /// Gives the kernel what was started and lets it make completions.
+    /// Submits the queued requests, and lets the kernel post completions. With `Wait::Block`, waits for at least one
+    /// completion.
     pub(super) fn enter(&mut self, wait: Wait) -> io::Result<()> {
         loop {
             self.fill_submissions();
@@ -140,21 +149,25 @@ impl Uring {
             match self.enter_once(want).and_then(|()| self.finish_deferred()) {
                 Ok(()) if last => return Ok(()),
                 Ok(()) => {}
-                // Interrupted, or the completion queue is full: the core takes what is there and comes back.
+                // The call was interrupted, or the completion queue is full. The event loop takes the available
+                // completions, and then calls again.
                 Err(error) if is_transient(&error) => return Ok(()),
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Since Linux 6.13, one call makes at most 20 completions. With many connections, each turn would then send and
-    /// write a small batch of its own.
+    /// Enters the ring repeatedly, until the kernel has posted its deferred completions.
+    ///
+    /// Since Linux 6.13, one system call posts at most 20 of them. Without the repetition, a shard with many
+    /// connections would handle few requests per iteration of its event loop, and would send and write them in small
+    /// batches.
     fn finish_deferred(&mut self) -> io::Result<()> {
         for _ in 0..FURTHER_ENTERS_MAX {
             if !self.kernel.submission().taskrun() {
                 break;
             }
-            // The flag can stay set although nothing is left.
+            // The `taskrun` flag can stay set although no work is left, so also stop if a call posts nothing.
             let before = self.kernel.completion().len();
             self.enter_once(0)?;
             if self.kernel.completion().len() == before {
@@ -203,14 +216,14 @@ impl Uring {
         }
     }
 
-    /// Lets go of the kept file. The kernel takes a ring apart later, and until then the file system could not be
-    /// unmounted.
+    /// Unregisters the lock file of the data directory. The kernel tears down a closed ring asynchronously, and until
+    /// then the registered file would prevent unmounting the file system.
     pub(super) fn unregister_lock(&self) {
-        // An error says that no file was kept.
+        // The call fails if no file was registered, which is harmless.
         let _ = self.kernel.submitter().unregister_files();
     }
 
-    /// Leaks the receive buffers: the kernel takes its time to let go of a ring, and may write until then.
+    /// Leaks the receive buffers. The kernel tears down a closed ring asynchronously, and may write to them until then.
     pub(super) fn leak_buffers(&mut self) {
         let empty = ReceiveBuffers::new(ReceiveBufferSizes {
             count: 1,
@@ -232,11 +245,11 @@ impl Uring {
             (Operation::Accept { .. } | Operation::Open { .. }, _) => {
                 let descriptor =
                     i32::try_from(number).expect("the kernel's descriptors are positive");
-                // SAFETY: the kernel made this descriptor for this completion, and nobody else has its number.
+                // SAFETY: the kernel created this descriptor for this completion, so it has no other owner.
                 OperationOutput::Descriptor(unsafe { OwnedFd::from_raw_fd(descriptor) })
             }
             (Operation::Size { .. }, Some(Scratch::Metadata(metadata))) => {
-                // SAFETY: the request succeeded, so the kernel has filled the structure; all of it is plain numbers.
+                // SAFETY: the request succeeded, so the kernel has filled the structure, which contains only integers.
                 OperationOutput::SizeBytes(unsafe { metadata.assume_init_ref() }.stx_size)
             }
             _ => OperationOutput::Nothing,
@@ -246,8 +259,8 @@ impl Uring {
     fn fill_submissions(&mut self) {
         let mut queue = self.kernel.submission();
         while let Some(entry) = self.unsent.front() {
-            // SAFETY: what the entry points to belongs to a submitted operation, and stays in place on
-            // the heap, until the kernel has completed the request for the last time.
+            // SAFETY: the memory to which the entry points is on the heap, and belongs to a submitted operation. It is
+            // neither moved nor freed before the request's last completion.
             if unsafe { queue.push(entry) }.is_err() {
                 break;
             }
@@ -255,8 +268,10 @@ impl Uring {
         }
     }
 
-    /// The kernel books each wait in a ring as iowait, unless it is told otherwise. An idle node would look like a
-    /// disk that hangs. Before Linux 6.15 it cannot be told.
+    /// Returns the flags for `io_uring_enter`, which include `NO_IOWAIT` if no file operation is in flight.
+    ///
+    /// Without that flag, the kernel accounts the time spent waiting in the ring as iowait, and an idle node looks as
+    /// if its disk hung. The flag is available since Linux 6.15.
     fn enter_flags(&self) -> EnterFlags {
         if self.on_disk_count == 0 && self.kernel.params().is_feature_no_iowait() {
             EnterFlags::GETEVENTS | EnterFlags::NO_IOWAIT
@@ -270,7 +285,7 @@ impl Uring {
         let submissions = self.kernel.submission().len();
         let to_submit = u32::try_from(submissions).expect("the queue has a small size");
         let want = u32::try_from(want).expect("zero or one");
-        // SAFETY: no argument structure is passed, and the entries in the queue are valid, see `fill_submissions`.
+        // SAFETY: no argument structure is passed, and the entries in the queue are valid (see `fill_submissions`).
         let entered = unsafe {
             self.kernel
                 .submitter()
@@ -280,7 +295,8 @@ impl Uring {
     }
 }
 
-/// Would the same call succeed after completions have been taken?
+/// Returns whether an error of `io_uring_enter` is temporary, so that the call can be retried after taking the
+/// available completions.
 fn is_transient(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),

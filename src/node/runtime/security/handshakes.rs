@@ -1,7 +1,11 @@
-//! Does the steps of handshakes for all cores. A signature takes up to milliseconds, and any stranger can ask for one.
+//! Runs the TLS handshakes of all shards on a separate thread.
 //!
-//! Handshakes that have begun go first. Of the others, the newest goes first: under a flood, a queue would make all
-//! wait until their time is over.
+//! A signature can take milliseconds, and any unauthenticated client can make the node compute one. On a shard's
+//! thread, a flood of handshakes would delay all other work. So a shard queues the received handshake bytes as a
+//! *step*, and gets the result back through a callback.
+//!
+//! Steps of handshakes that are already in progress go first. Among new handshakes, the newest goes first. With
+//! first-in-first-out order, a flood would make every handshake wait until it has timed out.
 
 use crate::runtime::clock::BootClock;
 use crate::runtime::limits::HANDSHAKE_STEPS_MAX;
@@ -13,22 +17,24 @@ use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-/// How soon the thread notices that the node has ended.
+/// The longest time for which the thread sleeps before it checks whether the node still exists.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Gives a result back to the core that has asked.
+/// A callback that delivers the result of a step to the shard that queued the step.
 pub(crate) type ReplyFn = Arc<dyn Fn(Box<StepResult>) + Send + Sync>;
 
-/// Received bytes of a handshake.
+/// One step of a handshake: received TLS records, and the TLS state that is needed to process them.
 pub(crate) struct HandshakeStep {
+    /// The key of the connection within its shard.
     pub(crate) key: Key,
-    /// The other side, for the log: its connection may be gone when the result comes.
+    /// The remote address, for log messages. The connection may already be closed when the result arrives.
     pub(crate) remote: String,
     pub(crate) stream: Stream,
     pub(crate) records: Vec<u8>,
-    /// Whether it is the first step of a connection that the other side has made.
+    /// Whether this step starts a new handshake: the connection is incoming, and this node has not answered its first
+    /// flight of TLS messages yet.
     pub(crate) is_first_flight: bool,
-    /// After this time its connection is closed anyway.
+    /// The time after which the step is skipped, because its connection has timed out by then.
     pub(crate) until_ns: u64,
     pub(crate) reply: ReplyFn,
 }
@@ -38,11 +44,11 @@ pub(crate) struct StepResult {
     pub(crate) key: Key,
     pub(crate) remote: String,
     pub(crate) stream: Stream,
-    /// The certificate of the other side, once the handshake is done.
+    /// The certificate of the other side if the handshake is complete, `None` if it needs more steps, or the failure.
     pub(crate) outcome: Result<Option<Certificate>, Failure>,
-    /// What to send.
+    /// The TLS records to send to the other side.
     pub(crate) records: Vec<u8>,
-    /// What came behind the handshake.
+    /// Decrypted application data that followed the handshake messages.
     pub(crate) plaintext: Vec<u8>,
 }
 
@@ -52,7 +58,7 @@ struct Queues {
     fresh: VecDeque<HandshakeStep>,
 }
 
-/// The steps that wait for the thread.
+/// The queue of TLS handshake steps that wait for the handshake thread. All shards of a node share it.
 #[derive(Default)]
 pub struct HandshakeQueue {
     queues: Mutex<Queues>,
@@ -72,7 +78,8 @@ impl HandshakeQueue {
             .expect("nobody panics while it moves a step")
     }
 
-    /// A step that is dropped gets no result, and its connection ends by its deadline.
+    /// Queues a step. If its queue is full, the oldest step in that queue is dropped. A dropped step gets no result, so
+    /// its connection is closed when its handshake times out.
     pub(crate) fn push(&self, step: HandshakeStep) {
         let mut queues = self.queues();
         let queue = match step.is_first_flight {
@@ -95,7 +102,7 @@ impl HandshakeQueue {
         queues.begun.pop_front().or_else(|| queues.fresh.pop_back())
     }
 
-    /// Works on this thread, as long as the node exists.
+    /// Processes handshake steps on the calling thread, until all other owners of the queue have dropped it.
     pub fn serve(handshakes: &Weak<Self>) {
         while let Some(handshakes) = handshakes.upgrade() {
             if let Some(step) = handshakes

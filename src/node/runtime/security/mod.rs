@@ -1,10 +1,9 @@
-//! How a node protects its connections. All its cores share this.
+//! Holds the TLS state that all shards of a node share, and reports problems with its certificates.
 //!
-//! ```text
-//!   certificates ── read again by `host::certificates` ──> new connections of all cores
-//!   handshakes      their costly steps, on a thread of their own
-//!   speakers        who still speaks plain text
-//! ```
+//! * `Security::store` has the certificates. `host::certificates` reloads them when their files change, and new
+//!   connections then use the new certificates.
+//! * `handshakes` runs the expensive steps of TLS handshakes on a separate thread.
+//! * `plaintext_hosts` records which hosts still connect without TLS.
 
 pub mod handshakes;
 pub(crate) mod plaintext_hosts;
@@ -20,7 +19,7 @@ use margay_wire::admin::security::SecurityReport;
 use plaintext_hosts::PlaintextHosts;
 use std::sync::Arc;
 
-/// The security of a node that has TLS.
+/// The TLS configuration and state of a node, shared by all its shards.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Security {
@@ -31,7 +30,8 @@ pub struct Security {
     administrators: Vec<String>,
 }
 
-/// Says that a certificate is not for the address by which a cluster knows its node.
+/// Returns a warning if the node's certificate `own` is not valid for `address`, the address by which the cluster knows
+/// the node.
 pub fn missing_host_warning(own: &Certificate, address: &str) -> Option<String> {
     (!own.is_for(address)).then(|| {
         let hosts = own.hosts().join(", ");
@@ -40,10 +40,10 @@ pub fn missing_host_warning(own: &Certificate, address: &str) -> Option<String> 
 }
 
 impl Security {
-    /// Reads the certificates.
+    /// Loads the certificate files that `config` names.
     ///
     /// # Errors
-    /// The first file that is not fit for a node.
+    /// Returns the error for the first file that cannot be read, or is not suitable for a node.
     pub fn new(config: &SecurityConfig) -> Result<Self, FileError> {
         Ok(Self {
             mode: config.mode,
@@ -54,12 +54,16 @@ impl Security {
         })
     }
 
-    /// Whether a certificate that an authority has signed is that of a node of this cluster.
+    /// Returns whether `certificate` belongs to a node of this cluster, which means that it names the same cluster as
+    /// this node's certificate. The caller must have verified its signature.
     pub(crate) fn is_of_node(&self, certificate: &Certificate) -> bool {
         certificate.cluster() == self.store.current().certificate().cluster()
     }
 
-    /// A node needs no roles: as a peer it could do everything anyway.
+    /// Returns the principal (the identity to which roles are granted) of a verified certificate.
+    ///
+    /// Administrators and the nodes of this cluster have unlimited access. Restricting a node would be pointless,
+    /// because it could do everything by connecting as a cluster member.
     pub(crate) fn principal(&self, certificate: &Certificate) -> Principal {
         let name = certificate.name().unwrap_or_default().to_owned();
         let mut principal = Principal::new(name, PrincipalId::new(certificate.name_hash()));
@@ -77,7 +81,7 @@ impl Security {
         report
     }
 
-    /// Says that the certificate is for another cluster than this one.
+    /// Returns a warning if this node's certificate names a cluster other than `cluster`.
     pub(crate) fn foreign_cluster_warning(&self, cluster: &str) -> Option<String> {
         let credentials = self.store.current();
         let other = credentials
@@ -90,7 +94,8 @@ impl Security {
         ))
     }
 
-    /// The reasons for `health`, of a node that its cluster knows by this address.
+    /// Returns the certificate problems that `health` should report. `address` is the address by which the cluster
+    /// knows this node, if any.
     pub(crate) fn problems(&self, address: Option<&str>) -> Vec<(Code, String)> {
         let credentials = self.store.current();
         let expiry = credentials.expiry_warning();

@@ -1,5 +1,7 @@
-//! Who speaks plain text to a node in the mode `mixed`. Closed connections are remembered for a while, or nobody would
-//! see the script that runs every few minutes.
+//! Records which hosts connect without TLS to a node whose `security.mode` is `mixed`.
+//!
+//! Operators need this list before they make TLS mandatory. A host stays in the list for a while after its connections
+//! have closed. Otherwise a script that connects briefly every few minutes would go unnoticed.
 
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::limits::{PLAINTEXT_HOST_RETENTION, PLAINTEXT_HOSTS_MAX};
@@ -8,16 +10,16 @@ use margay_wire::admin::security::PlainSpeaker;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The kind of connection, and its host.
+/// The kind of a connection, such as `"peer"` for another node, and the remote host.
 type HostKey = (&'static str, String);
 
-/// For each, the number of open connections and the time at which the last one was closed.
+/// For each key, the number of open connections, and the time at which a connection was last closed.
 type Table = BTreeMap<HostKey, (u32, u64)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct PlaintextHosts(Mutex<Table>);
 
-/// An open connection. It is counted until this is dropped.
+/// A guard that counts one plaintext connection as open until the guard is dropped.
 pub(crate) struct PlaintextGuard(Arc<PlaintextHosts>, HostKey);
 
 impl PlaintextHosts {
@@ -36,7 +38,8 @@ impl PlaintextHosts {
 
     pub(crate) fn list(&self) -> Vec<PlainSpeaker> {
         let (mut table, now_ns) = (self.table(), BootClock.now_ns());
-        // A peer is connected all the time, so one that is not has changed to TLS.
+        // Other nodes stay connected all the time. So a node without a plaintext connection has switched to TLS, and is
+        // removed immediately.
         table.retain(|(kind, _), (open, closed_ns)| {
             *open > 0
                 || (*kind != "peer" && now_ns < *closed_ns + nanoseconds(PLAINTEXT_HOST_RETENTION))

@@ -1,29 +1,34 @@
-//! Recovery reads the log that a crashed process left, and decides what every group may do.
+//! Recovers a shard's log when a node starts, and decides which of its replicas may serve.
+//!
+//! A crash can tear the last writes, and a disk can damage older data. Recovery must discard torn writes, which were
+//! never acknowledged. But it must notice any loss of acknowledged data, because Raft is unsafe if a replica forgets a
+//! vote or an entry.
+//!
+//! The log consists of *batches*, each of which is one durable write. They are stored in files called *segments*, which
+//! the log's *manifest* lists. Recovery ends by writing a *restart batch*, which marks where the writes of earlier
+//! process runs end.
 //!
 //! ```text
-//!   manifest ──> live segments ──read──> bytes ──scan──> batches with good headers, dead and alive
-//!                                                             │ chain: find those that are the log
+//!   manifest ──> segments ──read──> bytes ──scan──> all batches with intact headers, including stale ones
+//!                                                             │ chain: select those that belong to the log
 //!                                                             v
-//!   groups <──verdict── merged groups <──merge── facts <──── batches of the log: torn tail cut, damage identified
+//!   groups <──verdict── merged groups <──merge── facts <──── the log: torn tail cut off, damage identified
 //!                                                             │ restart
 //!                                                             v
-//!                        kept segments synced · manifest · restart batch durable ──> Log
+//!                        segments synced · manifest updated · restart batch durable ──> Log
 //! ```
 //!
-//! Everything between reading and restarting is a pure function of the bytes. So the result depends neither on the
-//! order of scanning nor on an earlier recovery that was interrupted.
+//! `reading` turns bytes into batches and records. `analysis` builds on it, and decides which batches belong to the log
+//! and which replicas are damaged. Two modules use that result: `restarting` continues the log and repairs replicas,
+//! and `inspecting` serves offline tools.
 //!
-//! The modules, each of which uses only those below it:
+//! Invariants:
 //!
-//! ```text
-//!   restarting   continues the log, and repairs       inspecting   what tools show of it
-//!   judging      which batches are the log, and what each group may do
-//!   reading      bytes, batches, records
-//! ```
-//!
-//! A single node decides only what is certain without its peers. If a group lost anything that it may have promised, it
-//! is reported and does not serve, and none of its data is freed. All other groups serve. If only entries are missing,
-//! those of others repair it.
+//! * Everything between reading and restarting is a pure function of the bytes. So the result depends neither on the
+//!   order of scanning, nor on an earlier recovery that was interrupted.
+//! * A replica that may have lost a vote or an acknowledged entry is reported and does not serve, and none of its data
+//!   is freed. If it lacks only entries, other members can supply them. All other replicas serve.
+//! * The verdicts use only what is certain without asking other nodes.
 
 pub mod analysis;
 pub mod inspecting;
@@ -57,20 +62,21 @@ use std::path::Path;
 pub struct RecoveryReport {
     /// Number of batches that are part of the log.
     pub batch_count: usize,
-    /// Number of batches of the last life that were never acknowledged and were cut off.
+    /// The number of batches that were cut off the end of the log. They were never acknowledged.
     pub cut_count: usize,
     /// Number of damaged batches.
     pub damaged_count: usize,
-    /// Number of batches with losses that cannot be identified. If a replica should be in this log but is not found,
-    /// its `created` record may have been in one of them. That replica is lost, and must not be created again.
+    /// The number of damaged batches whose lost records could not be identified. If a replica should be in this log but
+    /// is not found, its `created` record may have been in such a batch. That replica is lost, and must not be created
+    /// again.
     pub unidentified_count: usize,
-    /// Sequence of the restart batch.
+    /// The sequence number of the restart batch, the first batch that this run of the process wrote.
     pub restart_sequence: u64,
-    /// Recovery epoch of this process life.
+    /// The recovery epoch of this run of the process. Each recovery raises the epoch, and each batch records it.
     pub recovery_epoch: u64,
 }
 
-/// A recovered log, and what its groups may do.
+/// A recovered log, with the state and the status of each of its replicas.
 #[derive(Debug)]
 pub struct RecoveredLog<D: Disk> {
     /// The log, ready for reads and writes.
@@ -81,11 +87,12 @@ pub struct RecoveredLog<D: Disk> {
     pub report: RecoveryReport,
 }
 
-/// Recovers the log in `directory` and starts a new life of it. When this returns, the restart batch is durable. Only
-/// from then on may the shard promise anything.
+/// Recovers the log in `directory`, and opens it for writing in a new recovery epoch. When this returns, the restart
+/// batch, which marks the end of the earlier writes, is durable. Only then may the shard vote or acknowledge entries.
 ///
 /// # Errors
-/// If the manifest is lost, the disk fails, or a cluster of one lost acknowledged data.
+/// Fails if the manifest is lost, a format is too new, the disk fails, or there is no space for the restart batch. Also
+/// fails if a replica is damaged and `options` says that there are no peers to repair it.
 pub async fn recover<D: Disk>(
     disk: D,
     directory: &Path,
@@ -156,11 +163,13 @@ async fn contents<D: Disk>(
     cancelling_segments: &BTreeSet<u32>,
     groups: &mut [RecoveredGroup],
 ) -> Result<LogContents<D>, StorageError> {
-    // It is not known what a damaged group needs, so none of these segments is freed until it is repaired.
+    // It is unknown which records a damaged replica needs, so no segment that is in use may be freed until it is
+    // repaired.
     let is_held = groups
         .iter()
         .any(|group| group.status != GroupStatus::Serves);
-    // Beside a segment whose batches are unknown, a freed segment would look lost, too.
+    // If the batches of a lost segment are unknown, the next recovery could mistake a freed segment for a lost one. The
+    // log must then free segments oldest first.
     let is_damaged = outcome.roles.has_unidentified_loss;
     let segments = outcome
         .roles

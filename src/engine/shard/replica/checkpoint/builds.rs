@@ -1,14 +1,17 @@
-//! Builds the machines of large states after a start, so that small groups need not wait for them. `repacking` has
-//! machines built in the same way.
+//! Builds large state machines from their checkpoints in the background, after a node has started.
+//!
+//! Decoding a large state is slow, and small groups on the same shard should not have to wait for it. So a replica with
+//! a large state starts without its machine, and the shard decodes such states one at a time, the smallest first.
+//! `repacking`, which rebuilds a machine to defragment its memory, uses the same queue.
 //!
 //! ```text
-//!   start ──> votes and stores ──> its turn: a thread reads the checkpoint ─┬─> applies
-//!                                                                           ├─> no memory: unloaded
-//!                                                                           └─> unreadable or refused: stopped
+//!   start ──> votes, stores entries ──> a thread decodes the checkpoint ─┬─> applies entries
+//!                                                                        ├─> no memory: machine is unloaded
+//!                                                                        └─> cannot restore: machine stops
 //! ```
 //!
-//! Only the machine is put off. The replica asks its members from the start, so what they prove of an older disk fences
-//! the small groups in time.
+//! Only the machine is deferred. The replica contacts the other members immediately, because they may prove that this
+//! node's disk was rolled back. That proof must arrive in time to stop the replicas of the small groups from voting.
 
 use crate::limits::STREAM_REPEAT_NS;
 use crate::shard::parts::{Environment, Notice};
@@ -19,14 +22,14 @@ use margay_types::{GroupId, Rules};
 use margay_wire::peer::KeptSays;
 use std::collections::BTreeMap;
 
-/// The replicas of a shard that wait for their machines.
+/// The queue of a shard's replicas whose machines have yet to be built.
 #[derive(Debug, Default)]
 pub(crate) struct MachineBuilds {
-    /// By the size of the state: if not all fit, a large one must not keep out many smaller ones. Each has the time of
-    /// its next report to the leader.
+    /// The waiting replicas, ordered by the size of their state. If memory is short, this order prevents a large state
+    /// from displacing many smaller ones. The value is the time of the replica's next report to its leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
     is_reading: bool,
-    /// Those, and the ones that get their kept entries back, or replay.
+    /// The replicas that were recovered from disk, and may still be starting (see `Group::is_starting`).
     starting: Vec<GroupId>,
 }
 
@@ -35,12 +38,12 @@ impl MachineBuilds {
         self.waiting.insert((state_bytes, group), 0);
     }
 
-    /// A replica has come from the disk.
+    /// Records that the replica of `group` was recovered from disk.
     pub(crate) fn on_recovered(&mut self, group: GroupId) {
         self.starting.push(group);
     }
 
-    /// The replicas from the disk whose machines are on their way to serving.
+    /// Returns the number of replicas that were recovered from disk and are still starting.
     pub(crate) fn starting_count(&self, groups: &Groups) -> usize {
         self.starting
             .iter()
@@ -48,7 +51,8 @@ impl MachineBuilds {
             .count()
     }
 
-    /// Reads the next checkpoint, and tells the leaders that these replicas need no state of theirs.
+    /// Starts to decode the next checkpoint, unless one is being decoded. Also reports to the leader of each waiting
+    /// replica that the machine is being built, so that the leader does not send its own state.
     pub(crate) fn maintain<S: Environment>(
         &mut self,
         groups: &Groups,
@@ -82,7 +86,8 @@ impl MachineBuilds {
         });
     }
 
-    /// A checkpoint was read. Its replica may have gone meanwhile, or have got the state of its leader.
+    /// Finishes a build after its checkpoint was decoded, and starts the next build. The result is discarded if the
+    /// replica was removed in the meantime, or has received its leader's state.
     pub(crate) fn on_read<S: Environment>(
         &mut self,
         groups: &mut Groups,
@@ -91,7 +96,8 @@ impl MachineBuilds {
         result: Result<Box<DecodedState>, DecodeFailure>,
     ) {
         self.is_reading = false;
-        // No thread was free, or the shard stops. The next upkeep is soon enough.
+        // A build is cancelled if no thread was available, or the shard is stopping. Leave the retry to the next
+        // periodic call of `maintain`.
         let is_cancelled = matches!(result, Err(DecodeFailure::Cancelled));
         match groups.get_mut(&id).filter(|it| it.is_being_built()) {
             Some(group) => finish_build(group, context, result),
@@ -108,7 +114,8 @@ fn is_starting(groups: &Groups, id: GroupId) -> bool {
 }
 
 impl Group {
-    /// Is its machine on the way to serving?
+    /// Returns whether the machine is still preparing to serve: it is being built from its checkpoint, is getting back
+    /// the log entries that it keeps as part of its state, or is replaying the log.
     pub(crate) fn is_starting(&self) -> bool {
         !self.machine.has_stopped()
             && !self.is_set_aside()

@@ -1,7 +1,11 @@
-//! Reads a checkpoint apart from the shard's loop.
+//! Decodes a checkpoint (a snapshot of a group's state) in the background.
+//!
+//! Decoding a large state would block the shard's event loop. So an async task reads the chunks from the log and passes
+//! them to another thread, which decodes them. The shard then only has to create the state machine from the result,
+//! which is quick.
 //!
 //! ```text
-//!   log ── chunks ──> a thread: opening, state ──> Arrived ──> the shard makes the machine of it, which is quick
+//!   log ── chunks ──> a thread decodes header and state ──> DecodedState ──> the shard creates the machine
 //! ```
 
 use crate::shard::parts::Environment;
@@ -15,28 +19,28 @@ use margay_types::{GroupId, Index, Rules};
 use std::fmt;
 use std::time::Duration;
 
-/// Chunks that wait for the thread that reads them. At the limit no more are taken from the disk.
+/// The maximum number of chunks that wait for the decoding thread. Reading from disk pauses at this limit.
 /// Test: `a_state_of_many_chunks_arrives_whole`.
 const CHUNKS_WAITING_MAX: usize = 4;
 
-/// The pause between two looks at the thread.
+/// The interval at which the reading task polls the decoding thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A state that was read, and only needs its machine.
+/// A decoded checkpoint, from which `restore` creates a state machine.
 pub(crate) struct DecodedState {
-    /// The creation of the group and the members in force.
+    /// The record of the group's creation, and the group's configuration at the checkpoint.
     pub(super) header: CheckpointHeader,
-    /// The state.
+    /// The decoded state of the machine and of its `Host`, which runs the machine and holds its sessions and timers.
     pub(super) host: ThawedHost,
 }
 
 impl DecodedState {
-    /// Is this the state at `index`, with members from there or before?
+    /// Returns whether this is the state at `index`, and its configuration does not come from a later entry.
     pub(crate) fn is_at(&self, index: Index) -> bool {
         self.host.index() == index && self.header.configuration.0 <= index
     }
 
-    /// The rules that a binary must know to read it.
+    /// Returns the rules (the cluster version) that a binary must support to read this checkpoint.
     pub(super) fn rules(&self) -> Rules {
         match self.header.configuration.1.is_plain() {
             true => self.host.rules(),
@@ -44,7 +48,8 @@ impl DecodedState {
         }
     }
 
-    /// Makes the machine. Returns it with the members in force, and the index of their configuration.
+    /// Creates the state machine. Returns its host, together with the index and the contents of the checkpoint's
+    /// configuration.
     pub(crate) fn restore(
         self,
         registry: &Registry,
@@ -59,20 +64,20 @@ impl fmt::Debug for DecodedState {
     }
 }
 
-/// Why a stream is not installed.
+/// The reason why a checkpoint could not be decoded.
 #[derive(Debug)]
 pub(crate) enum DecodeFailure {
-    /// The shard stops.
+    /// The shard is stopping, or no thread could be started.
     Cancelled,
-    /// The state does not fit into the memory that is left.
+    /// The state does not fit into the remaining memory.
     NoMemory,
-    /// The bytes cannot be read back.
+    /// A chunk or the header could not be read, or the decoding thread panicked.
     Unreadable(String),
-    /// This binary cannot run what they say.
+    /// This binary cannot decode or run the state in the checkpoint.
     Unsupported(HostError),
 }
 
-/// Reads the whole checkpoint.
+/// Reads and decodes all chunks of a checkpoint. Decodes on another thread if the `Disk` implementation has threads.
 pub(crate) async fn read<D: Disk>(
     disk: &D,
     registry: Registry,
@@ -90,7 +95,7 @@ pub(crate) async fn read<D: Disk>(
     let (done, result) = channel::bounded(1);
     let work = Box::new(move || {
         let decoded = decode(&registry, waiting.into_iter());
-        // The shard may have ended.
+        // The receiver is gone if the reading task has failed, or the shard has stopped.
         let _ = done.send(decoded);
     });
     disk.spawn_blocking(work)
@@ -153,7 +158,8 @@ fn decode(
 }
 
 impl<S: Environment> ShardContext<S> {
-    /// Reads a checkpoint apart from the loop. The result comes back as what `done` makes of it.
+    /// Decodes a checkpoint in the background. `done` converts the result to a `ColdResult`, which the shard's event
+    /// loop later receives as an input.
     pub(crate) fn decode_checkpoint(
         &self,
         group: GroupId,

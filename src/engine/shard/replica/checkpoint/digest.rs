@@ -1,15 +1,19 @@
-//! Counts and hashes a state for a backup, as it leaves the encoder. So the check covers the disk and the network.
+//! Computes the size and the hash of a state for a backup, while its checkpoint is being written.
+//!
+//! The hash covers the bytes as the encoder produced them, so the backup can detect corruption both on the disk and on
+//! the network.
 
 use margay_raft::Position;
 use margay_types::History;
 use margay_wire::admin::backup::PinnedState;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The length and the hash of the host's part of a checkpoint that is being written.
+/// The running size and hash of a checkpoint that is being written, without its preamble.
 pub(super) struct Digest {
     state: PinnedState,
     hash: Xxh3,
-    /// What is still to come of the preamble. It names the members, and is no part of a backup.
+    /// The number of preamble bytes that have yet to be skipped. The preamble begins the checkpoint and lists the
+    /// group's members. It is not part of a backup.
     preamble_bytes: usize,
 }
 
@@ -22,7 +26,7 @@ impl Digest {
         }
     }
 
-    /// Takes the next chunk of the stream.
+    /// Adds the next chunk of the checkpoint.
     pub(super) fn add(&mut self, chunk: &[u8]) {
         let (preamble, state) = chunk.split_at(self.preamble_bytes.min(chunk.len()));
         self.preamble_bytes -= preamble.len();
@@ -31,7 +35,8 @@ impl Digest {
         self.state.chunks += 1;
     }
 
-    /// Describes the whole state, at which entries of this size live.
+    /// Returns the description of the complete state. `kept_bytes` is the total size of the log entries that the
+    /// machine keeps as part of that state.
     pub(super) fn finish(mut self, kept_bytes: u64) -> PinnedState {
         self.state.hash = self.hash.digest128();
         self.state.kept_bytes = kept_bytes;

@@ -1,19 +1,20 @@
-//! Encodes a frozen state into the stream of a checkpoint: in pieces, outside the shard's loop, and with a trial that
-//! reads the stream back before anything depends on it.
+//! Encodes a frozen state into the chunks of a checkpoint, and verifies that the chunks can be decoded again.
+//!
+//! Once a checkpoint (a snapshot of a group's state) is complete, the log may discard the entries that it replaces. If
+//! the checkpoint could not be decoded, that data would be lost. So each checkpoint undergoes a *trial*, which decodes
+//! it and discards the result. If the encoding or the trial fails, the checkpoint is not completed, the entries stay in
+//! the log, and the group's state machine stops with an error that gives the reason.
+//!
+//! A small state is encoded directly on the shard's thread. A large state takes seconds, so it is encoded on another
+//! thread. Its encoded form is never in memory as a whole, because the encoder blocks until the log has accepted the
+//! earlier chunks. The shard completes the checkpoint by writing a *pointer* record.
 //!
 //! ```text
-//!   shard     freeze ─> Encoding ─────────────> takes pieces ─> log ──────────────────────────> pointer
-//!                          │                        ^                                             ^
-//!   a thread               └─> encode ─> piece ─────┤                                             │
-//!   a thread                               └────────┴─> trial: decode and discard ─> End(Ok) ─────┘
+//!   shard            freeze ─> EncodeJob       writes each chunk to the log           writes the pointer
+//!                                 │                    ^                                      ^
+//!   encoder thread                └─> encode ─> chunk ─┤                                      │
+//!   trial thread                                       └─> decode and discard ─> End(Ok) ─────┘
 //! ```
-//!
-//! A checkpoint replaces the entries below it, and the log then forgets them. If the machine cannot encode its state,
-//! or cannot read it back, those entries would be lost with it. So the checkpoint fails here, the entries stay, and the
-//! group's machine stops with an error that says why.
-//!
-//! A small state is encoded at once on the shard's own thread. A large one takes seconds. Its stream is never in memory
-//! as a whole: the encoder waits until the log has taken its pieces.
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
 use crate::shard::parts::Environment;
@@ -29,54 +30,56 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, io, thread};
 
-/// The pause between two pieces of a checkpoint that must hurry.
+/// The minimum pause between two pieces of a checkpoint, even an urgent one.
 const URGENT_PAUSE: Duration = Duration::from_millis(1);
 
-/// Shared by a checkpoint and the task that delivers its pieces.
+/// The flags by which the shard controls the task that delivers the pieces of a checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct FlowControl {
-    /// Is the latest piece not in the log yet? Then the task delivers no more.
+    /// Whether the latest piece has yet to be written to the log. The task delivers no further piece while this is set.
     pub(super) is_full: Cell<bool>,
-    /// Must pieces come faster, because the group appends quickly, space is short or another group waits for the
-    /// encoder?
+    /// Whether the pieces must be delivered faster, for example because the group appends quickly, disk space is short,
+    /// or another group waits for the encoder.
     pub(super) is_urgent: Cell<bool>,
-    /// Has the checkpoint been given up?
+    /// Whether the checkpoint was cancelled.
     pub(super) is_cancelled: Cell<bool>,
 }
 
-/// The limit of pieces that wait for the log, and of pieces that wait for the trial. At either limit the encoder waits.
+/// The capacity of each of the encoder's two output queues: one to the log, and one to the trial. The encoder blocks
+/// while either queue is full.
 /// Test: `an_encoder_whose_pieces_nobody_takes_ends`.
 const PIECES_WAITING_MAX: usize = 4;
 
-/// The output of an encoder.
+/// One item of an encoder's output.
 #[derive(Debug)]
 pub(crate) enum EncodedPiece {
-    /// The next bytes of the stream. All pieces but the last have the size of a chunk.
+    /// The next chunk of the checkpoint. All chunks except the last have `CHECKPOINT_CHUNK_BYTES` bytes.
     Bytes(Vec<u8>),
-    /// The end of the stream. `Ok` if it can be read back; otherwise the reason why there is no checkpoint.
+    /// The end of the output. Holds `Ok` if the checkpoint passed its trial, and otherwise the reason for the failure.
     End(Result<(), String>),
-    /// The encoder was given up, and not because of the machine. The next checkpoint tries again.
+    /// The encoding was cancelled, through no fault of the state machine. The machine keeps running, and can take a
+    /// checkpoint later.
     Cancelled,
 }
 
 /// A frozen state that is to be encoded.
 pub(super) struct EncodeJob {
-    /// The bytes before the machine's host part.
+    /// The bytes that precede the state in the checkpoint. They describe the group's creation and its members.
     pub(super) preamble: Vec<u8>,
-    /// The host at the moment of the checkpoint.
+    /// The state of the machine and its host (sessions, timers and so on) at the index of the checkpoint.
     pub(super) frozen: FrozenHost,
-    /// The machines of this binary, needed to read the stream back.
+    /// The machine types that this binary supports. The trial needs them to decode the state.
     pub(super) registry: Registry,
 }
 
-/// The payload with which a given-up encoder unwinds.
+/// The panic payload with which a `Sink` aborts the encoder.
 struct Cancellation;
 
-/// Why there is no checkpoint.
+/// The reason why encoding did not produce a valid checkpoint.
 enum EncodeFailure {
     NotEncoded(String),
     NotDecoded(HostError),
-    /// The receiver of the pieces is gone.
+    /// The receiver of the chunks was dropped.
     Cancelled,
 }
 
@@ -92,17 +95,18 @@ impl fmt::Display for EncodeFailure {
     }
 }
 
-/// Reads a checkpoint back and discards the result.
+/// A function that performs a trial: it decodes a checkpoint and discards the result.
 type TrialDecode = fn(&Registry, &mut Stream) -> Result<(), HostError>;
 
-/// Restores a host as a start of the node would. Bytes that can be decoded may still be refused by the machine.
+/// Performs a full trial, by restoring a host as a node restart would. This also detects a state that can be decoded,
+/// but that the machine rejects.
 fn restore(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
     let mut host = Some(Host::restore_from(registry, bytes)?);
     guard::catch(&mut || drop(host.take())).map_err(|message| HostError::Panicked { message })
 }
 
 impl EncodeJob {
-    /// Encodes on the calling thread. `None` if the stream exceeds `bytes_max`.
+    /// Encodes the state and runs the trial on the calling thread. Returns `None` if the output exceeds `bytes_max`.
     pub(super) fn run_inline(&self, bytes_max: u64) -> Option<Vec<EncodedPiece>> {
         let mut buffer = BoundedBuffer {
             bytes: self.preamble.clone(),
@@ -130,15 +134,16 @@ impl EncodeJob {
         Some(pieces)
     }
 
-    /// A queue for the pieces of an encoder that runs on its own thread.
+    /// Creates the queue for the pieces of an encoder that runs on its own thread.
     fn queue() -> (Sender<EncodedPiece>, Receiver<EncodedPiece>) {
         channel::bounded(PIECES_WAITING_MAX)
     }
 
-    /// Encodes on a thread that may block until its pieces are taken. Ends early if the receiver is gone.
+    /// Encodes the state and sends the pieces, blocking while the queue is full. Returns early if the receiver is
+    /// dropped.
     ///
-    /// The first trial needs no second copy of the state in memory, but it may refuse a good checkpoint. In that case
-    /// the state is encoded once more and restored in full.
+    /// The first trial, `Host::try_checkpoint`, needs no second copy of the state in memory, but it may reject a valid
+    /// checkpoint. If it fails, the state is encoded again for a full trial with `restore`.
     fn run_on_thread(self, pieces: &Sender<EncodedPiece>) {
         let ended = match self.encode(Some(pieces), Host::try_checkpoint) {
             Err(EncodeFailure::NotDecoded(_)) => self.encode(None, restore),
@@ -150,7 +155,7 @@ impl EncodeJob {
         ));
     }
 
-    /// Encodes, while another thread runs the trial on the chunks.
+    /// Encodes the state, while another thread runs `trial` on the chunks. Also sends the chunks to `pieces`, if given.
     fn encode(
         &self,
         pieces: Option<&Sender<EncodedPiece>>,
@@ -165,7 +170,7 @@ impl EncodeJob {
                 let result = preamble
                     .map_err(|DecodeError| HostError::Checkpoint)
                     .and_then(|()| trial(registry, &mut bytes));
-                // The trial may end early, but the state must still be written whole.
+                // The trial may stop reading early. Drain the queue, so that the encoder can still finish.
                 bytes.skip_rest();
                 result
             });
@@ -181,7 +186,7 @@ impl EncodeJob {
                 chunks.finish();
             });
             let is_cancelled = chunks.is_cancelled;
-            // This closes the queue, so the trial ends.
+            // Dropping the sink closes the trial's queue, so the trial ends.
             drop(chunks);
             let tried = trial.join().unwrap_or_else(|_| {
                 let message = "decoding panicked".to_owned();
@@ -218,7 +223,7 @@ struct ChunkSink<'a> {
     chunk: Vec<u8>,
     pieces: Option<&'a Sender<EncodedPiece>>,
     to_try: Sender<Vec<u8>>,
-    /// The receiver of the pieces is gone, or the trial is.
+    /// Whether the encoder was aborted, because the receiver of either queue was dropped.
     is_cancelled: bool,
 }
 
@@ -258,7 +263,7 @@ impl Sink for ChunkSink<'_> {
     }
 }
 
-/// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
+/// Returns a task that encodes a state on a separate thread, and delivers the pieces to the shard one at a time.
 pub(super) fn deliver<S: Environment>(
     context: &ShardContext<S>,
     group: GroupId,
@@ -272,7 +277,7 @@ pub(super) fn deliver<S: Environment>(
         context.workers.encoders.clone(),
     );
     async move {
-        // If the shard stops, nothing needs the checkpoint any more.
+        // These calls fail if the shard is stopping, in which case the checkpoint is no longer needed.
         if encoders.acquire(&disk).await.is_ok() {
             let _ = deliver_pieces(&disk, &inbox, group, replica, job, flow).await;
             encoders.release();

@@ -1,12 +1,19 @@
-//! The second half of a stream: the kept entries in the live set of its checkpoint.
+//! Fetches the kept entries of a checkpoint that this replica is receiving.
+//!
+//! A state machine may keep log entries as part of its state. A checkpoint does not contain these *kept entries*, but
+//! only lists them in its *live set*. So after a replica has received and decoded a checkpoint, it must get a copy of
+//! each listed entry before it can install the state.
+//!
+//! The replica scans the live set in passes. Each pass requests the entries that the local log lacks. The next pass
+//! starts when the copies are *covered*, which means that they are durable and a later durable write records that fact.
 //!
 //! ```text
-//!   state is read ──> pass over its live set: ask for what the log lacks ──> copies ──> covered ──> next pass
-//!                                                                  a pass that finds nothing lacking ──> install
+//!   checkpoint decoded ──> pass ──> entries are missing: request them ──> copies are covered ──> next pass
+//!                           └─────> no entry is missing: install the state
 //! ```
 //!
-//! The member asks only for what it does not have. So one that was merely behind gets little, and a stream goes on
-//! where it was after a restart of either side, even with a newer checkpoint.
+//! Because only missing entries are requested, a replica that was merely behind fetches little. For the same reason, a
+//! transfer resumes after either side has restarted, even with a newer checkpoint.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_REPEAT_NS, STREAM_TIMEOUT_NS};
 use crate::shard::parts::Environment;
@@ -19,23 +26,23 @@ use margay_machine::LiveSet;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 
-/// How far one pass over the live set is.
+/// The progress of one pass over the live set.
 #[derive(Clone, Copy, Debug)]
 enum FetchPass {
-    /// The log has all entries before `next`.
+    /// The log has all live entries before `next`.
     Checking { next: Index },
-    /// Some entries before `next` were lacking, and were asked for.
+    /// Some live entries before `next` were missing, and have been requested.
     Asking { next: Index, has_received: bool },
-    /// All lacking entries were asked for. Another pass follows when the answers are in, or late.
+    /// All missing entries have been requested. Another pass follows when the responses have arrived or timed out.
     Waiting { has_received: bool },
-    /// The log has all entries, so the state can be installed.
+    /// The log has all live entries, so the state can be installed.
     Complete,
 }
 
 impl FetchPass {
     const BEGINNING: Self = Self::Checking { next: Index::ZERO };
 
-    /// Whether entries have arrived in this pass. `None` if it has asked for none.
+    /// Returns whether any entries have arrived in this pass, or `None` if the pass has requested none.
     fn has_received(self) -> Option<bool> {
         match self {
             Self::Asking { has_received, .. } | Self::Waiting { has_received } => {
@@ -52,24 +59,25 @@ impl FetchPass {
     }
 }
 
-/// The live entries of an incoming state, on their way here.
+/// The progress of fetching the kept entries of an incoming checkpoint.
 #[derive(Debug)]
 pub(super) struct EntryFetch {
     live: LiveSet,
     pass: FetchPass,
-    /// Did the pass before bring nothing? Then all members are asked.
+    /// Whether requests go to all members instead of only the leader. Set if the previous pass received no entries.
     asks_all: bool,
-    /// Questions without an answer.
+    /// The number of unanswered requests.
     in_flight: usize,
     asked_ns: u64,
-    /// When entries last arrived, or the first pass last went on.
+    /// The time of the latest progress: entries arrived, or a pass advanced without a request while `asks_all` was
+    /// false.
     pub(super) advanced_ns: u64,
-    /// The batch with the last copies.
+    /// The log batch that contains the most recently written copies.
     pub(super) stored: Sequence,
 }
 
 impl EntryFetch {
-    /// `None` if there is nothing to fetch.
+    /// Starts a fetch for the entries in `live`. Returns `None` if the set is empty.
     pub(super) fn of(live: &LiveSet, now_ns: u64) -> Option<Self> {
         if mutant::is(Mutant::StreamWithoutEntries) {
             return None;
@@ -85,18 +93,19 @@ impl EntryFetch {
         })
     }
 
-    /// Is this entry in the live set of the incoming state?
+    /// Returns whether `entry` is in the live set of the incoming checkpoint.
     pub(super) fn contains(&self, entry: &RecordView<'_>) -> bool {
         self.live.get(entry.index()).map(id_of) == Some(EntryId::of(entry))
     }
 
-    /// An operator has sent the entries unasked. That counts as the first pass.
+    /// Records that an operator who restores a backup has sent all entries without being asked. That counts as the
+    /// first pass.
     pub(super) fn on_all_sent(&mut self, now_ns: u64) {
         self.pass = FetchPass::Waiting { has_received: true };
         (self.asked_ns, self.advanced_ns) = (now_ns, now_ns);
     }
 
-    /// Goes on with the pass from `first`, and returns the entries to ask for.
+    /// Continues the pass at index `first`, and returns the missing entries for one request.
     fn take_wanted<D: Disk>(&mut self, log: &Log<D>, group: GroupId, first: Index) -> Vec<EntryId> {
         let (mut wanted, mut bytes, mut next) = (Vec::new(), 0, None);
         for (count, entry) in self.live.from(first).enumerate() {
@@ -125,7 +134,8 @@ impl EntryFetch {
 }
 
 impl Group {
-    /// Asks for the next entries of the state that comes in, or installs it when all are here.
+    /// Advances the fetch by one step: requests the next missing entries, starts another pass, or tries to install the
+    /// state if no entry is missing. Returns when the next step is due.
     pub(crate) fn step_fetch<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -140,14 +150,15 @@ impl Group {
             return StepTiming::Never;
         };
         if now_ns - fetch.advanced_ns > STREAM_TIMEOUT_NS {
-            // The sender offers another checkpoint when it has not heard of this one for as long.
+            // Ignore offers for longer than the leader's timeout. The leader then abandons this transfer, and offers
+            // its newest checkpoint.
             self.checkpoints.refill_after_ns = now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
             self.drop_incoming(context);
             return StepTiming::Never;
         }
         let is_late = now_ns - fetch.asked_ns > STREAM_REPEAT_NS;
         fetch.in_flight = if is_late { 0 } else { fetch.in_flight };
-        // An older binary must not find copies.
+        // Write no copies until the node's manifest names a format that keeps older binaries from opening the log.
         if !context.format.request(decoded.rules()) || fetch.in_flight >= KEPT_READS_MAX {
             return StepTiming::Later;
         }
@@ -180,7 +191,8 @@ impl Group {
         StepTiming::Soon
     }
 
-    /// A member has answered. Without space its entries are dropped, and asked for again in the next pass.
+    /// Writes the entries from a member's response to the log. Entries that do not fit on the disk are dropped, and the
+    /// next pass requests them again.
     pub(crate) fn on_fetched<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -223,7 +235,7 @@ impl Group {
         if count < entries.len() {
             incoming.without_space_ns.get_or_insert(now_ns);
         }
-        // If the stream is dropped, nothing needs these copies.
+        // If the transfer is abandoned, these copies become garbage, which a sweep must reclaim.
         self.request_sweep(context);
     }
 }

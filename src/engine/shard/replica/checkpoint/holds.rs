@@ -1,19 +1,30 @@
-//! Holds make the checkpoints of many groups those of one moment.
+//! Lets a backup take the checkpoints of many groups at a single point in time.
+//!
+//! Groups have independent logs, so checkpoints that are taken separately could contain a later write to one group but
+//! lack an earlier write to another. To prevent that, each leader *holds*: it appends a checkpoint entry `C`, and then
+//! appends nothing until the operator's backup command releases the hold. The leader also reserves a *pin*, which keeps
+//! the checkpoint available for the backup. One execution of the backup command is called a *run*.
 //!
 //! ```text
-//!   group a   ── Hold: appends C ── committed ────────┬── Release ── a round ──> Unbroken
-//!   group b   ────── Hold: appends C ──── committed ──┼──── Release ── a round ──> Unbroken
-//!                                                  the moment
+//!   group a   ── Hold: appends C ── committed ────────┬── Release ── quorum responds ──> Unbroken
+//!   group b   ────── Hold: appends C ──── committed ──┼──── Release ── quorum responds ──> Unbroken
+//!                                             the point in time
 //! ```
 //!
-//! The operator releases no hold before all entries are committed. A leader calls its hold unbroken if its log still
-//! ended at its entry when the release came, and a quorum has answered a round that began after that. So no later
-//! leader had been elected at the moment, and each group's committed log ended at its checkpoint.
+//! The operator releases no hold until all groups have committed their checkpoint entries. A leader reports its hold as
+//! *unbroken* if two conditions are met:
 //!
-//! The proof rests on the log and not on a clock. The time of a hold only bounds how long commands wait: one that is
-//! over is unbroken as long as nothing was appended.
+//! * Its log still ended at the checkpoint entry when the release arrived.
+//! * A quorum has responded to a heartbeat round that began after the release. This proves that no later leader had
+//!   been elected before the release.
 //!
-//! Commands that meet a hold are refused as not ready, as during a transfer, and their clients send them again.
+//! If all holds are unbroken, then just before the first release, each group's committed log ended at its checkpoint.
+//!
+//! This proof relies on the log, not on a clock. The timeout of a hold only limits how long commands are delayed. An
+//! expired hold is still unbroken if nothing was appended.
+//!
+//! During a hold, the leader refuses commands as not ready, as it does during a leadership transfer. Clients retry
+//! them.
 
 use crate::limits::{BACKUP_HOLD_NS, BACKUP_QUIET_NS, MEMORY_EXHAUSTED_PERCENT, PIN_BYTES};
 use crate::shard::parts::{Environment, Requester};
@@ -29,35 +40,38 @@ use margay_wire::refusal::Refusal;
 
 const NOT_LEADING: &str = "its leader has changed";
 
-/// What backups have asked of a leader. It ends with the term.
+/// The restrictions that backups have placed on a leader. They end with the leader's term at the latest.
 #[derive(Debug, Default)]
 pub(crate) struct BackupHold {
-    /// Nothing is appended before this time. 0 if there is no hold.
+    /// The time until which the leader appends nothing, or 0 if there is no hold.
     until_ns: u64,
-    /// The run that holds.
+    /// The id of the backup run that requested the hold.
     run: u64,
-    /// Before this time the leader proposes no checkpoint of its own, and does not hand over for the balance.
+    /// The time until which the leader prepares for a hold. Until then it postpones its own checkpoints, and does not
+    /// transfer leadership to balance the load.
     quiet_until_ns: u64,
 }
 
-/// How far the proof is that a pin belongs to the moment of its run.
+/// The progress of the proof that a hold was unbroken.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum HoldProof {
-    /// The release has not come yet.
+    /// The release has not arrived yet.
     Held,
-    /// The log ended at the entry when it came, and this round was asked for.
+    /// The log still ended at the checkpoint entry when the release arrived. A quorum has yet to confirm the
+    /// leadership, for which this read was started.
     Confirming(ReadId),
     Unbroken,
 }
 
 impl BackupHold {
-    /// Must the leader append nothing now?
+    /// Returns whether a hold forbids the leader to append at `now_ns`.
     #[inline(always)]
     pub(crate) fn blocks_appends(&self, now_ns: u64) -> bool {
         now_ns < self.until_ns && !mutant::is(Mutant::HoldLetsEntryThrough)
     }
 
-    /// Does the leader prepare or hold, or did it since the last upkeep?
+    /// Returns whether the leader is holding or preparing to hold. After a timeout, this stays true until
+    /// `forget_if_over` is called.
     pub(crate) fn is_active(&self) -> bool {
         self.end_ns() > 0
     }
@@ -72,7 +86,7 @@ impl BackupHold {
         }
     }
 
-    /// This run needs the leader no more.
+    /// Ends the preparation, and also the hold if it belongs to `run`.
     fn end(&mut self, run: u64) {
         self.quiet_until_ns = 0;
         if self.run == run {
@@ -81,7 +95,8 @@ impl BackupHold {
     }
 }
 
-/// A step of a backup of one moment. All its groups take it in the same turn.
+/// Handles one step of a point-in-time backup. All groups that the request names take the step in the same iteration of
+/// the shard's event loop.
 pub(crate) fn on_hold_step<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -118,7 +133,8 @@ pub(crate) fn on_hold_step<S: Environment>(
     context.send_answer::<HoldStep>(to, &HoldAnswer::Stages(stages))
 }
 
-/// Answers when the disk has told its free space.
+/// Reports the estimated sizes of the groups' next checkpoints, and the capacity that is left for them. The response is
+/// sent later, because the free disk space is queried in the background.
 fn measure_space<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -156,13 +172,15 @@ fn drop_run<S: Environment>(
 }
 
 impl Group {
-    /// Does this replica lead, and hold?
+    /// Returns whether this replica is the leader, and a hold forbids it to append.
     pub(crate) fn is_holding<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let state = self.leader_state();
         state.is_some_and(|it| it.hold.blocks_appends(context.now_ns))
     }
 
-    /// Must the next checkpoint wait for that of a backup? Among many busy groups, one would always be writing.
+    /// Returns whether the leader must postpone its own checkpoints for a backup. Otherwise, among many busy groups,
+    /// some group would always be writing a checkpoint, and the groups would never all be ready to hold. Checkpoints
+    /// are not postponed if disk space is short.
     pub(super) fn is_quiet_for_backup<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let until_ns = self.leader_state().map(|it| it.hold.end_ns());
         until_ns > Some(context.now_ns) && context.log.space_level() == SpaceLevel::Free
@@ -176,7 +194,10 @@ impl Group {
         self.hold_readiness(context)
     }
 
-    /// A replica skips a checkpoint while it writes another. So none may be under way, not even as an entry.
+    /// Returns `Ready` if this replica can begin a hold, and otherwise the obstacle.
+    ///
+    /// A replica skips a checkpoint entry while it is writing an earlier checkpoint. So no other checkpoint may be in
+    /// progress, not even as an entry that has yet to be applied.
     fn hold_readiness<S: Environment>(&mut self, context: &ShardContext<S>) -> HoldStage {
         if self.awaits_backup() {
             return HoldStage::BeingRestored;
@@ -283,7 +304,7 @@ impl Group {
         }
     }
 
-    /// Takes the proof one step further, or says why the hold is broken.
+    /// Advances the proof by one step. Returns `HoldStage::Lost` with the reason as the error if the hold is broken.
     fn advance_hold_proof<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -305,7 +326,8 @@ impl Group {
             }
             HoldProof::Confirming(_) if !self.leads_since(at) => Err(lost_stage(NOT_LEADING)),
             HoldProof::Confirming(read) if !self.is_round_answered(read) => {
-                // The core drops a read when too many wait. A later one proves as much.
+                // The Raft core drops reads when too many are waiting, so request another round. A later round proves
+                // the leadership equally well.
                 self.ask_for_round(context);
                 Ok(proof)
             }
@@ -344,7 +366,7 @@ fn lost_stage(reason: &str) -> HoldStage {
     HoldStage::Lost(reason.to_owned())
 }
 
-/// How many more pins the shard has a place and the memory for.
+/// Returns how many more pins the shard can take, given its limit on pins and its free memory.
 fn pins_left<S: Environment>(context: &ShardContext<S>) -> u64 {
     let free_bytes = context
         .memory

@@ -1,4 +1,7 @@
-//! A checkpoint that arrives from the leader, as its receiver sees it.
+//! Tracks an incoming *stream*: the transfer of a checkpoint (a snapshot) to this replica, in chunks.
+//!
+//! The sender is the leader, or an operator who restores a backup. This file decides which chunks to request and when
+//! to repeat a request, and verifies the hash of the chunks. `receiving` handles the messages.
 
 use crate::limits::{STREAM_CHUNKS_MAX, STREAM_REPEAT_NS};
 use crate::shard::replica::checkpoint::decoding::DecodedState;
@@ -9,66 +12,70 @@ use margay_types::mutant::{self, Mutant};
 use margay_wire::peer::StreamOffer;
 use xxhash_rust::xxh3::Xxh3;
 
-/// How far a stream has come.
+/// The progress of an incoming stream.
 pub(super) enum ReceiveStage {
     /// Chunks are missing.
     Receiving,
-    /// All chunks are in the log, the last one in this batch.
+    /// All chunks were written to the log. The value is the log batch that contains the last chunk.
     Stored(Sequence),
-    /// The chunks are being read back.
+    /// The chunks are being read from the log and decoded.
     Decoding,
-    /// The state was read, and can be installed.
+    /// The checkpoint was decoded, and has yet to be installed.
     Decoded(Box<DecodedState>),
 }
 
-/// Where a stream comes from.
+/// The sender of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StreamSource {
     Leader,
-    /// An operator restores the group. Nothing is installed yet, because the backup may still turn out to be damaged.
+    /// An operator is restoring the group from a backup. The state must not be installed yet, because the backup may
+    /// still turn out to be damaged.
     Operator,
-    /// That operator has sent all.
+    /// An operator has sent the complete backup of the group, and its hash was correct.
     OperatorDone,
 }
 
-/// Tells a stream from all others that its shard has received. They may have the same state.
+/// Identifies a stream among all streams that a shard has received. The checkpoint's position would not suffice,
+/// because the same checkpoint may be received more than once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StreamNumber(u64);
 
 impl StreamNumber {
-    /// Counts on, and returns the new number.
+    /// Increments the number, and returns the new value.
     pub(super) fn advance(&mut self) -> Self {
         self.0 += 1;
         *self
     }
 }
 
-/// A stream that is being received. Its chunks are already in the log.
+/// A stream that is being received. Each chunk is written to the log when it arrives.
 pub(super) struct IncomingStream {
     pub(super) number: StreamNumber,
     pub(super) at: Position,
     pub(super) offer: StreamOffer,
     pub(super) stage: ReceiveStage,
     pub(super) source: StreamSource,
-    /// While the state is read, and entries that live at it are missing.
+    /// The fetch of the log entries that the machine keeps as part of the received state. Set after decoding if there
+    /// are such entries, until the local log is known to have them all.
     pub(super) fetch: Option<EntryFetch>,
-    /// The next chunk to store.
+    /// The number of the next chunk to store.
     pub(super) next: u32,
-    /// The chunks before this one were asked for.
+    /// The number of the first chunk that has not been requested.
     requested: u32,
-    /// Of the chunks so far.
+    /// The hash of the chunks that were stored so far.
     hash: Xxh3,
-    /// Of those that an operator has sent: all but the preamble.
+    /// The hash of the chunks that an operator has sent. It excludes chunk 0, the preamble, which this replica creates
+    /// itself.
     sent_hash: Xxh3,
-    /// The size of the chunks so far.
+    /// The total size of the chunks that were stored so far.
     stored_bytes: u64,
-    /// When a chunk was last stored.
+    /// The time at which the latest chunk was stored.
     stored_ns: u64,
-    /// When chunks were last asked for again.
+    /// The time of the latest call of `ask_again`.
     asked_ns: u64,
-    /// Since when there is no space for the next chunk.
+    /// The time since which the stream has been blocked by a lack of space.
     pub(super) without_space_ns: Option<u64>,
-    /// The memory that was free for the state when its reading began.
+    /// The memory that was available for the state when decoding began.
     pub(super) free_memory_bytes: u64,
 }
 
@@ -93,17 +100,18 @@ impl IncomingStream {
         }
     }
 
-    /// Is this the same state, byte for byte?
+    /// Returns whether this stream transfers the offered checkpoint, with identical bytes.
     pub(super) fn is_of(&self, at: Position, offer: &StreamOffer) -> bool {
         self.at == at && self.offer == *offer
     }
 
-    /// Do the chunks from operators have this hash, and the size that was announced?
+    /// Returns whether the chunks that an operator sent have the given hash, and the stream has the announced size.
     pub(super) fn was_sent_with(&self, hash: u128) -> bool {
         self.sent_hash.digest128() == hash && self.stored_bytes == self.offer.bytes
     }
 
-    /// The chunks to ask for now: the first one, and how many.
+    /// Returns the first chunk and the number of chunks to request, and marks them as requested. Returns `None` if no
+    /// chunk is left to request, or more than half of `STREAM_CHUNKS_MAX` are still in flight.
     pub(crate) fn take_wanted(&mut self) -> Option<(u32, u32)> {
         let ReceiveStage::Receiving = self.stage else {
             return None;
@@ -119,19 +127,21 @@ impl IncomingStream {
         Some((first, end - first))
     }
 
-    /// What was asked for and did not arrive is asked for again.
+    /// Treats the chunks in flight as lost, so that `take_wanted` returns them again.
     pub(super) fn ask_again(&mut self, now_ns: u64) {
         self.requested = self.next;
         self.asked_ns = now_ns;
     }
 
-    /// Was nothing stored for so long that what was asked for must be lost?
+    /// Returns whether the latest request should be repeated, because `STREAM_REPEAT_NS` have passed without a stored
+    /// chunk or a retry.
     pub(super) fn is_late(&self, now_ns: u64) -> bool {
         let since_ns = self.stored_ns.max(self.asked_ns);
         now_ns.saturating_sub(since_ns) > STREAM_REPEAT_NS
     }
 
-    /// May another state take its place? Not when this one is complete, or still arrives.
+    /// Returns whether an offer of another checkpoint may replace this stream. It may if no chunk has arrived yet, or
+    /// if receiving the chunks or fetching the kept entries has stalled.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
         let is_fetch_stuck = |it: &EntryFetch| now_ns - it.advanced_ns > 2 * STREAM_REPEAT_NS;
@@ -139,8 +149,8 @@ impl IncomingStream {
             || self.fetch.as_ref().is_some_and(is_fetch_stuck)
     }
 
-    /// The next chunk is in the log, in this batch. Returns `false` if it was the last, and they are not what was
-    /// offered.
+    /// Records that the next chunk was written to the log, in `batch`. Returns `false` if it was the last chunk, and
+    /// the hash of all chunks differs from the hash that the leader offered.
     pub(super) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
         self.hash.update(chunk);
         self.stored_bytes += chunk.len() as u64;

@@ -1,4 +1,7 @@
-//! Switches a replica to a state that arrived: core, log and machine together, in one turn.
+//! Installs a checkpoint (a snapshot) that this replica has received and decoded.
+//!
+//! The Raft core, the log and the state machine must agree on the replica's state, so all three switch to the
+//! checkpoint within one iteration of the shard's event loop.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::incoming_stream::{
@@ -10,17 +13,19 @@ use margay_raft::{Configuration, RefillMode, Role};
 use margay_types::{Index, Rules};
 
 impl Group {
-    /// Installs the state that was read. During an election, and while entries for the old machine are being read, it
-    /// waits for the next visit.
+    /// Installs the decoded checkpoint, if possible. Does nothing during an election, or while entries are being read
+    /// from disk for the old machine. The group's housekeeping then tries again.
     pub(super) fn try_install<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.is_leader() {
-            // It would keep the place of the leader's own checkpoints.
+            // The log holds only one unfinished checkpoint per group, so the received checkpoint would block the
+            // leader's own checkpoints.
             return self.drop_incoming(context);
         }
         if self.is_loading() || self.replica.role() != Role::Follower {
             return;
         }
-        // An older binary must not find members or a state that it cannot read.
+        // Wait until the node's manifest names a format that keeps older binaries from opening the log, if they could
+        // not read this configuration or state.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
         if matches!(stage, Some(ReceiveStage::Decoded(it)) if !context.format.request(it.rules())) {
             return;
@@ -54,7 +59,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Switches the core and the log.
+    /// Switches the Raft core to the received checkpoint, and writes the pointer record that makes the checkpoint valid
+    /// in the log.
     fn switch_to_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,19 +1,35 @@
-//! Checkpoints: the state of a group at an index, as bytes in the log. They let the log forget the entries before them,
-//! and they refill a member that needs entries which the others have released.
+//! Takes, transfers and installs checkpoints (Raft's snapshots).
+//!
+//! A checkpoint is the state of a group at a log index. It lets the log *release* (discard) the entries up to that
+//! index, which would otherwise fill the disk. A member that still needs released entries gets the checkpoint instead.
+//! That transfer is called a *stream*, or a *refill*.
+//!
+//! A checkpoint is stored in the shard's log, as a series of chunks followed by a *pointer* record that completes it. A
+//! state machine may also keep log entries as part of its state. The checkpoint does not contain these *kept entries*,
+//! but lists them in its *live set*.
 //!
 //! ```text
-//!   own      requests ─ writing ─ encoding ──> chunks and a pointer in the log ──> release of the covered entries
+//!   taking    requests ──> writing, encoding ──> chunks and a pointer in the log ──> release
 //!
-//!   stream   leader: sending, outgoing ── Offer ─────────────────────> member: receiving, incoming
-//!            (pins checkpoint and log)  <── Ask, some chunks at a time ──  (chunks go into its log)
-//!                                       ── Chunk ──> ...                   all there: decoding, fetching, installing
+//!   stream    leader: sending, outgoing_stream ── Offer ──> member: receiving, incoming_stream
+//!             (retains checkpoint and log)     <── Ask ───  (requests a few chunks at a time)
+//!                                              ── Chunk ──> after the last: decoding, fetching, installing
 //!
-//!   backup   holds, pins, digest ── reading ──> operator ──> restoring: one member of a new group takes a stream
-//!            replay: the state of a replica in the files of a stopped node
+//!   backup    holds, pins, digest ──> reading ──> operator ──> restoring (into one member of a new group)
 //! ```
 //!
-//! The member writes the chunks beside its present state, and switches with one record. It asks for what it lacks, so a
-//! stream goes on after a lost connection, and with another leader that has the same checkpoint.
+//! The receiver of a stream requests the chunks that it lacks. So a stream resumes after a lost connection, or with
+//! another leader that has the same checkpoint.
+//!
+//! Of the other modules, `builds` decodes large checkpoints after a node has started, `replay` recovers a state from
+//! the files of a stopped node, and `worker_limit` limits the threads that encode and decode.
+//!
+//! Invariants:
+//!
+//! * A replica writes its own checkpoint or receives one, but not both at once, because the log holds only one
+//!   unfinished checkpoint per group.
+//! * A replica completes its own checkpoint only after it has verified that the bytes can be decoded.
+//! * A stream leaves the receiver's stored state valid until a single record switches to the new state.
 
 mod builds;
 mod decoding;
@@ -60,92 +76,103 @@ pub(crate) use release::mark_segment_holders;
 pub use replay::{Replay, StoredReplica};
 pub(crate) use sending::waits_for_stream;
 
-/// The checkpoints of one replica.
+/// One replica's newest checkpoint, and the checkpoint that it is writing or receiving.
 #[derive(Default)]
 pub(crate) struct Checkpoints {
     writing: Option<Box<CheckpointWrite>>,
-    /// The index of the newest complete checkpoint. `newest_bytes` is its size.
+    /// The index of the newest complete checkpoint, or zero if there is none. `newest_bytes` is its size.
     newest: Index,
     newest_bytes: u64,
-    /// The size at which a checkpoint was given up for lack of space. The next one needs more than this.
+    /// The size that the latest attempt had reached when it was abandoned for lack of space, plus one chunk. Zero once
+    /// a later checkpoint has been written.
     abandoned_bytes: u64,
-    /// The size that the machine told then, if that was too low.
+    /// The state size that the machine reported for an abandoned attempt, if the checkpoint turned out to be larger.
     abandoned_state_bytes: Option<u64>,
-    /// The size that it told for the newest checkpoint, if that was written here.
+    /// The state size that the machine reported for the newest checkpoint. `None` if that checkpoint was received, or
+    /// recovered from disk.
     newest_state_bytes: Option<u64>,
-    /// Does the checkpoint or `created` record that a restart would load contain the versions that are in force? Under
-    /// the first rules it records none.
+    /// Whether the checkpoint or `created` record that a restart would load records the current machine version and
+    /// rules (the cluster version). Under `Rules::FIRST`, no versions are recorded.
     is_versioned: bool,
-    /// Do entries of this group prevent the log from freeing a segment? Holds for one visit.
+    /// Whether a checkpoint is wanted although none is due, usually because this group prevents the log from freeing a
+    /// segment. The next run of the housekeeping task clears the flag.
     holds_space: bool,
-    /// Since when a checkpoint waits for a backlog of timers.
+    /// The time since which a checkpoint has been postponed because the machine has overdue timers.
     delayed_since_ns: Option<u64>,
-    /// The state that this replica receives, if its log lacks what the others have released.
+    /// The checkpoint that this replica is receiving.
     incoming: Option<Box<IncomingStream>>,
-    /// No state is received before this time, because the last one found no space.
+    /// The time until which offers of a checkpoint are ignored, for example because the last stream ran out of disk
+    /// space.
     refill_after_ns: u64,
-    /// Why the last state that arrived could not be used.
+    /// The reason why the last received checkpoint could not be used.
     unusable_reason: Option<Box<str>>,
 }
 
-/// What asks for the next checkpoint of one instance of a machine.
+/// The conditions that make the next checkpoint due. They are reset when the machine is replaced.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointTriggers {
-    /// Bytes of records appended to the log since the last checkpoint.
+    /// The number of bytes that the group has appended to the log since the last checkpoint began.
     appended_bytes: u64,
-    /// Was a skip applied since the last checkpoint began?
+    /// Whether a skip was applied since the last checkpoint began. A skip is an entry by which an operator makes the
+    /// machine omit a failing callback.
     has_skip: bool,
-    /// The largest size that the machine has told since then.
+    /// The largest state size that the machine has reported since the last checkpoint began.
     peak_bytes: u64,
-    /// Is it much smaller now?
+    /// Whether the state is much smaller than `peak_bytes` (see `on_size`).
     has_shrunk: bool,
-    /// Was the last state that the leader offered from before the entry that stopped the machine?
+    /// Whether the machine has stopped, and the checkpoint that the leader last offered is older than the entry that
+    /// stopped it.
     needs_newer_state: bool,
 }
 
 impl CheckpointTriggers {
-    /// A record of the group went into the log.
+    /// Records that the group has appended a record of `record_bytes` bytes to the log.
     pub(crate) fn on_appended(&mut self, record_bytes: usize) {
         self.appended_bytes += record_bytes as u64;
     }
 
-    /// A skip was applied.
+    /// Records that a skip entry was applied, which makes a checkpoint due.
     pub(crate) fn on_skip(&mut self) {
         self.has_skip = true;
     }
 
-    /// The machine tells the size of its state. A checkpoint is due if that has lost a quarter, and `worth_bytes`.
+    /// Records the state size that the machine reports. A checkpoint is due if the state has shrunk from its peak by at
+    /// least a quarter, and by at least `worth_bytes`.
     pub(crate) fn on_size(&mut self, state_bytes: u64, worth_bytes: u64) {
         self.peak_bytes = self.peak_bytes.max(state_bytes);
         self.has_shrunk = self.peak_bytes - state_bytes >= worth_bytes.max(self.peak_bytes / 4);
     }
 }
 
-/// What a leader sends to members that need its state.
+/// A leader's streams to the members that need its checkpoint, and the members' requests for a new checkpoint.
 #[derive(Debug, Default)]
 pub(crate) struct OutgoingStreams {
     outgoing: Vec<OutgoingStream>,
-    /// Members that wait for the next state.
+    /// The members that must wait before they are offered another checkpoint.
     backoffs: StreamBackoffs,
-    /// Does a member need a checkpoint: one to receive, or one that frees space in its log?
+    /// Whether a member needs a new checkpoint, either to receive it or to free space in its own log.
     is_checkpoint_wanted: bool,
-    /// The round that tells members to apply the entry of the last checkpoint. They answer before they apply, so
-    /// requests up to this round are already served.
+    /// The heartbeat round that notifies the members that the latest checkpoint entry is committed. Members respond
+    /// before they apply that entry, so a request for a checkpoint in a response up to this round is already satisfied.
     served_round: Option<Round>,
 }
 
-/// The threads of a shard for large states.
+/// The checkpoint state that all groups of a shard share: the limits on encoding and decoding threads, and two
+/// counters.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointWorkers {
     encoders: WorkerLimit,
     decoders: WorkerLimit,
-    /// The last stream that began to arrive.
+    /// The number of the incoming stream that began most recently.
     last_stream: StreamNumber,
-    /// The bytes of all chunks that this shard has written for its own checkpoints.
+    /// The total size of the chunks that this shard has written for its own checkpoints. Backups use it as a sign of
+    /// progress.
     written_bytes: u64,
 }
 
-/// Streams go on, covered entries are released, and the next checkpoint is continued, taken, proposed or asked for.
+/// The periodic checkpoint work of a group. It advances streams, releases entries that a checkpoint has replaced, and
+/// continues the checkpoint that is being written. If a new checkpoint is needed, it proposes one, asks the leader for
+/// one, or takes one locally.
 impl Task for Checkpoints {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.is_writing_checkpoint()
@@ -186,22 +213,24 @@ impl Task for Checkpoints {
 }
 
 impl Checkpoints {
-    /// The index of the newest checkpoint on disk.
+    /// Returns the index of the newest checkpoint whose pointer was written to the log. The pointer may not be durable
+    /// yet.
     pub(crate) const fn newest(&self) -> Index {
         self.newest
     }
 
-    /// The newest checkpoint whose pointer is in the log.
+    /// Returns the index of the newest checkpoint, like `newest`.
     pub(crate) fn index(&self) -> Index {
         self.newest
     }
 
-    /// The estimated size of the next checkpoint.
+    /// Returns the estimated size of the next checkpoint, based on the newest checkpoint and on any later attempt that
+    /// ran out of space.
     pub(crate) fn bytes(&self) -> u64 {
         self.newest_bytes.max(self.abandoned_bytes)
     }
 
-    /// The state of a replica without a checkpoint: a restart begins from its `created` record.
+    /// Creates the state of a replica that has no checkpoint. Such a replica restarts from its `created` record.
     pub(crate) fn new(is_versioned: bool) -> Self {
         Self {
             is_versioned,
@@ -209,7 +238,8 @@ impl Checkpoints {
         }
     }
 
-    /// Other versions are in force now. Until the next checkpoint, a restart needs a binary that has the old ones.
+    /// Records that the group's rules or machine version were raised. Until the next checkpoint, a restart needs a
+    /// binary that still supports the old versions.
     pub(crate) fn on_versions_raised(&mut self) {
         self.is_versioned = false;
         if let Some(writing) = &mut self.writing {
@@ -217,21 +247,22 @@ impl Checkpoints {
         }
     }
 
-    /// The replica was recovered from the checkpoint at `newest`, or from its creation if that is `ZERO`.
+    /// Records the checkpoint from which the replica was recovered at startup, or which it has installed. `newest` is
+    /// zero if the replica was recovered from its `created` record.
     pub(crate) fn on_restored(&mut self, newest: Index, bytes: u64) {
         self.newest = newest;
         self.newest_bytes = bytes;
         self.newest_state_bytes = None;
     }
 
-    /// The replica ends, so the encoder of its checkpoint need not go on.
+    /// Cancels the encoder of the checkpoint that is being written, if any. Called when the replica is deactivated.
     pub(crate) fn stop_encoder(&self) {
         if let Some(writing) = &self.writing {
             writing.flow.is_cancelled.set(true);
         }
     }
 
-    /// When this many bytes of entries were appended, a checkpoint is due.
+    /// Returns how many bytes the group must append before a checkpoint is due.
     fn trigger_bytes(&self, session_count: usize) -> u64 {
         CHECKPOINT_TRIGGER_BYTES
             .max(self.newest_bytes * CHECKPOINT_TRIGGER_FACTOR)
@@ -240,38 +271,40 @@ impl Checkpoints {
 }
 
 impl Group {
-    /// Is the checkpoint of another replica on its way here?
+    /// Returns whether this replica is receiving a checkpoint, from its leader or from a backup.
     pub(crate) fn is_being_refilled(&self) -> bool {
         self.checkpoints.incoming.is_some()
     }
 
-    /// The next visit proposes a checkpoint, or asks the leader for one.
+    /// Schedules the group's housekeeping task, which then proposes a checkpoint or asks the leader for one.
     pub(crate) fn want_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.holds_space = true;
         context.housekeeping.add(self.id());
     }
 
-    /// How much the state has, or may have by now.
+    /// Estimates the current size of the state, assuming that all bytes appended since the last checkpoint were added
+    /// to it.
     pub(crate) fn state_bytes(&self) -> u64 {
         self.state_bytes_at_checkpoint() + self.bytes_since_checkpoint()
     }
 
-    /// What was appended since the last checkpoint began.
+    /// Returns the number of bytes that the group has appended since the last checkpoint began.
     pub(crate) fn bytes_since_checkpoint(&self) -> u64 {
         self.machine.triggers.appended_bytes
     }
 
-    /// The size of the newest checkpoint, with the entries that it keeps.
+    /// Returns the size of the newest checkpoint, plus the size of its kept entries.
     pub(crate) fn state_bytes_at_checkpoint(&self) -> u64 {
         self.checkpoints.newest_bytes + self.kept.live_at_checkpoint().bytes()
     }
 
-    /// The state of another replica would be of no use for a while.
+    /// Ignores offers of a checkpoint for `STREAM_UNREADABLE_RETRY_NS`. Called after a failure that another replica's
+    /// state would only repeat.
     pub(crate) fn delay_refill<S: Environment>(&mut self, context: &ShardContext<S>) {
         self.checkpoints.refill_after_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
     }
 
-    /// The live sets of the checkpoints that are kept for members and backups, each with its index.
+    /// Returns the index and the live set of each checkpoint that is retained for a stream or a backup.
     pub(crate) fn pinned_live_sets<'a>(
         &'a self,
         pins: &'a Pins,
@@ -285,7 +318,8 @@ impl Group {
             .chain(pins.live_sets(self.id()))
     }
 
-    /// The replica is set aside. It forgets the checkpoints that it was receiving and writing.
+    /// Abandons the checkpoint that is being received or written. Called when the replica is set aside, which means
+    /// that it stays on disk but no longer takes part in its group.
     pub(crate) fn drop_checkpoint_work<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.drop_incoming(context);
         self.checkpoints.writing = None;

@@ -1,4 +1,8 @@
-//! A checkpoint on its way to one member, as its sender sees it.
+//! Tracks an outgoing *stream*: the transfer of the leader's checkpoint (a snapshot) to one member.
+//!
+//! During a stream, the leader retains the checkpoint and the log after it, so that the member can catch up afterwards.
+//! That costs disk space. This file therefore also detects a member that has stalled or cannot keep up, so that
+//! `sending` can end the stream.
 
 use crate::limits::{
     LAG_SAMPLE_NS, STREAM_BACKOFF_NS_MAX, STREAM_BACKOFF_NS_MIN, STREAM_NO_SPACE_TIMEOUT_NS,
@@ -9,55 +13,60 @@ use margay_machine::LiveSet;
 use margay_raft::Position;
 use margay_types::{Index, ReplicaNumber};
 
-/// A checkpoint that is kept for one member, with the log behind it.
+/// The leader's state for one member that is receiving a checkpoint, or is catching up after installing it.
 #[derive(Debug)]
 pub(super) struct OutgoingStream {
     pub(super) to: ReplicaNumber,
-    /// The position of the checkpoint. The entries behind it stay in the log until the member has them.
+    /// The position of the checkpoint. The entries after it stay in the log until the member has them, or the stream
+    /// ends.
     pub(super) at: Position,
-    /// `None` once the member has it.
+    /// The checkpoint, pinned so that the log does not free its chunks. `None` once the member has installed it.
     pub(super) checkpoint: Option<PinnedCheckpoint>,
-    /// The entries that live at the checkpoint. They stay for the member, too.
+    /// The log entries that the machine keeps as part of the checkpoint's state (its *kept entries*). They are retained
+    /// for the member too.
     pub(super) live: LiveSet,
-    /// The next chunk to send, and the one behind the last that the member wants.
+    /// The number of the next chunk to send. The member has requested the chunks up to `end`, exclusive.
     next_chunk: u32,
     end: u32,
-    /// Is a chunk being read, or does the stream wait for its turn or for a place to read?
+    /// Whether a chunk is being read from disk, or the stream is waiting for the rate limiter or for a free read slot.
     pub(super) is_waiting: bool,
-    /// Does the chunk that is being read count against the speed of catch-ups?
+    /// Whether the chunk that is being read counts against the rate limit for members that catch up.
     pub(super) is_paced: bool,
-    /// Has the member asked for a chunk?
+    /// Whether the member has requested a chunk.
     pub(super) is_accepted: bool,
-    /// Since when the checkpoint is kept.
+    /// The time at which the leader first pinned a checkpoint for this member. It carries over if a newer checkpoint
+    /// replaces that one.
     pub(super) begun_ns: u64,
-    /// When the checkpoint was last offered.
+    /// The time at which the checkpoint was last offered.
     offered_ns: Option<u64>,
-    /// When the member last asked for chunks, or said that it is at work on them.
+    /// The time of the member's latest request. A member that has all chunks sends empty requests until it has
+    /// installed them.
     pub(super) asked_ns: u64,
-    /// The chunk behind the furthest one that the member has asked for.
+    /// The highest value that `end` has had, or its value in the latest empty request.
     furthest: u32,
-    /// When it last asked for a further one, or said that it is at work on all of them.
+    /// The time at which the member last requested chunks beyond `furthest`, or sent an empty request.
     advanced_ns: u64,
-    /// When the member last proved more of its log.
+    /// The time at which the member's match index last advanced.
     matched_ns: u64,
-    /// The last entry that the member had proven then.
+    /// The member's match index at `matched_ns`.
     match_index: Index,
-    /// What was committed at the last look.
+    /// The leader's commit index at the previous call of `note_progress`.
     committed: Index,
     lag_trend: LagTrend,
 }
 
-/// Does a member that has the state come nearer to the end of the log?
+/// Tracks whether a member that has installed the checkpoint is getting closer to the commit index.
 #[derive(Debug, Default)]
 struct LagTrend {
-    /// When it was compared last, and how many entries were missing then.
+    /// The time of the latest sample. `missing` is the number of committed entries that the member lacked then.
     compared_ns: u64,
     missing: u64,
     is_not_shrinking: bool,
 }
 
 impl LagTrend {
-    /// The member has proven more. It was silent before, or went on all the time.
+    /// Takes a sample if one is due. Called when the member's match index advances. `was_silent` means that the member
+    /// had made no progress for a while, in which case the comparison starts afresh.
     fn compare(&mut self, missing: u64, was_silent: bool, now_ns: u64) {
         let is_time = now_ns - self.compared_ns >= LAG_SAMPLE_NS;
         if was_silent || is_time {
@@ -99,7 +108,7 @@ impl OutgoingStream {
         }
     }
 
-    /// Has the member heard of the checkpoint at this index, and had time to answer?
+    /// Returns whether the checkpoint at `index` was offered long enough ago for the member to have responded.
     pub(super) fn has_offered(&self, index: Index, now_ns: u64) -> bool {
         self.at.index == index
             && self
@@ -107,7 +116,8 @@ impl OutgoingStream {
                 .is_some_and(|it| now_ns - it >= STREAM_REPEAT_NS / 10)
     }
 
-    /// Is it time to offer the checkpoint, for the first time or again?
+    /// Returns whether the checkpoint should be offered, for the first time or again. If so, records the time of the
+    /// offer.
     pub(super) fn take_due_offer(&mut self, now_ns: u64) -> bool {
         let is_recent = |at_ns: u64| now_ns - at_ns < STREAM_REPEAT_NS;
         let is_asking = self.is_accepted && is_recent(self.asked_ns);
@@ -118,14 +128,18 @@ impl OutgoingStream {
         is_due
     }
 
-    /// May a newer checkpoint take the place of this one? Not while the member receives it. One that has broken off
-    /// loses none of the kept entries that it has got, and a newer state may need less space.
+    /// Returns whether a newer checkpoint may replace the checkpoint of this stream.
+    ///
+    /// It may if the member has not requested any chunk. It also may if the member has stopped requesting, and the
+    /// state has kept entries. The member does not lose the kept entries that it has already received, and a newer
+    /// state may need less space.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let has_broken_off = now_ns - self.asked_ns >= STREAM_NO_SPACE_TIMEOUT_NS;
         !self.is_accepted || (has_broken_off && self.live.count() > 0)
     }
 
-    /// The member wants these chunks. It asks in order, and begins again where something was lost.
+    /// Records the member's request for `count` chunks from `first` on. Requests are consecutive unless a message was
+    /// lost, in which case sending restarts at `first`.
     pub(crate) fn on_request(&mut self, first: u32, count: u32, now_ns: u64) {
         if first != self.end {
             self.next_chunk = first;
@@ -138,14 +152,15 @@ impl OutgoingStream {
         self.asked_ns = now_ns;
     }
 
-    /// The next chunk to read and send, if one may be.
+    /// Returns the number of the next chunk to read and send. Returns `None` if no requested chunk is left, or the
+    /// stream is waiting.
     pub(crate) fn next_chunk(&self) -> Option<u32> {
         let chunks = self.checkpoint.as_ref()?.pointer.chunks;
         let has_more = self.next_chunk < self.end.min(chunks);
         (has_more && !self.is_waiting).then_some(self.next_chunk)
     }
 
-    /// The share of the checkpoint that was sent.
+    /// Returns about how many bytes of the checkpoint were sent, or `None` once the member has installed it.
     pub(super) fn sent_bytes(&self) -> Option<u64> {
         let pointer = &self.checkpoint.as_ref()?.pointer;
         let chunk_bytes = pointer.stream_bytes / u64::from(pointer.chunks.max(1));
@@ -158,8 +173,8 @@ impl OutgoingStream {
         }
     }
 
-    /// The member has proven its log up to `match_index`. Returns whether it had everything that was committed at the
-    /// last call.
+    /// Records the member's match index and the leader's commit index. Returns whether the member has all entries that
+    /// were committed at the previous call.
     pub(crate) fn note_progress(
         &mut self,
         match_index: Index,
@@ -177,17 +192,20 @@ impl OutgoingStream {
         match_index >= before
     }
 
-    /// Does the member begin again and again, as on a disk without space for the state?
+    /// Returns whether the transfer has not advanced for `STREAM_TIMEOUT_NS`. For example, a member that has no disk
+    /// space for the checkpoint keeps restarting from the first chunk.
     pub(super) fn is_stuck(&self, now_ns: u64) -> bool {
         self.checkpoint.is_some() && now_ns - self.advanced_ns > STREAM_TIMEOUT_NS
     }
 
-    /// Has the member the state, and falls behind all the same? It does not if it only was away.
+    /// Returns whether the member has installed the checkpoint, and accepts entries, but its lag is not shrinking. Lag
+    /// that arose while the member was silent does not count.
     pub(super) fn is_falling_behind(&self) -> bool {
         self.checkpoint.is_none() && self.lag_trend.is_not_shrinking
     }
 
-    /// Has the member stopped asking for chunks or, once it has the state, stopped catching up?
+    /// Returns whether the member has stopped requesting chunks or, after installing the checkpoint, has stopped
+    /// catching up.
     pub(crate) fn has_timed_out(&self, now_ns: u64) -> bool {
         let since_ns = match self.checkpoint {
             Some(_) => self.asked_ns,
@@ -196,7 +214,7 @@ impl OutgoingStream {
         now_ns.saturating_sub(since_ns) > STREAM_TIMEOUT_NS
     }
 
-    /// The log behind this index must stay for the member.
+    /// Returns the index after which the log must be retained for the member.
     pub(super) fn needs_log_from(&self) -> Index {
         match self.checkpoint {
             Some(_) => self.at.index,
@@ -205,8 +223,9 @@ impl OutgoingStream {
     }
 }
 
-/// Members that had the state, and then did not keep up with the log. Each waits for the next state, and the next time
-/// twice as long: otherwise it would cost the others all of it again and again.
+/// The members whose stream was ended because they were stuck or could not keep up with the log. Each must wait before
+/// it is offered another checkpoint, and the wait doubles each time, up to a limit. Otherwise such a member would make
+/// the leader send the whole state again and again.
 #[derive(Debug, Default)]
 pub(super) struct StreamBackoffs(Vec<StreamBackoff>);
 
@@ -218,7 +237,7 @@ struct StreamBackoff {
 }
 
 impl StreamBackoffs {
-    /// A member did not keep up.
+    /// Starts a backoff for `member`, twice as long as its previous backoff, up to `STREAM_BACKOFF_NS_MAX`.
     pub(crate) fn add(&mut self, member: ReplicaNumber, now_ns: u64) {
         let at = self.0.iter().position(|known| known.member == member);
         let before_ns = at.map(|at| self.0.swap_remove(at).pause_ns);
@@ -231,7 +250,7 @@ impl StreamBackoffs {
         });
     }
 
-    /// Must this member wait for the next state?
+    /// Returns whether `member` must still wait before it is offered another checkpoint.
     pub(super) fn must_wait(&self, member: ReplicaNumber, now_ns: u64) -> bool {
         let mut known = self.0.iter();
         known.any(|known| known.member == member && now_ns < known.until_ns)

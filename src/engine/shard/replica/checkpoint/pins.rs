@@ -1,14 +1,21 @@
-//! Keeps a checkpoint for a backup, with the entries that live at it.
+//! Pins checkpoints for backups.
+//!
+//! Downloading a checkpoint (a snapshot of a group's state) takes time, and the log normally frees a checkpoint once
+//! there is a newer one. A *pin* prevents that. It also retains the checkpoint's *live set*: the log entries that the
+//! state machine keeps as part of that state. Each pin belongs to one *run*, which is one execution of the operator's
+//! backup command.
 //!
 //! ```text
-//!   reserved ──> the leader's `Checkpoint` is committed, applied, written ──> kept ──> durable: pieces ──> Release
+//!   reserved ──> `Checkpoint` entry is applied ──> checkpoint is written and pinned ──> downloaded ──> Release
 //! ```
 //!
-//! The checkpoint is at an entry that this leader has appended after it was asked. That entry is committed, so the
-//! state has all that any leader had acknowledged before, and nothing that could be lost again. A pin takes its
-//! checkpoint when the pointer is written, so no newer one can get in between.
+//! The leader appends the checkpoint entry after it has received the backup's request, and the entry must be committed.
+//! So the state contains every command that any leader acknowledged before the request, and no command that could still
+//! be lost. The checkpoint is pinned as soon as its final record, the *pointer*, is written, so a newer checkpoint
+//! cannot replace it first.
 //!
-//! A pin outlasts the leadership. It ends when its operator is silent, or when it holds space that the log needs.
+//! A pin survives the loss of leadership. It ends early if the backup sends no more requests, if the log needs the
+//! pinned space, or if the replica is removed or quarantined.
 
 use crate::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
 use crate::shard::parts::{Environment, Requester};
@@ -29,14 +36,14 @@ pub(super) const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };
 
-/// Why there is no pin for a run that had one.
+/// The reason that is reported to a backup run whose pin no longer exists.
 pub(super) const PIN_GONE: &str =
     "its checkpoint is kept no more: the node has restarted, or is short of space";
 
-/// The group and the run.
+/// Identifies a pin by its group and the id of its backup run.
 pub(super) type PinKey = (GroupId, u64);
 
-/// The checkpoints that a shard keeps for backups.
+/// All pins of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Pins(BTreeMap<PinKey, Pin>);
 
@@ -44,7 +51,7 @@ pub(crate) struct Pins(BTreeMap<PinKey, Pin>);
 pub(super) struct Pin {
     replica: ReplicaNumber,
     pub(super) target: PinTarget,
-    /// `None` until that checkpoint is written.
+    /// The pinned checkpoint, or `None` until the checkpoint that `target` describes has been written.
     pub(super) pinned: Option<PinnedData>,
     pub(super) last_request_ns: u64,
     pub(super) reader: PinReader,
@@ -53,9 +60,11 @@ pub(super) struct Pin {
 /// The checkpoint that a pin is reserved for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PinTarget {
-    /// The first one of this term behind this entry, which ended the leader's log when it was asked.
+    /// The first checkpoint after this position in the same term. The position was the end of the leader's log when the
+    /// backup's request arrived.
     After(Position),
-    /// The one at the entry of a hold, and no other.
+    /// The checkpoint at exactly this position, at which the leader paused its appends for a point-in-time backup (see
+    /// `holds`).
     At(Position, HoldProof),
 }
 
@@ -64,7 +73,7 @@ pub(super) struct PinnedData {
     pub(super) checkpoint: PinnedCheckpoint,
     pub(super) live: LiveSet,
     pub(super) state: PinnedState,
-    /// The batch with its pointer.
+    /// The log batch that contains the checkpoint's pointer.
     written: Sequence,
 }
 
@@ -77,7 +86,7 @@ impl Pin {
         is_target && self.pinned.is_none()
     }
 
-    /// Its checkpoint, if that can be read from a log that is durable up to this batch.
+    /// Returns the pinned checkpoint if it can be read from disk. `durable` is the log's last durable batch.
     pub(super) fn readable(&self, durable: Sequence) -> Option<&PinnedData> {
         self.pinned.as_ref().filter(|it| it.written <= durable)
     }
@@ -92,12 +101,12 @@ impl Pins {
         self.0.get_mut(&key)
     }
 
-    /// How many more the shard can take.
+    /// Returns how many more pins the shard can take.
     pub(super) fn free_slots(&self) -> usize {
         BACKUP_PINS_MAX - self.0.len()
     }
 
-    /// Reserves a pin. The caller has made sure that one is left.
+    /// Reserves a pin. The caller must have checked `free_slots`.
     pub(super) fn reserve(
         &mut self,
         key: PinKey,
@@ -121,18 +130,18 @@ impl Pins {
         assert!(before.is_none(), "{key:?} had a pin already");
     }
 
-    /// The operator of this run still needs all its pins.
+    /// Restarts the timeout of all pins of `run`.
     pub(super) fn refresh(&mut self, run: u64, now_ns: u64) {
         let own = self.0.iter_mut().filter(|((_, of), _)| *of == run);
         own.for_each(|(_, pin)| pin.last_request_ns = now_ns);
     }
 
-    /// Does a pin wait for the checkpoint of a group at this entry?
+    /// Returns whether any pin is waiting for the checkpoint of `group` at `at`.
     pub(super) fn awaits(&self, group: GroupId, at: Position) -> bool {
         self.of(group).any(|(_, pin)| pin.awaits(at))
     }
 
-    /// The live sets that are kept of a group, each with its index.
+    /// Returns the index and the live set of each pinned checkpoint of `group`.
     pub(super) fn live_sets(&self, group: GroupId) -> impl Iterator<Item = (Index, &LiveSet)> {
         let pinned = self.of(group).filter_map(|(_, pin)| pin.pinned.as_ref());
         pinned.map(|it| (it.state.index, &it.live))
@@ -143,7 +152,8 @@ impl Pins {
     }
 }
 
-/// Periodic: gives back what no backup needs any more, or may keep.
+/// Removes the pins that have timed out, or whose replica was removed or quarantined. If disk space is short, also
+/// removes the pins of checkpoints that are no longer their group's newest. Called periodically.
 pub(crate) fn end_pins<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let is_short = context.log.space_level() > SpaceLevel::Free;
     let over = context.pins.0.iter().filter(|((id, _), pin)| {
@@ -161,7 +171,8 @@ pub(crate) fn end_pins<S: Environment>(groups: &Groups, context: &mut ShardConte
 }
 
 impl Group {
-    /// A step of a backup. A piece is sent when it was read.
+    /// Handles a backup's request to pin, read or release a checkpoint. The response to a read is sent later, when the
+    /// disk read completes.
     pub(crate) fn on_backup_step<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -209,7 +220,7 @@ impl Group {
         if !self.can_take_checkpoint(u64::MAX) {
             return Err(NOT_READY);
         }
-        // Its chunks would use up the reserve with which other groups free space.
+        // The checkpoint would use up the disk reserve, which other groups need in order to free space.
         if !self.can_take_checkpoint(context.log.bytes_left_with_reserve()) {
             context.unpin(key);
             return Ok(BackupAnswer::Ended(BackupAnswer::SHORT_OF_SPACE.to_owned()));
@@ -218,7 +229,8 @@ impl Group {
         Err(NOT_READY)
     }
 
-    /// Reserves a pin for the next checkpoint of this leader, unless the run has one of this term.
+    /// Reserves a pin for this leader's next checkpoint. If the run already has a pin, refreshes it instead, and moves
+    /// a `PinTarget::After` from an earlier term to the end of the log.
     fn reserve_pin_after_log<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -251,7 +263,7 @@ impl Group {
         Ok(())
     }
 
-    /// The pointer of a checkpoint was just written. The pins that wait for it take it.
+    /// Gives the newest checkpoint to the pins that are waiting for it. Called right after its pointer was written.
     pub(super) fn fill_pins<S: Environment>(&self, context: &mut ShardContext<S>, digest: Digest) {
         let state = digest.finish(self.kept.live_at_checkpoint().bytes());
         let at = Position {
@@ -272,7 +284,7 @@ impl Group {
         key: PinKey,
         state: PinnedState,
     ) {
-        // A log that has failed has not taken the pointer.
+        // If the log has failed, the pointer was not written.
         let is_there = context
             .log
             .checkpoint(key.0)

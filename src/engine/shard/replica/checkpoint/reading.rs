@@ -1,7 +1,11 @@
-//! Reads a pinned checkpoint and its kept entries for an operator, one piece at a time.
+//! Reads a pinned checkpoint from disk for a backup, one piece per request.
 //!
-//! A kept entry that cannot be read is fetched from a member, and the operator is told to ask again. A chunk that
-//! cannot be read ends the run: the next one writes a new checkpoint.
+//! A *pin* keeps a checkpoint available for one run of the backup command (see `pins`). A piece is either a chunk of
+//! the checkpoint, or some of its *kept entries*, which are log entries that the state machine keeps as part of its
+//! state.
+//!
+//! If a kept entry is unreadable, the replica fetches it from another member, and asks the backup to retry. If a chunk
+//! is unreadable, the backup run fails, and the next run writes a new checkpoint.
 
 use crate::limits::{BACKUP_REPAIR_TIMEOUT_NS, KEPT_IDS_MAX};
 use crate::shard::parts::{Environment, Requester};
@@ -16,24 +20,26 @@ use margay_wire::admin::backup::{BackupAnswer, BackupStep, Blob, HoldAnswer, Hol
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 
-/// How far the reading of one pin is.
+/// The state of the disk reads for one pin.
 #[derive(Debug, Default)]
 pub(super) struct PinReader {
-    /// One piece is read at a time.
+    /// Whether a read is in flight. Further requests are refused until it completes.
     is_reading: bool,
-    /// The entries that the last read lacked, until the members are asked for them.
+    /// The kept entries that the last read could not load, and that have yet to be requested from the other members.
     unreadable: Vec<EntryId>,
-    /// The first of them, and since when it is the first.
+    /// The first entry that the last read could not load, and the time since which it has been the first.
     awaited: Option<(EntryId, u64)>,
-    /// Once that has arrived: the batch with its copy, which counts when it is covered.
+    /// The log batch that must be covered before the read is retried, set once a copy of `awaited` has arrived. A batch
+    /// is *covered* when it is durable, and a later durable batch records that fact.
     relocated: Option<Sequence>,
 }
 
-/// A piece of what is pinned.
+/// The part of a pinned checkpoint that one request reads.
 #[derive(Clone, Copy)]
 pub(super) enum BackupPiece {
     Chunk(u32),
-    /// Those after this one.
+    /// The kept entries that follow the given operation and index in the checkpoint's list, as many as fit into one
+    /// response.
     Entries(OperationId, Index),
 }
 
@@ -48,7 +54,8 @@ impl PinReader {
 }
 
 impl Group {
-    /// Begins to read a piece. Returns the answer if there is nothing to read.
+    /// Starts to read `piece` from disk, and returns `None`. Returns a response that ends the backup run instead if the
+    /// pin is gone, or if an unreadable entry could not be fetched in time.
     pub(super) fn read_pinned<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -132,7 +139,8 @@ fn begin_read<S: Environment>(
     Ok(())
 }
 
-/// A cold task of a backup has ended. Damage is repaired like any that a read finds.
+/// Sends the result of a background read to the backup. Damage that the read has found is reported for repair, as with
+/// any other read.
 pub(crate) fn on_read_for_backup<S: Environment>(
     context: &mut ShardContext<S>,
     key: PinKey,
@@ -171,6 +179,6 @@ pub(crate) fn on_read_for_backup<S: Environment>(
         return context.refuse(to, ResponseHead::default(), &NOT_READY);
     };
     let answer = piece.map_or_else(BackupAnswer::Ended, |it| BackupAnswer::Piece(Blob::new(it)));
-    // A piece fits into a frame.
+    // Sending cannot fail, because a piece fits into a frame.
     let _ = context.send_answer::<BackupStep>(to, &answer);
 }

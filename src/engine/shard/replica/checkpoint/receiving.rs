@@ -1,4 +1,12 @@
-//! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
+//! Receives a checkpoint (a snapshot) from the leader. Such a transfer is called a *stream*.
+//!
+//! A member needs a checkpoint if it lacks entries that the leader has discarded, or if its state machine has stopped.
+//! The leader offers the checkpoint, and the member requests its chunks and writes them to its log. The member's stored
+//! state stays valid meanwhile. When all chunks are durable, the member decodes them in the background, and
+//! `installing` switches to the new state.
+//!
+//! The member may first have to *unload* its machine, which drops the old state from memory to make room for the new
+//! state.
 
 use crate::limits::{
     CHECKPOINT_CHUNK_BYTES, STREAM_NO_SPACE_TIMEOUT_NS, UNLOADED_FOR_REFILL_BYTES,
@@ -18,7 +26,7 @@ use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
 impl Group {
-    /// A word about a stream arrived.
+    /// Handles an offer, a request for chunks, or a chunk. Ignores messages from other terms.
     pub(crate) fn on_stream_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -40,11 +48,13 @@ impl Group {
         }
     }
 
-    /// Does the state at `at` help this replica? Yes if its log lacks that entry. A replica whose machine has stopped
-    /// needs a state that includes the entry that stopped it.
+    /// Returns whether this replica should install the checkpoint at `at`. It normally should if its log lacks that
+    /// entry. If its log has the entry, the checkpoint is only useful if the machine has stopped, and the checkpoint
+    /// includes the entry that stopped it.
     fn can_use_state_at(&self, at: Position) -> bool {
         let stopped = self.machine.state.stopped();
-        // A new replica may wait for nothing but the state.
+        // If this binary does not support the machine, another state would not help. The exception is a new replica,
+        // whose machine may only be waiting for its first state.
         let is_refused = self.machine.state.is_unsupported_by_binary() && !self.awaits_state();
         let is_refused = is_refused || self.has_mixed_histories();
         match self.replica.refill_mode_at(at) {
@@ -60,7 +70,8 @@ impl Group {
         }
     }
 
-    /// Was this replica created without what the first entries need?
+    /// Returns whether this replica has applied nothing, and cannot start from the first log entry with the information
+    /// that it was created with. Such a replica needs a checkpoint.
     fn awaits_state(&self) -> bool {
         let own = self.replica.number();
         let has_all = self.identity.description().is_enough_for(own);
@@ -74,7 +85,8 @@ impl Group {
         at: Position,
         offer: StreamOffer,
     ) {
-        // An older binary must not open a log with the state of another replica.
+        // Wait until the node's manifest names a format that keeps out older binaries, which must not open a log that
+        // contains a received checkpoint.
         if !context.format.request(Rules::HEALING) {
             return;
         }
@@ -94,14 +106,16 @@ impl Group {
             self.replica.set_wants_checkpoint(false);
         }
         if is_old {
-            // In a quiet group nothing else would make this replica ask for one.
+            // Run the housekeeping task, which asks the leader for a newer checkpoint. In an idle group, nothing else
+            // would trigger it.
             context.housekeeping.add(self.id());
         }
         if !self.can_use_state_at(at) {
             return;
         }
         let now_ns = context.now_ns;
-        // No chunk would find space, and a checkpoint of the present state may be about to free some.
+        // Start no stream on a full disk. No chunk would fit, and the stream would block a local checkpoint that may be
+        // about to free space.
         let is_full = context.log.space_level() >= SpaceLevel::Hard
             && !self.may_use_reserve_for(context, offer.bytes);
         let is_refused = match &self.checkpoints.incoming {
@@ -118,7 +132,8 @@ impl Group {
             Some(_) | None => {
                 self.drop_incoming(context);
                 if self.is_writing_checkpoint() {
-                    // The next offer finds the place free.
+                    // The log holds only one unfinished checkpoint per group. Cancel the local one, so that the
+                    // leader's next offer can be accepted.
                     return self.cancel_checkpoint(context);
                 }
                 let number = context.workers.last_stream.advance();
@@ -130,7 +145,8 @@ impl Group {
         context.housekeeping.add(self.id());
     }
 
-    /// Returns whether a state of this size may fit. The present one goes first, so the node never needs both.
+    /// Returns whether an offered state of `bytes` bytes may fit into memory. Unloads the current state first if it is
+    /// large or memory is short, so that the node need not hold both states.
     fn make_memory_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -138,7 +154,8 @@ impl Group {
         bytes: u64,
     ) -> bool {
         let is_short = memory_left_for_states(context.log.disk(), self.id()) / 2 <= bytes;
-        // Only a machine can take the checkpoint that frees the log for the chunks.
+        // Disk space is short. Keep the machine, or let it load, because only a running machine can take the checkpoint
+        // that frees space for the chunks.
         if context.log.space_level() > SpaceLevel::Free {
             if self.machine.state.is_running() {
                 return !is_short;
@@ -164,15 +181,21 @@ impl Group {
             });
         }
         if !may_fit && !self.reload_state.has_begun() {
-            // A new replica has nothing to drop, and its reason must say what it waits for.
+            // A new replica has no state to unload. Mark it as unloaded anyway, so that its status shows that it is
+            // waiting for memory.
             self.on_unloaded(context);
         }
         may_fit
     }
 
-    /// May a state of this size use the reserve of a full log? Such a log takes no entries, so only a state can tell it
-    /// that its kept entries were released. Nor can a replica release entries that it cannot apply: it has no machine,
-    /// or has not heard that they are committed.
+    /// Returns whether the log is full, and an incoming state of `bytes` bytes may use the log's reserve of disk space.
+    ///
+    /// A full log accepts no entries, so in two cases only a newer state can free space:
+    ///
+    /// * The machine keeps many log entries as part of its state. Without new entries, the replica cannot learn that
+    ///   these are no longer needed. Their size must exceed `bytes` by more than a segment.
+    /// * The replica cannot apply its entries, and so cannot discard them, because its machine is unloaded or it does
+    ///   not know that they are committed. The state must fit into half a segment.
     pub(super) fn may_use_reserve_for<S: Environment>(
         &self,
         context: &ShardContext<S>,
@@ -187,7 +210,7 @@ impl Group {
         is_small && context.log.space_level() >= SpaceLevel::Hard
     }
 
-    /// Discards what has arrived of a stream.
+    /// Abandons the incoming stream, if any, and discards its chunks.
     pub(super) fn drop_incoming<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.checkpoints.incoming.take().is_some() {
             context.log.drop_chunks(self.id());
@@ -207,7 +230,9 @@ impl Group {
         }
     }
 
-    /// A chunk arrived. Without space it is dropped, and asked for again later: the reserve is for what frees space.
+    /// Writes the next chunk of the stream to the log, and requests more. If the log has no space, the chunk is dropped
+    /// and requested again later. The log's reserve is meant for writes that free space, so a chunk uses it only if
+    /// `may_use_reserve_for` allows that.
     pub(super) fn on_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -250,25 +275,27 @@ impl Group {
         }
     }
 
-    /// Goes on with a stream: asks again for what was lost, reads the whole back, installs it.
+    /// Advances the incoming stream: repeats a request that has timed out, starts decoding when all chunks are durable,
+    /// or tries to install the decoded state. Drops a stream that is obsolete, or has been out of space for too long.
     pub(super) fn run_incoming<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, now_ns) = (self.id(), context.now_ns);
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
         if incoming.source != StreamSource::Leader && self.replica.leader().is_some() {
-            // Another member has been restored, and may have gone on.
+            // An operator is restoring this replica, but the group already has a leader. So another member was
+            // restored, and may have advanced beyond the backup.
             return self.drop_incoming(context);
         }
         let at = incoming.at;
         let without_space_ns = incoming.without_space_ns;
         if without_space_ns.is_some_and(|since| now_ns - since > STREAM_NO_SPACE_TIMEOUT_NS) {
-            // A checkpoint of the present state may free space. It needs the place of the stream in the log.
+            // Drop the stream, because it blocks local checkpoints, which may free space.
             self.checkpoints.refill_after_ns = now_ns + STREAM_NO_SPACE_TIMEOUT_NS;
             return self.drop_incoming(context);
         }
         if !matches!(incoming.stage, ReceiveStage::Receiving) && incoming.is_late(now_ns) {
-            // The sender keeps the log behind the state as long as it hears of this one.
+            // Send an empty request as a keep-alive, so that the leader retains the entries after the checkpoint.
             let first = incoming.offer.chunks;
             incoming.ask_again(now_ns);
             if let Some(leader) = self.replica.leader() {
@@ -310,7 +337,8 @@ impl Group {
         }
     }
 
-    /// The state of a stream was read back. That stream may have been dropped since, and another may have its place.
+    /// Handles the result of decoding the stream with the number `stream`. Ignores the result if that stream was
+    /// dropped or replaced in the meantime.
     pub(crate) fn on_stream_decoded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -337,12 +365,12 @@ impl Group {
                 self.drop_incoming(context);
             }
             Err(DecodeFailure::NoMemory) => self.on_state_too_large(context),
-            // No thread was free, or the shard stops.
+            // No thread was available, or the shard is stopping.
             Err(DecodeFailure::Cancelled) => self.drop_incoming(context),
         }
     }
 
-    /// The memory has run out while the state was read.
+    /// Abandons the incoming stream because memory ran out while it was being decoded.
     fn on_state_too_large<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(incoming) = &self.checkpoints.incoming else {
             return;
@@ -367,7 +395,7 @@ impl Group {
         self.drop_incoming(context);
     }
 
-    /// This binary cannot run the state that has arrived.
+    /// Reports that the received checkpoint cannot be read or restored by this binary.
     pub(super) fn on_unusable_state<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -377,14 +405,16 @@ impl Group {
             .notices
             .push(Notice::of_unusable_state(self.id(), reason));
         self.checkpoints.unusable_reason = Some(reason.into());
-        // The bytes of an operator may have been damaged. They say nothing about what a leader will send.
+        // Ignore the leader's offers for a while, unless the checkpoint came from an operator. A damaged backup does
+        // not imply that a leader's checkpoint is unusable too.
         let incoming = self.checkpoints.incoming.as_ref();
         if incoming.is_none_or(|it| it.source == StreamSource::Leader) {
             self.delay_refill(context);
         }
     }
 
-    /// Takes the state if it can be installed now. Drops it if it is of no use any more.
+    /// Removes and returns the incoming stream and its decoded state, if the state is ready to be installed. Drops the
+    /// stream if its checkpoint is no longer useful.
     pub(super) fn take_decoded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,7 +1,10 @@
-//! Releases the entries that a checkpoint covers.
+//! Releases (discards) the log entries that a checkpoint has replaced, and finds the groups that should take a
+//! checkpoint to free disk space.
 //!
-//! Entries are kept until they are durable on every member, unless they take more space than the state: then members
-//! that lack them get the state as a stream.
+//! A member that is behind still needs old entries, so they are normally retained until they are durable on every
+//! member. But an absent member must not fill the disks of the others. So the entries are released anyway if they take
+//! much more space than the checkpoint, or if disk space is short. The leader then sends that member the checkpoint
+//! instead.
 
 use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_KEPT_SHARE, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
 use crate::shard::parts::Environment;
@@ -14,24 +17,26 @@ use crate::storage::SpaceLevel;
 use margay_raft::Position;
 use margay_types::{GroupId, Index, Rules};
 
-/// How much of a log is there only for members that lack it.
+/// Classifies how much log a replica retains for members that are behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lag {
-    /// Not more than the state takes that they could get instead.
+    /// The entries are within the normal allowance, which grows with the size of the state.
     Usual,
-    /// More. It is only kept for a member that just got the state.
+    /// The entries exceed the normal allowance. They are retained only for a member that is receiving a checkpoint, or
+    /// catching up after one.
     Long,
-    /// So much that not even such a member keeps it.
+    /// The entries exceed `LAG_STREAMED_FACTOR` times the normal allowance. Even a member that has just received a
+    /// checkpoint loses them, unless its lag is shrinking.
     TooLong,
 }
 
 impl Group {
-    /// Does the log still hold entries that a checkpoint covers?
+    /// Returns whether the log still holds entries at or below the index of the newest checkpoint.
     pub(super) fn holds_covered_entries(&self) -> bool {
         self.checkpoints.newest > self.replica.log_floor().index
     }
 
-    /// Releases the entries that a checkpoint covers and that no member needs any more.
+    /// Releases the entries that a checkpoint has replaced, except those that are retained for other members.
     pub(super) fn release_entries<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         let covered = context.log.checkpoint_covered(group);
@@ -43,7 +48,8 @@ impl Group {
             true => covered,
             false => stable,
         };
-        // What is everywhere may still be missing on a member that is new, and receives the state.
+        // Even an entry up to the stable index, which the members have on disk, may be missing on a new member that is
+        // receiving a checkpoint.
         let streamed = self.oldest_streamed_index().unwrap_or(covered);
         let to = covered.min(waited_for).min(streamed);
         let to = to.min(self.machine.host.applied_index());
@@ -59,8 +65,8 @@ impl Group {
         }
     }
 
-    /// Does this replica no longer wait for members that lack old entries? The entries would take more space than the
-    /// state that such a member gets instead, or there is no space left.
+    /// Returns whether this replica should release entries although some members lack them. That is the case if the
+    /// entries exceed the normal allowance, if disk space is short, or if the group uses a damaged log segment.
     fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if context.versions.rules() < Rules::HEALING {
             return false;
@@ -73,7 +79,8 @@ impl Group {
     }
 }
 
-/// Tells the groups that keep the log from freeing a segment, and returns them. Their next visit acts on it.
+/// Flags and returns the groups that should take a checkpoint to free disk space. Each group acts on the flag in its
+/// next housekeeping run.
 pub(crate) fn mark_segment_holders<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -91,9 +98,10 @@ pub(crate) fn mark_segment_holders<S: Environment>(
     holders
 }
 
-/// The groups that prevent segments from being freed and should take a checkpoint, ordered by id. While the log has
-/// space, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the space that is
-/// left.
+/// Returns the groups that prevent log segments from being freed and should take a checkpoint, ordered by id.
+///
+/// While the log has space, a group qualifies only if its checkpoint is no larger than all entries in the log. If space
+/// is short, or the group uses a damaged segment, the checkpoint must instead fit into the remaining space.
 fn segment_holders<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -120,7 +128,7 @@ fn segment_holders<S: Environment>(
 }
 
 impl Leader<'_> {
-    /// How much of the log is there only for members that lack it.
+    /// Classifies how much log this leader retains for members that are behind.
     pub(super) fn lag<S: Environment>(&self, context: &ShardContext<S>) -> Lag {
         self.checkpoints.lag_of(
             context,
@@ -138,7 +146,8 @@ impl Checkpoints {
         held: usize,
     ) -> Lag {
         let segment_bytes = context.log.segment_bytes();
-        // A member has most kept entries already, but it would have to reinstate them all.
+        // Count only a fraction of the entries that the machine keeps as part of its state. A lagging member already
+        // has most of them, but after installing a checkpoint, it must pass them all to its machine again.
         let kept_bytes = kept.live_at_checkpoint().bytes() / LAG_KEPT_SHARE;
         let state = (self.newest_bytes * LAG_CHECKPOINT_FACTOR + kept_bytes) / segment_bytes;
         let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));

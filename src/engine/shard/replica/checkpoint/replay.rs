@@ -1,4 +1,7 @@
-//! The state of a replica whose node does not run: its checkpoint or creation, with the entries behind it applied.
+//! Reconstructs the state of a replica from the files of a node that is not running.
+//!
+//! `StoredReplica` holds the starting point, which is the replica's checkpoint (a snapshot) or the record of its
+//! creation. `Replay` applies the later log entries to that state.
 
 use crate::shard::replica::group::applying::keeping_entry;
 use crate::shard::stored::identity::is_tombstone;
@@ -11,15 +14,16 @@ use margay_types::{GroupId, History, Index, Stamp};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// What a replica has below its entries.
+/// The state from which a replica's log is replayed: its checkpoint or, if it has none, the record of its creation.
 pub struct StoredReplica {
     base: BaseState,
-    /// The host's part of its checkpoint.
+    /// The encoded state in the replica's checkpoint, without the preamble that describes the group.
     state: Option<Rc<VecDeque<Vec<u8>>>>,
 }
 
 impl StoredReplica {
-    /// Decodes a checkpoint, or else a creation. `None` if the replica has left its group, and has no data.
+    /// Decodes the header of `checkpoint`, or `created` if there is no checkpoint. Returns `None` if the replica was
+    /// removed from its group, and so has no data.
     pub fn of(
         group: GroupId,
         created: Option<CreatedRecord>,
@@ -33,27 +37,28 @@ impl StoredReplica {
         Ok((!is_tombstone(&base.created)).then_some(Self { base, state }))
     }
 
-    /// The name of its keyspace.
+    /// Returns the name of the keyspace that the replica's group belongs to.
     pub fn keyspace(&self) -> &str {
         self.base.description.keyspace()
     }
 
-    /// The name of its machine.
+    /// Returns the name of the replica's state machine type.
     pub fn machine(&self) -> &str {
         &self.base.created.machine
     }
 
-    /// The entry of group 0 that created it, and its stamp.
+    /// Returns the index of the entry that created this group in group 0 (the metadata group), and the group's stamp.
+    /// The stamp distinguishes groups that were given the same id.
     pub fn origin(&self) -> (Index, Stamp) {
         self.base.description.origin()
     }
 
-    /// The history of its group at its checkpoint.
+    /// Returns the group's history (the list of its forced recoveries) as of the replica's checkpoint or creation.
     pub fn history(&self) -> &History {
         &self.base.configuration.1.history
     }
 
-    /// The state in its checkpoint, if it has one.
+    /// Returns the encoded state in the replica's checkpoint, or `None` if there is no checkpoint.
     pub fn state(&self) -> Option<Stream> {
         let pieces = Rc::clone(self.state.as_ref()?);
         Some(Stream::new(
@@ -61,7 +66,7 @@ impl StoredReplica {
         ))
     }
 
-    /// Makes its machine.
+    /// Creates the replica's state machine, either from the checkpoint or in its initial state.
     pub fn replay(&self, registry: &Registry) -> Result<Replay, HostError> {
         let description = &self.base.description;
         let mut host = match self.state() {
@@ -79,7 +84,7 @@ impl StoredReplica {
     }
 }
 
-/// A machine that applies records, and answers nobody.
+/// A state machine that applies log records offline. Its responses to clients are discarded.
 pub struct Replay {
     host: Host,
     history: History,
@@ -87,17 +92,18 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// The host, as far as it has applied.
+    /// Returns the host (the runner of the state machine), which reflects the entries that were applied so far.
     pub fn host(&mut self) -> &mut Host {
         &mut self.host
     }
 
-    /// The history of the group, as far as it has applied.
+    /// Returns the group's history (the list of its forced recoveries) as of the last applied entry.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// Gives the machine the kept entry that it needs next.
+    /// Gives the machine the next kept entry that it needs. Kept entries are log entries that are part of the machine's
+    /// state, and that a checkpoint lists but does not contain.
     pub fn reinstate(&mut self, record: &RecordView<'_>) -> Result<(), Stopped> {
         match keeping_entry(record) {
             Ok(entry) => self.host.reinstate(&entry),
@@ -105,7 +111,8 @@ impl Replay {
         }
     }
 
-    /// Looks at an entry before any is applied. It may skip a callback of an earlier one.
+    /// Checks whether an entry instructs the machine to skip a callback of an earlier entry, and if so notifies the
+    /// host. Call this for all entries before applying any of them.
     pub fn preview(&mut self, record: &RecordView<'_>) {
         let input = record
             .entry()
@@ -117,7 +124,7 @@ impl Replay {
         }
     }
 
-    /// Applies the next entry.
+    /// Applies the next log entry to the state machine.
     pub fn apply(&mut self, record: &RecordView<'_>) -> Result<(), Stopped> {
         let (host, answers, index) = (&mut self.host, &mut self.answers, record.index());
         answers.clear();

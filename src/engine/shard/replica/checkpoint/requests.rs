@@ -1,5 +1,8 @@
-//! When a checkpoint is taken: a follower asks, the leader proposes an entry, and each replica begins when it applies
-//! that entry.
+//! Decides when a group takes a checkpoint (a snapshot of its state).
+//!
+//! The leader proposes a `Checkpoint` entry, either for its own reasons or because a follower has asked. Each replica
+//! starts to write a checkpoint when it applies that entry. A replica that needs to free space, but cannot get such an
+//! entry, takes a checkpoint by itself.
 
 use crate::limits::{CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX};
 use crate::shard::parts::Environment;
@@ -9,17 +12,20 @@ use margay_raft::{EntryKind, MemberProgress, Position, Round};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 
 impl Group {
-    /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
-    /// then? A new checkpoint prevents that.
+    /// Returns whether a checkpoint is needed to record the group's current machine version and rules (the cluster
+    /// version). Without it, a restart would begin with older versions, or with those of whichever binary runs then.
     pub(crate) fn needs_versioned_checkpoint(&self) -> bool {
         self.machine.host.rules() > Rules::FIRST
             && !self.checkpoints.is_versioned
             && self.id() != GroupId::SYSTEM
     }
 
-    /// Should a leader propose a checkpoint? Yes if the log has grown enough, or if this group prevents the log from
-    /// freeing space. In the second case it is useful even without new entries, because the old checkpoint may occupy
-    /// that space.
+    /// Returns whether a leader should propose a checkpoint.
+    ///
+    /// A checkpoint is due if the log has grown enough, a skip entry was applied (see `skip`), the state has shrunk, or
+    /// the versions must be recorded. `holds_space` requests a checkpoint regardless, typically because this group
+    /// prevents a log from freeing space. That helps even without new entries, because the old checkpoint itself may
+    /// occupy the space.
     pub(crate) fn wants_checkpoint(&self, holds_space: bool) -> bool {
         let trigger_bytes = self
             .checkpoints
@@ -31,10 +37,14 @@ impl Group {
         self.checkpoints.writing.is_none() && (holds_space || is_due)
     }
 
-    /// Asks the leader for a checkpoint if this group prevents the log of this follower from freeing space. The leader
-    /// cannot know that: its own log may belong to a different shard, or to a node with fewer groups, and have plenty
-    /// of space. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
-    /// so more would not help. But a stopped one may need the state from behind the entry that stopped it.
+    /// Sets whether this follower asks its leader for a checkpoint.
+    ///
+    /// The follower asks if `holds_space` is set, typically because this group prevents the local log from freeing
+    /// space. The leader cannot know that, because its own log is shared with other groups, and may have plenty of
+    /// space. A follower that is behind or whose machine has stopped does not ask for this reason. It has not taken the
+    /// earlier checkpoints, so another would not help.
+    ///
+    /// A follower whose machine has stopped does ask if it needs a checkpoint that includes the entry that stopped it.
     pub(super) fn ask_for_checkpoint(&mut self, holds_space: bool) {
         let is_current = self.machine.host.applied_index() == self.replica.commit_index()
             && !self.is_rebuilding();
@@ -45,9 +55,12 @@ impl Group {
         self.replica.set_wants_checkpoint(is_wanted);
     }
 
-    /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
-    /// group prevents it from freeing space: the request could not be stored either. The log has a reserve for this
-    /// case.
+    /// Takes a checkpoint without a `Checkpoint` entry, if waiting for such an entry would not work. Called when this
+    /// group prevents the log from freeing space.
+    ///
+    /// There are two cases. If the log is full, it could not store the entry, but it has a reserve for the checkpoint
+    /// itself. If the group uses a damaged log segment, it should not wait for an election, a leadership transfer or a
+    /// pending housekeeping entry.
     pub(super) fn force_local_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let waits = self.as_leader().is_some_and(|leader| {
@@ -73,7 +86,8 @@ impl Group {
         }
     }
 
-    /// The entry of a checkpoint was applied. It serves all requests so far: a member that needs more asks again.
+    /// Starts a checkpoint after a `Checkpoint` entry was applied. This satisfies all requests so far, and a member
+    /// that needs another checkpoint asks again.
     pub(crate) fn on_checkpoint_entry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -87,8 +101,11 @@ impl Group {
         self.begin_checkpoint(context, at);
     }
 
-    /// Lets a checkpoint that would only free space wait for a backlog of timers, and returns whether it does. It would
-    /// write what is about to go, and make each timer copy its part of the state, when the core is busiest.
+    /// Returns whether a checkpoint that would only free space should be postponed, because the machine has overdue
+    /// timers.
+    ///
+    /// The checkpoint would write data that the timers are about to delete. It would also force each timer to copy the
+    /// part of the frozen state that it changes, just when the CPU core is busiest.
     pub(super) fn delay_checkpoint<S: Environment>(&mut self, context: &ShardContext<S>) -> bool {
         let now = self.machine.host.log_time();
         let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
@@ -108,7 +125,8 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Proposes a checkpoint, unless another entry of the leader's upkeep is under way.
+    /// Appends a `Checkpoint` entry. Does nothing if the machine is not running, has applied no entry of this term, or
+    /// has yet to apply an earlier housekeeping entry (an entry that the leader appended on its own initiative).
     pub(super) fn propose_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.has_pending_housekeeping()
             && self.has_applied_own_term()
@@ -118,9 +136,13 @@ impl Leader<'_> {
         }
     }
 
-    /// A member asks for a checkpoint. One with a running machine may lack even the entry of the newest checkpoint. It
-    /// cannot know that, and another one would not reach it either. One without a machine asks until it is offered
-    /// the newest, which may first wait for vouchers.
+    /// Handles a member's request for a checkpoint, which it sent in its response to heartbeat round `round`. Ignores
+    /// the request if the member has yet to benefit from the newest checkpoint:
+    ///
+    /// * A member with a running machine may not have received or applied the newest `Checkpoint` entry. It cannot know
+    ///   that, and a further entry would not reach it any sooner.
+    /// * A member whose machine is not running keeps asking until it is offered the newest checkpoint. That checkpoint
+    ///   may still be in progress, or its offer may be delayed until the voters have confirmed the leader's state.
     pub(crate) fn on_checkpoint_wanted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,13 +1,16 @@
-//! A group that is created for a backup gets its first state from an operator.
+//! Restores a group from a backup, which an operator's `margay restore` sends to one of the members.
 //!
-//! ```text
-//!   all members: no log, no campaign ──> one takes the state as a stream, with the operator as its sender
-//!     ──> it alone can be elected ──> it streams to the others ──> its first entry is committed: `Ready`
-//!     ──> the operator opens the group, when all of its keyspace are ready
-//! ```
+//! A restore creates a new group, whose members start with empty logs and do not campaign. The group is *closed*, which
+//! means that it serves no clients. The restore then proceeds as follows:
 //!
-//! The creation names the state by its hash, so all members that get one get the same. It counts as a committed
-//! beginning of the log. So it does no harm to give it to several members, or to one that is far behind the others.
+//! 1. One member receives the state from the operator, in the same way as a checkpoint (a snapshot) from a leader.
+//! 2. Only that member can be elected. As leader, it sends the state to the other members.
+//! 3. When the leader has applied an entry of its own term, it reports `Ready`.
+//! 4. When all groups of the keyspace are ready, the operator opens them.
+//!
+//! The group is created with a *seed*, which names the expected state by its hash. So all members that are restored get
+//! the same state, which counts as a committed prefix of the log. It is therefore harmless to restore several members,
+//! or a member that is far behind the others.
 
 use crate::codes::Code;
 use crate::limits::{NO_SPACE_RETRY_MS, NOT_READY_RETRY_MS};
@@ -30,7 +33,8 @@ const NOT_READY: Refusal = Refusal::NotReady {
 };
 
 impl Group {
-    /// A step of a restore. One that does not fit the stage of the replica changes nothing.
+    /// Handles one request of a restore, and returns the replica's stage afterwards. A request that does not match the
+    /// current stage changes nothing.
     pub(crate) fn restore_step<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -58,7 +62,8 @@ impl Group {
             RestoreAction::Entries(records) if stage == RestoreStage::WantsEntries => {
                 let stored = self.store_restored_entries(context, records.bytes());
                 if stored == Err(Refusal::BadRequest) {
-                    // The list in the state may be what is wrong. Then no repeat would get past it.
+                    // The received state's list of kept entries (log entries that are part of the state) may itself be
+                    // corrupt. A retry would then fail in the same way, so start over.
                     self.drop_incoming(context);
                 }
                 stored?;
@@ -82,7 +87,8 @@ impl Group {
         Ok(self.restore_stage())
     }
 
-    /// Tells the core and a new host that the group began with a backup, if it did.
+    /// Notifies the Raft core and a newly created machine host that the group began with a backup. Does nothing for
+    /// other groups.
     pub(crate) fn apply_seed(&mut self) {
         if let Some(seed) = self.identity.description().seed() {
             self.replica.begin_with_state();
@@ -90,13 +96,15 @@ impl Group {
         }
     }
 
-    /// What clients are told by a replica that does not know of the opening. The leader may.
+    /// Returns the refusal for a client's request while the group is closed on this replica. A follower refers the
+    /// client to the leader, which may already have opened the group.
     #[cold]
     pub(crate) fn refusal_while_closed(&mut self) -> Refusal {
         self.require_leader().err().unwrap_or(NOT_READY)
     }
 
-    /// Was this replica created for a backup, and has neither its state nor a leader that could send it?
+    /// Returns whether this replica is an initial member of a restored group, and has neither the state nor a leader
+    /// that could send it.
     pub(crate) fn awaits_backup(&self) -> bool {
         self.replica.lacks_first_state()
             && self.replica.leader().is_none()
@@ -106,7 +114,8 @@ impl Group {
                 .is_first_member(self.replica.number())
     }
 
-    /// Says that the group serves nobody. A member that merely waits for its leader's state does not.
+    /// Returns a health notice if the group serves no clients because its restore is unfinished. Returns `None` on a
+    /// member that is only waiting for the state from its leader.
     pub(crate) fn restore_notice(&self) -> Option<Notice> {
         let description = self.identity.description();
         let is_restoring = match self.replica.lacks_first_state() {
@@ -142,7 +151,7 @@ impl Group {
             _ if self.replica.leader().is_some() => RestoreStage::Filled,
             (None | Some((StreamSource::Leader, ..)), _) => RestoreStage::Empty,
             (Some((StreamSource::OperatorDone, ..)), _) => RestoreStage::Filled,
-            // The first chunk in the log is the preamble.
+            // Chunk 0 in the log is the preamble, so the operator's chunk numbers are lower by one.
             (Some((StreamSource::Operator, ReceiveStage::Receiving, next)), _) => {
                 RestoreStage::WantsChunk(next.saturating_sub(1))
             }
@@ -156,7 +165,8 @@ impl Group {
         }
     }
 
-    /// The preamble names this group and its members, so it is made here.
+    /// Starts to receive the state from the operator, and writes the checkpoint's preamble as the first chunk. The
+    /// preamble describes this group and its members, so it is created here instead of coming from the backup.
     fn begin_restore<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -182,7 +192,8 @@ impl Group {
         self.step(context, |core, effects| {
             core.expect_first_state(at, effects)
         });
-        // Hash and chain are known when all has arrived.
+        // The hash and the effect chain (the running hash of the machine's outputs) are filled in once the whole state
+        // has arrived.
         let offer = StreamOffer {
             chunks: chunks.saturating_add(1),
             bytes: bytes.saturating_add(preamble.len() as u64),
@@ -246,17 +257,18 @@ impl Group {
         context.fail_on_error(written);
         if count > 0 {
             fetch.stored = context.log.newest();
-            // If the state is dropped, nothing needs these copies.
+            // If the restore is abandoned, these copies become garbage, which a sweep must reclaim.
             self.request_sweep(context);
         }
         (count == entries.len()).then_some(()).ok_or(NOT_READY)
     }
 
-    /// From here on it is like any stream: it is installed when the log has all entries that live at it.
+    /// Verifies the hash of the chunks that the operator has sent. The state is then treated like a checkpoint from a
+    /// leader: it is installed once the log has all of its kept entries.
     fn end_restore<S: Environment>(&mut self, context: &mut ShardContext<S>, hash: u128) {
         if let Some(incoming) = &mut self.checkpoints.incoming {
             if !incoming.was_sent_with(hash) {
-                // An earlier sender has left a chunk that it had read wrongly.
+                // An earlier attempt has left a chunk that it had read incorrectly from the backup.
                 return self.drop_incoming(context);
             }
             incoming.source = StreamSource::OperatorDone;
@@ -267,8 +279,9 @@ impl Group {
         self.try_install(context);
     }
 
-    /// A restore must not take the space that lets the other groups free some. If none comes, what has arrived is
-    /// dropped, so that they can write again.
+    /// Refuses the request if disk space or memory is short, because a restore must not take the reserve that other
+    /// groups need in order to free space. If the shortage persists, `run_incoming` discards the received chunks, so
+    /// that the other groups can write again.
     fn require_space<S: Environment>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
         let has_space = context.log.space_level() == SpaceLevel::Free && !context.memory.is_full();
         if let Some(incoming) = &mut self.checkpoints.incoming {
@@ -284,7 +297,8 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
     ) -> Result<(), Refusal> {
-        // Other settings may be under way, which these would undo.
+        // Wait until the leader's earlier housekeeping entry is applied. It may change the settings, and the settings
+        // that open the group would undo that change.
         if self.may_maintain() && context.format.request(Rules::RESTORING) {
             let settings = self
                 .machine

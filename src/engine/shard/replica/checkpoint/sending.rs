@@ -1,7 +1,11 @@
-//! A leader sends its checkpoint to the members that need it: those whose next entries it has released, and those whose
-//! machines have stopped.
+//! Sends the leader's checkpoint (a snapshot) to the members that need it. Such a transfer is called a *stream*.
 //!
-//! Chunks take turns with the entries for followers that are far behind, so that both leave the disk to others.
+//! A member needs the checkpoint if the leader has discarded the entries that it needs next, or if its state machine
+//! has stopped. The leader offers the checkpoint, and sends the chunks that the member requests. It pins the checkpoint
+//! and retains the log after it, so that the member can catch up afterwards.
+//!
+//! Chunks share a rate limit with the entries for followers that are far behind, so that neither takes too much disk
+//! bandwidth from other work.
 
 use crate::limits::STATE_CONFIRMATION_TIMEOUT_NS;
 use crate::shard::parts::Environment;
@@ -18,7 +22,8 @@ use margay_types::{Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
 impl Group {
-    /// Must the log behind this index stay for a member that receives the state, or has just received it?
+    /// Returns the index after which the log must be retained for members that are receiving a checkpoint, or catching
+    /// up after one. Returns `None` if there is no stream.
     pub(super) fn oldest_streamed_index(&self) -> Option<Index> {
         if mutant::is(Mutant::StreamedLogReleased) {
             return None;
@@ -27,7 +32,8 @@ impl Group {
         streams.map(OutgoingStream::needs_log_from).min()
     }
 
-    /// A chunk was read from disk for a member. If that failed, only another replica can send it.
+    /// Sends a chunk that was read from disk for the member `to`. If the read failed, ends the stream and tries to
+    /// transfer leadership, because only another replica can send the state.
     pub(crate) fn on_chunk_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -54,7 +60,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Has the group visited if this member needs the state, as far as this leader knows.
+    /// Schedules the group's housekeeping, which offers the checkpoint, if `member` is known to need it.
     pub(crate) fn check_need_of_state<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -69,7 +75,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Offers the state to the members that need it, and lets go of what nobody takes any more.
+    /// Ends the streams that are finished, stalled or too costly, and offers the checkpoint to the members that need
+    /// it.
     pub(super) fn run_streams<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() < Rules::HEALING {
             return;
@@ -78,7 +85,7 @@ impl Leader<'_> {
         if stopped
             .is_some_and(|it| matches!(it.reason, StopReason::Diverged | StopReason::SkipCameLate))
         {
-            // This state may be wrong.
+            // The leader's own state may be wrong, so it must not be copied.
             return self.end_all_streams(context);
         }
         let mut members: Vec<MemberProgress> = self.replica.progress().collect();
@@ -94,7 +101,7 @@ impl Leader<'_> {
         };
         let mut late = Vec::new();
         self.end_streams(context, |stream, context| {
-            // What is kept for an older checkpoint takes space that others need.
+            // When disk space is short, an outdated checkpoint must not stay pinned.
             let is_costly =
                 stream.at.index < newest && context.log.space_level() > SpaceLevel::Free;
             let member = members.iter().find(|member| member.number == stream.to);
@@ -115,12 +122,12 @@ impl Leader<'_> {
         }
     }
 
-    /// Ends all streams, and gives back what was kept for them.
+    /// Ends all streams, and unpins their checkpoints.
     pub(crate) fn end_all_streams<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.end_streams(context, |_, _| true);
     }
 
-    /// Ends the streams for which `is_stream_over` holds, and gives back what was kept for them.
+    /// Ends the streams for which `is_over` returns true, and unpins their checkpoints.
     fn end_streams<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -135,7 +142,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Offers the checkpoint that is kept for a member, or the newest one.
+    /// Offers a checkpoint to the member `to`, if an offer is due. Starts a stream with the newest checkpoint, unless
+    /// the member has a stream that must continue, or is in a backoff.
     fn offer_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -207,7 +215,8 @@ impl Leader<'_> {
         self.routing().send_stream(context, to, at, offer);
     }
 
-    /// A member asks for chunks of a checkpoint. If another one is kept for it, it is told of that.
+    /// Handles a member's request for chunks of the checkpoint at `at`. If the member has no stream for that checkpoint
+    /// but needs a state, schedules a new offer.
     pub(super) fn on_chunks_wanted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -225,7 +234,7 @@ impl Leader<'_> {
         }
     }
 
-    /// How much of the state a member was sent.
+    /// Returns about how many bytes of the checkpoint were sent to `to`, or 0 if no transfer is in progress.
     pub(crate) fn streamed_bytes(&self, to: ReplicaNumber) -> u64 {
         let mut streams = self.state.streams.outgoing.iter();
         let stream = streams.find(|stream| stream.to == to);
@@ -240,7 +249,8 @@ impl Leader<'_> {
             .find(|stream| stream.to == to)
     }
 
-    /// A stream has got what it waited for: a turn, or a place to read.
+    /// Resumes a stream that was waiting for the rate limiter, or for a free slot among the shard's concurrent disk
+    /// reads.
     pub(crate) fn on_stream_slot<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -252,17 +262,20 @@ impl Leader<'_> {
         }
     }
 
-    /// Reads the next chunk that a member wants, when its turn has come.
+    /// Starts to read the next chunk that the member has requested. Queues the stream instead if it must wait for the
+    /// rate limiter or a read slot.
     fn continue_stream<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
     ) {
         let id = self.catch_up_id(to);
-        // A member that cannot be reached, or has much on its way already, asks again.
+        // Send nothing if the member is unreachable, or its connection is congested. The member will repeat its
+        // request.
         let is_reached = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
-        // Behind the state, the log is kept and grows.
+        // The retained log grows while the stream lasts. So bypass the rate limit if space is short or that log is
+        // long, and also if commits are waiting for a stream.
         let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Usual
             || waits_for_stream(&self.replica);
@@ -302,7 +315,7 @@ impl Leader<'_> {
         }));
     }
 
-    /// Sends a chunk that was read from disk, if the member still wants it, and goes on with the next one.
+    /// Sends a chunk that was read from disk, if the member still wants it, and continues with the next chunk.
     fn send_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -328,11 +341,13 @@ impl Leader<'_> {
     }
 }
 
-/// Does this replica lead, and too few voters take entries? Then nothing is committed until one has the state.
+/// Returns whether this replica is the leader, and the voters that can acknowledge entries are not a majority. Voters
+/// that need a checkpoint, are silent, or are fenced (excluded from quorums after a data loss) do not count. Nothing
+/// can be committed in this situation, so a stream to a voter is urgent.
 pub(crate) fn waits_for_stream(replica: &Replica) -> bool {
     let takes_entries = |voter: &&Member| {
         let progress = replica.progress().find(|it| it.number == voter.number);
-        // The leader has no progress of its own.
+        // The leader has no progress record for itself, so `None` stands for the leader.
         progress.is_none_or(|it| {
             it.mode != ReplicationMode::Stream
                 && !it.is_fenced
@@ -346,12 +361,14 @@ pub(crate) fn waits_for_stream(replica: &Replica) -> bool {
     replica.is_leader() && (is_short(&members.voters) || is_short(&members.outgoing_voters))
 }
 
-/// Does this member need the state instead of entries?
+/// Returns whether a member needs a checkpoint, because the log lacks its next entries or it has reported that its
+/// machine is not applying.
 fn needs_state(member: &MemberProgress) -> bool {
     member.mode == ReplicationMode::Stream || (!member.applies && member.sticky_ticks.is_some())
 }
 
-/// Does a stream end here? Behind the checkpoint, the log is kept until the member has nearly all of it.
+/// Records the member's progress, and returns whether its stream should end. Unpins the checkpoint once the member has
+/// installed it. The stream continues after that, to retain the log until the member has nearly caught up.
 fn is_stream_over<S: Environment>(
     stream: &mut OutgoingStream,
     member: &MemberProgress,
@@ -359,12 +376,12 @@ fn is_stream_over<S: Environment>(
     context: &mut ShardContext<S>,
 ) -> bool {
     if stream.checkpoint.is_none() && member.match_index == Index::ZERO && !needs_state(member) {
-        // It has connected again, and has yet to prove that it still has the state.
+        // The member has reconnected, and its match index is unknown until it responds.
         return stream.has_timed_out(context.now_ns);
     }
     let is_up_to_date = stream.note_progress(member.match_index, commit, context.now_ns);
     let has_state = member.match_index >= stream.at.index && !needs_state(member);
-    // It had the state, and needs another one.
+    // The member had installed this checkpoint, but needs a checkpoint again.
     let needs_state_again = stream.checkpoint.is_none() && !has_state;
     if has_state && let Some(checkpoint) = stream.checkpoint.take() {
         context.log.unpin_checkpoint(checkpoint);
@@ -373,7 +390,7 @@ fn is_stream_over<S: Environment>(
 }
 
 impl Routing<'_> {
-    /// Sends a member a word about a stream.
+    /// Sends the member `to` an offer, a request or a chunk for the checkpoint at `at`.
     pub(super) fn send_stream<S: Environment>(
         &self,
         context: &mut ShardContext<S>,

@@ -1,4 +1,7 @@
-//! Limits the threads that encode large states.
+//! Limits the number of threads that encode or decode large states for a shard.
+//!
+//! Each such thread occupies a processor for seconds. A shard has one `WorkerLimit` for its encoders, and another for
+//! its decoders.
 
 use crate::storage::Disk;
 use std::cell::Cell;
@@ -6,24 +9,25 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The pause between two checks of an encoder, and between two chunks that are not urgent: 40 MB/s leave the foreground
-/// alone.
+/// The default pause between two chunks of a checkpoint that is not urgent. It limits the checkpoint to about 40 MB/s,
+/// which does not disturb client requests. `WorkerLimit::acquire` also uses it as its base polling interval.
 pub(super) const CHUNK_PAUSE: Duration = Duration::from_millis(6);
 
-/// The number of large states that a shard encodes at a time. Each occupies a processor for seconds. The others wait.
+/// The maximum number of workers that run at once under one `WorkerLimit`.
 const WORKERS_MAX: usize = 1;
 
-/// The number of encoders at work, and the number that wait for one to end.
+/// A semaphore for the tasks of one shard. Holds the number of running workers, and the number of waiting workers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WorkerLimit(Rc<Cell<(usize, usize)>>);
 
 impl WorkerLimit {
-    /// Waits for a turn.
+    /// Waits until fewer than `WORKERS_MAX` workers are running, and counts the caller as running until it calls
+    /// `release`.
     pub(crate) async fn acquire<D: Disk>(&self, disk: &D) -> io::Result<()> {
         let (running, waiting) = self.0.get();
         self.0.set((running, waiting + 1));
         while self.0.get().0 >= WORKERS_MAX {
-            // The more encoders wait, the less often each checks: together they check as often as one would.
+            // Scale the pause with the number of waiters, so that together they poll as often as a single waiter would.
             let (_, waiting) = self.0.get();
             let waiting = u32::try_from(waiting).unwrap_or(u32::MAX);
             disk.pause(CHUNK_PAUSE.saturating_mul(waiting)).await?;

@@ -1,18 +1,24 @@
-//! Checkpoints: the state at an index is written as chunks into the log, so that earlier entries can be released.
+//! Writes a checkpoint (a snapshot of a group's state) into the log, so that earlier entries can be discarded.
+//!
+//! A state can be large, and the group must keep serving while it is written. So the state is frozen, encoded (see
+//! `encoding`), and written one chunk per iteration of the shard's event loop. A *pointer* record completes the
+//! checkpoint. Once a later write confirms that the pointer is durable, `release` may discard the entries up to the
+//! checkpoint's index.
 //!
 //! ```text
-//!   leader appends `Checkpoint` ─ applied at C ─> frozen ─> encoded ─> chunk 0 .. n-1, one per turn ─> pointer
-//!                                                 (see `encoding`)                                      │ covered
-//!                                entries up to min(C, stable index) leave the index <───────────────────┘
+//!   `Checkpoint` entry is applied ─> state is frozen ─> encoded ─> chunks 0 .. n-1 ─> pointer ─> release
 //! ```
 //!
-//! The stream contains the creation of the group, the members in force at C, and the host part of the machine. All
-//! replicas take checkpoints at the same indexes, because the request is an entry in the log. A replica that still
-//! writes an earlier checkpoint skips the new one. There is one exception: a replica whose log accepts no more entries
-//! cannot wait for such an entry, so it takes a checkpoint by itself.
+//! The chunks contain the record of the group's creation, its configuration, and the state of the machine and its host
+//! (sessions, timers and so on). The log entries that the machine keeps as part of its state, its *kept entries*, are
+//! listed but not copied.
 //!
-//! **A large state** is written slowly, to leave the disk to other groups, but never more slowly than its own group
-//! appends. So it is complete before the next checkpoint is due.
+//! Replicas normally take checkpoints at the same indexes, because a log entry triggers them. But a replica that is
+//! still writing or receiving a checkpoint skips the new one. And a replica that cannot wait for such an entry, for
+//! example because its log is full, takes a checkpoint by itself.
+//!
+//! **A large state** is written slowly, to leave disk bandwidth for other groups. It speeds up if its own group appends
+//! quickly, so that it completes before the next checkpoint is due.
 
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
 use crate::shard::parts::Environment;
@@ -34,7 +40,7 @@ use xxhash_rust::xxh3::Xxh3;
 /// States up to this size are encoded on the shard's thread. That takes about a tenth of a millisecond.
 const INLINE_ENCODE_BYTES_MAX: u64 = 64 << 10;
 
-/// How long a checkpoint waits for space on a full disk before it is given up.
+/// How long a checkpoint waits for space on a full disk before it is abandoned.
 const WITHOUT_SPACE_NS_MAX: u64 = 5_000_000_000;
 
 /// A checkpoint that is being written to the log.
@@ -47,27 +53,29 @@ pub(super) struct CheckpointWrite {
     pub(super) stream_hash: Xxh3,
     pub(super) stream_bytes: u64,
     chunks_written: u32,
-    /// About the size that it will have.
+    /// The estimated size of the complete checkpoint.
     expected_bytes: u64,
-    /// The size that the machine told when it was frozen, without its kept entries; 0 if it tells none.
+    /// The state size that the machine reported when it was frozen, without its kept entries. 0 if the machine reports
+    /// no size.
     state_bytes: u64,
-    /// The entries that live at the checkpoint, and the bytes that were released up to there.
+    /// The kept entries at the checkpoint, and the total size of the kept entries that the machine had dropped until
+    /// then.
     kept: (LiveSet, u64),
-    /// The time since which there is no space for the next piece.
+    /// The time since which the log has had no space for the next piece.
     pub(super) without_space_ns: Option<u64>,
-    /// See [`Checkpoints::is_versioned`].
+    /// The value that [`Checkpoints::is_versioned`] gets when this checkpoint is complete.
     pub(super) is_versioned: bool,
-    /// Only if a backup waits for this checkpoint.
+    /// The running size and hash of the state. Present only if a backup is waiting for this checkpoint.
     digest: Option<Digest>,
 }
 
 impl Group {
-    /// Is a checkpoint being written?
     pub(crate) fn is_writing_checkpoint(&self) -> bool {
         self.checkpoints.writing.is_some()
     }
 
-    /// Can the group take a checkpoint of at most `bytes_max`? Not while it is writing a large one.
+    /// Returns whether the group can take a checkpoint that is expected to fit into `bytes_max` bytes. The machine must
+    /// be running and have its kept entries, and the group must not be receiving a checkpoint or writing a large one.
     pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
@@ -77,8 +85,9 @@ impl Group {
             && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
     }
 
-    /// Does the machine tell that its state fits twice into so many bytes? If its size has misled before, it must have
-    /// halved since.
+    /// Returns whether the state size that the machine reports, plus the cached command outputs, is at most half of
+    /// `bytes_max`. If an abandoned checkpoint showed that the machine reports too little, the reported size must also
+    /// have halved since then.
     fn has_shrunk_to(&self, bytes_max: u64) -> bool {
         let before = self.checkpoints.abandoned_state_bytes;
         self.reported_residual_bytes().is_some_and(|reported| {
@@ -87,22 +96,26 @@ impl Group {
         })
     }
 
-    /// The size that the machine tells, without its kept entries.
+    /// Returns the state size that the machine reports, minus the size of its kept entries. Returns `None` if the
+    /// machine reports no size.
     fn reported_residual_bytes(&self) -> Option<u64> {
         let host = &self.machine.host;
         let kept_bytes = host.live().map_or(0, LiveSet::bytes);
         Some(host.fullness()?.state_bytes.saturating_sub(kept_bytes))
     }
 
-    /// About the bytes that the next checkpoint needs, or the rest of the one that is being written.
+    /// Estimates the disk space that the next checkpoint needs. While a checkpoint is being written, the estimate
+    /// covers its unwritten part and the growth of the state since it began.
     pub(crate) fn next_checkpoint_bytes(&self) -> u64 {
         if let Some(writing) = &self.checkpoints.writing {
-            // It frees as much as it takes, but the one after it also has what comes meanwhile.
+            // The completed checkpoint will free about as much space as it takes. But the following checkpoint must
+            // also hold the data that has been appended since.
             return writing.expected_bytes.saturating_sub(writing.stream_bytes)
                 + self.bytes_since_checkpoint();
         }
         let known_bytes = self.checkpoints.bytes();
-        // A machine tells the memory that it takes, which is several times the bytes of small values.
+        // A machine reports its memory use, which for small values is several times their encoded size. So cap the
+        // estimate at the last checkpoint's size plus the bytes appended since.
         self.reported_residual_bytes()
             .map_or(known_bytes, |reported| {
                 reported
@@ -111,7 +124,7 @@ impl Group {
             })
     }
 
-    /// Starts a checkpoint of the current state, unless one is being written.
+    /// Starts a checkpoint of the current state, unless a checkpoint is being written or received.
     pub(super) fn begin_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -182,8 +195,8 @@ impl Group {
         context.memory.on_checkpoint(self.id(), self.memory_bytes());
     }
 
-    /// The machine's state cannot be written to a checkpoint. Its entries stay, so no answered command is lost. The
-    /// machine stops, so that an operator acts before there are too many entries.
+    /// Handles a state that cannot be encoded, or not decoded again. The entries stay in the log, so no acknowledged
+    /// command is lost. The machine is stopped, so that an operator intervenes before the log grows too long.
     fn on_checkpoint_failed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -197,7 +210,8 @@ impl Group {
         }
     }
 
-    /// The encoder has delivered the next piece.
+    /// Queues a piece that the encoder has delivered, and schedules the group to write it. If the checkpoint was
+    /// cancelled, discards the piece instead.
     pub(crate) fn on_encoded_piece<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -222,7 +236,7 @@ impl Group {
         context.log.drop_chunks(self.id());
     }
 
-    /// Tries again to write the next piece of a checkpoint, if one is waiting.
+    /// Schedules the group to write the next piece of its checkpoint, if a piece is queued.
     pub(super) fn continue_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let writing = self.checkpoints.writing.as_ref();
         if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
@@ -230,8 +244,9 @@ impl Group {
         }
     }
 
-    /// There is no space for the next piece. On a full disk, this may last until another group takes a checkpoint, and
-    /// the chunks of this one may occupy all the space there is. So it is given up after a while.
+    /// Handles a lack of space for the next piece, and abandons the checkpoint after `WITHOUT_SPACE_NS_MAX`. On a full
+    /// disk, space may only be freed by another group's checkpoint, and the chunks of this checkpoint may occupy the
+    /// space that the other group needs.
     fn wait_for_space<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
@@ -243,11 +258,12 @@ impl Group {
         }
     }
 
-    /// Is the checkpoint that is being written large, and far from its end, while only the last segments are left? It
-    /// would use them up in vain, and no group of the shard could renew a session meanwhile.
+    /// Returns whether disk space is short, and the rest of the checkpoint that is being written is not expected to
+    /// fit. Continuing would use up the log's reserve in vain, and no group on the shard could renew a session
+    /// meanwhile.
     fn would_waste_reserve<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (left_bytes, known) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
-        // Only an earlier large checkpoint shows what the size of the machine means in bytes.
+        // Only an earlier large checkpoint shows how the size that the machine reports relates to the encoded size.
         let reported_before = known
             .newest_state_bytes
             .filter(|it| *it > 0 && known.newest_bytes > left_bytes);
@@ -271,7 +287,7 @@ impl Group {
         self.cancel_checkpoint(context);
     }
 
-    /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
+    /// Cancels the checkpoint that is being written. Its chunks are discarded once its encoder has stopped.
     pub(crate) fn cancel_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
@@ -337,8 +353,8 @@ impl Group {
                 self.continue_checkpoint(context);
             }
             EncodedPiece::End(Ok(())) => {
-                // This must come before the new pointer: while the old pointer is the newest, it alone records the term
-                // at its index.
+                // Release entries before writing the new pointer. Releasing up to the previous checkpoint needs the
+                // term at its index, which only the previous pointer records.
                 self.release_entries(context);
                 self.write_pointer(context);
             }

@@ -1,24 +1,38 @@
-//! Decides which of the batches found are the log, where damage begins, and where the log ends.
+//! Decides which of the batches on disk belong to the log, which of them are damaged, and where the log ends.
 //!
-//! The walk goes from sequence to sequence, wherever the batches are stored:
+//! A *batch* is one durable write of the log, and is numbered by its *sequence*. Batches are stored in files called
+//! *segments*, which the log's *manifest* lists. After a crash, the segments may also contain torn batches, and
+//! leftovers from earlier runs of the process. A torn batch was never acknowledged and must be cut off, but a batch
+//! that was damaged after it became durable may have held acknowledged data.
+//!
+//! To distinguish these cases, recovery uses the following information:
+//!
+//! * Each batch header contains the hash of the previous header, so the batches form a chain.
+//! * Each header contains the *epoch* of the process run that wrote it. Every restart raises the epoch.
+//! * A batch may contain a *witness*, a record that describes earlier durable batches. It includes a copy of each
+//!   batch's *directory*, which is the list of that batch's records.
+//!
+//! A batch `s` is *covered* if there is proof that it was durable. Any of these is such a proof:
+//!
+//! * A later batch, of the same or a later epoch, states in its header that all batches up to at least `s` were
+//!   durable.
+//! * A later batch is so far ahead that it can only have been written after `s` was durable (see `IN_FLIGHT_WINDOW`).
+//! * The manifest lists a full segment whose last batch is `s` or later.
+//!
+//! The walk goes from one sequence to the next, wherever the batches are stored:
 //!
 //! ```text
 //!   at sequence s, after the header with hash h, in epoch e
-//!     a batch s that chains to h, of epoch >= e  ── whole ────────────────> keep it, go to s + 1
+//!     a batch s that chains to h, of epoch >= e  ── intact ───────────────> keep it, go to s + 1
 //!        (of several, the greatest epoch)        ── damaged, s covered ───> keep the good records, go to s + 1
-//!                                                ── damaged, uncovered ──> torn: cut here
-//!     none ── s covered, segments were freed ────> continue at the start of the next segment
-//!          ── s covered ─────────────────────────> lost: step over it, with the help of a witness if there is one
-//!          ── uncovered ─────────────────────────> the log ends here
+//!                                                ── damaged, uncovered ───> torn: cut the log here
+//!     none ── s covered, its segment was freed ──> continue at the start of the next segment
+//!          ── s covered otherwise ───────────────> lost: skip it, using a witness if there is one
+//!          ── s uncovered ───────────────────────> the log ends here
 //! ```
 //!
-//! *Covered* means that the batch was durable. There are three proofs. A later batch, of the same life or a later one,
-//! has a durable sequence of at least `s` in its header. Or a later batch is so far ahead that it was only written
-//! after `s` had left the in-flight window. Or the manifest lists a full segment whose last batch is `s` or a later
-//! one.
-//!
-//! A batch is *dead* if a later life wrote at or before its sequence. Epochs never decrease along the log. So batches
-//! after a cut never come back, even if the restart batch that cut them is damaged.
+//! A batch is *dead* if a later epoch wrote a batch with the same or a lower sequence. Epochs never decrease along the
+//! log. So batches that a restart has cut off never come back, even if the first batch of that restart is damaged.
 
 use crate::limits::WITNESSED_BATCHES_MAX;
 use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
@@ -29,36 +43,39 @@ use crate::storage::recovery::reading::scan::{Extent, FoundBatch};
 use margay_types::mutant::{self, Mutant};
 use std::collections::BTreeMap;
 
-/// A segment of the manifest's live set, with what the manifest and the file say about it.
+/// A segment (a file of the log) that the manifest lists, together with the result of scanning it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScannedSegment {
     /// The segment's entry in the manifest.
     pub entry: SegmentEntry,
-    /// The segment's header, if it is good and has the expected number and generation.
+    /// The segment's header, if it is intact and has the expected number and generation. The generation counts the
+    /// reuses of the file.
     pub(crate) header: Option<SegmentHeader>,
-    /// What the file looks like.
+    /// The condition in which the file was found.
     pub condition: SegmentCondition,
 }
 
-/// What the file of a live segment looks like.
+/// The condition in which recovery found the file of a segment that the manifest lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentCondition {
-    /// It has a header or batches of this generation.
+    /// The file has a header or batches of the segment's current generation (its current use).
     Written,
-    /// It looks like a spare: blank, or with the header of an earlier generation.
+    /// The file looks like an unused segment: it is blank, or has a header from an earlier use.
     Spare,
-    /// Its header is bad, and it has no batches. Either its first write was torn, or everything in it is lost.
+    /// The file has an invalid header and no batches. Either its first write was torn, or all of its contents are lost.
     Torn,
-    /// Parts of it cannot be read, and the rest has no batches.
+    /// Parts of the file cannot be read, and the rest has no batches.
     Unreadable,
-    /// Parts of it cannot be read, but it starts like a spare. It was never used, and must not be used.
+    /// Parts of the file cannot be read, but its header shows that it is unused. It holds no batches, and must not be
+    /// used.
     UnreadableSpare,
-    /// It is missing or too short. Segments are listed only when they are complete, so its batches are lost.
+    /// The file is missing or too short. The manifest lists a segment only after its file was completely created, so
+    /// any batches in it are lost.
     Missing,
 }
 
 impl ScannedSegment {
-    /// May the segment have held batches of which there is no trace?
+    /// Returns whether the segment may have held batches, and neither its header nor the manifest shows which.
     pub(crate) fn is_suspect(&self) -> bool {
         match self.condition {
             SegmentCondition::Torn | SegmentCondition::Unreadable | SegmentCondition::Missing => {
@@ -70,7 +87,8 @@ impl ScannedSegment {
         }
     }
 
-    /// Sequence of the first batch, and the hash that it chains to, as far as they are known.
+    /// Returns the sequence of the segment's first batch and the hash that this batch chains to, as far as they are
+    /// known.
     fn start(&self) -> Option<(u64, Option<HeaderHash>)> {
         let header = self
             .header
@@ -86,28 +104,29 @@ impl ScannedSegment {
     }
 }
 
-/// The most batches that can be in flight at once, including an idle witness. A batch this far after another was only
-/// written when the other was durable.
+/// The maximum number of batches that can be in flight at once, including a batch that holds only a witness. So batch
+/// `s + IN_FLIGHT_WINDOW` is written only after batch `s` is durable.
 pub(crate) const IN_FLIGHT_WINDOW: u64 = WITNESSED_BATCHES_MAX as u64;
 
-/// One batch of the log.
+/// One element of the chain: a batch that was found, or a range of lost batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
     /// The batch was found. Some of its records may be damaged.
     Kept(FoundBatch),
-    /// The batch was durable but cannot be read. Only a witness may describe it.
+    /// One or more consecutive batches that were durable, but cannot be read.
     Lost {
-        /// Sequence of the first of them.
+        /// The sequence of the first lost batch.
         first: u64,
-        /// Sequence of the last of them.
+        /// The sequence of the last lost batch.
         sequence: u64,
-        /// Place, header hash and directory of the batch, if a witness is left.
+        /// The location, header hash and directory of the batch, if a witness describes it. In that case the link
+        /// stands for a single batch.
         item: Option<WitnessItem>,
     },
 }
 
 impl Link {
-    /// Sequence of the batch.
+    /// Returns the sequence of the link's last batch.
     pub(crate) fn sequence(&self) -> u64 {
         match self {
             Self::Kept(batch) => batch.header.sequence,
@@ -115,7 +134,7 @@ impl Link {
         }
     }
 
-    /// The segment and the header hash of the batch, if they are known.
+    /// Returns the segment and the header hash of the batch, if they are known.
     pub(crate) fn segment_and_hash(&self) -> Option<(SegmentName, HeaderHash)> {
         match self {
             Self::Kept(batch) => Some((batch.header.segment, batch.hash)),
@@ -123,7 +142,7 @@ impl Link {
         }
     }
 
-    /// The batch, if it was found.
+    /// Returns the batch, unless it is lost.
     pub(crate) fn kept(&self) -> Option<&FoundBatch> {
         match self {
             Self::Kept(batch) => Some(batch),
@@ -132,37 +151,38 @@ impl Link {
     }
 }
 
-/// Where the log continues.
+/// The end of the chain, where the next batch must be attached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainTail {
     /// Sequence of the next batch.
     pub(crate) sequence: u64,
     /// The hash that the next batch must chain to. Unknown if the last batch is lost and no witness describes it.
     pub(crate) previous: Option<HeaderHash>,
-    /// Segment and offset of the end of the last batch. `None` if there is no batch, or its place is not known.
+    /// The segment and offset at which the last batch ends. `None` if there is no batch, or its location is unknown.
     pub(crate) address: Option<(SegmentName, u32)>,
 }
 
-/// The log as it was found.
+/// The batches (durable writes) that make up a log, in order, and the position at which the log ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chain {
     /// The batches of the log, in order.
     pub(crate) links: Vec<Link>,
     /// Where the log continues.
     pub(crate) tail: ChainTail,
-    /// Sequence and place of each batch that was cut off. They belong to the last life and were never acknowledged.
+    /// The sequence and location of each batch that was cut off the end of the log. These batches were never
+    /// acknowledged.
     pub(crate) cut: Vec<(u64, Extent)>,
     /// The greatest epoch of all batches found, kept or not.
     pub(crate) epoch_max: u64,
 }
 
-/// Follows the log through all batches found. It starts at sequence `first` if neither the segments nor the batches
-/// show another start.
+/// Builds the chain from all batches that were found in the `live` segments. The chain starts at sequence `first` if no
+/// segment or batch shows where it starts.
 pub(crate) fn follow(found: Vec<FoundBatch>, live: &[ScannedSegment], first: u64) -> Chain {
     ChainWalk::new(found, live, first).run()
 }
 
-/// How a later batch describes this one.
+/// A witness's description of a batch, with the epoch and sequence of the batch that contains the witness.
 struct WitnessedBatch {
     epoch: u64,
     witness_sequence: u64,
@@ -260,7 +280,7 @@ impl<'a> ChainWalk<'a> {
         }
     }
 
-    /// Moves on by one batch. Returns false at the end of the log.
+    /// Advances the walk past the next batch or gap. Returns `false` at the end of the log.
     fn step(&mut self) -> bool {
         let sequence = self.tail.sequence;
         match self.take_best(sequence) {
@@ -282,8 +302,8 @@ impl<'a> ChainWalk<'a> {
         true
     }
 
-    /// Takes the batch that continues the log at `sequence`. It must chain and be alive. Of several, the greatest epoch
-    /// counts.
+    /// Removes and returns the batch that continues the log at `sequence`. The batch must chain to the previous header,
+    /// match any hash that is recorded for it, and not be dead. If several batches qualify, the greatest epoch wins.
     fn take_best(&mut self, sequence: u64) -> Option<FoundBatch> {
         let witnessed = self.witnessed_hash(sequence);
         let (previous, epoch) = (self.tail.previous, self.epoch);
@@ -306,7 +326,7 @@ impl<'a> ChainWalk<'a> {
         self.is_overwritten(batch.header.recovery_epoch, batch.header.sequence)
     }
 
-    /// Did a later life write at or before this sequence?
+    /// Returns whether an epoch after `epoch` wrote a batch with `sequence` or a lower sequence.
     fn is_overwritten(&self, epoch: u64, sequence: u64) -> bool {
         let later = self.epoch_starts.range(epoch + 1..);
         later
@@ -314,7 +334,8 @@ impl<'a> ChainWalk<'a> {
             .any(|start| start <= sequence)
     }
 
-    /// Batches after `sequence` that belong to the current life of the log or to a later one.
+    /// Returns the batches after `sequence` that can prove it durable: those of the current or a later epoch that are
+    /// not dead.
     fn evidence(&self, sequence: u64) -> impl Iterator<Item = &FoundBatch> {
         let later = self
             .batches
@@ -335,14 +356,14 @@ impl<'a> ChainWalk<'a> {
         self.live.iter().filter_map(|segment| segment.entry.full)
     }
 
-    /// The hash that the batch's header must have, if the manifest or a witness contains it.
+    /// Returns the hash that the header of batch `sequence` must have, if the manifest or a witness records it.
     fn witnessed_hash(&self, sequence: u64) -> Option<HeaderHash> {
         let by_manifest = self.full().find(|full| full.last_sequence == sequence);
         let by_manifest = by_manifest.map(|full| full.last_hash);
         by_manifest.or_else(|| self.witness_item(sequence).map(|item| item.hash))
     }
 
-    /// The description of the batch in the latest witness.
+    /// Returns the description of batch `sequence` from the latest witness that is not dead.
     fn witness_item(&self, sequence: u64) -> Option<&WitnessItem> {
         let witnessed = self.witnessed.get(&sequence)?.iter().filter(|witnessed| {
             let WitnessedBatch {
@@ -359,8 +380,9 @@ impl<'a> ChainWalk<'a> {
             .map(|witnessed| &witnessed.item)
     }
 
-    /// If the segments with `sequence` were freed, returns where the log continues. That requires that the manifest
-    /// names the last batch before them, and that every other live segment is accounted for.
+    /// Returns the sequence and the previous hash at which the log continues, if batch `sequence` is absent because its
+    /// segment was freed. That requires that a full segment in the manifest ends directly before `sequence`, and that
+    /// no other listed segment could have held the absent batches.
     fn freed_until(&self, sequence: u64) -> Option<(u64, Option<HeaderHash>)> {
         let is_behind_full = self.full().any(|full| full.last_sequence + 1 == sequence);
         let is_listed = self
@@ -372,8 +394,8 @@ impl<'a> ChainWalk<'a> {
         let starts = || self.live.iter().filter_map(ScannedSegment::start);
         let behind = starts().filter(|(first, _)| *first > sequence);
         let next = behind.min_by_key(|(first, _)| *first)?;
-        // The manifest lists full segments in the order of their use. A segment without that entry was used after all
-        // of them, or never.
+        // The manifest marks segments as full in the order in which they were used. So if the next segment is marked,
+        // an unmarked suspect segment was used later or never, and cannot have held the absent batches.
         let is_next_listed = self.full().any(|full| full.first_sequence == next.0);
         if !is_next_listed && self.live.iter().any(ScannedSegment::is_suspect) {
             return None;
@@ -401,7 +423,8 @@ impl<'a> ChainWalk<'a> {
         self.links.push(Link::Kept(batch));
     }
 
-    /// If the directory of the batch is damaged, uses the copy in a witness, if there is one.
+    /// Keeps a damaged batch. If its directory is damaged and a witness has a copy, records the batch as `Link::Lost`
+    /// instead, so that it is read again with that copy.
     fn keep_damaged(&mut self, batch: FoundBatch) {
         let item = match batch.has_directory {
             true => None,
@@ -420,7 +443,7 @@ impl<'a> ChainWalk<'a> {
 
     fn skip_lost(&mut self, first: u64) {
         let item = self.witness_item(first).cloned();
-        // Nothing is known of the batches up to the next one that a batch, a witness or a segment names.
+        // Skip all unknown batches at once, up to the next sequence that a batch, a witness or a segment mentions.
         let known = [
             self.batches
                 .range(first + 1..)

@@ -1,7 +1,11 @@
-//! What recovery finds in the files of a log, before it changes anything.
+//! Analyses the files of a log without changing them.
 //!
-//! This is the reading half of recovery: a pure function of the bytes, which writes nothing. So a tool that only
-//! inspects the files comes to the same verdicts as a node that starts.
+//! This is the read-only half of recovery. Its result depends only on the bytes on disk, so a tool that inspects the
+//! files reaches the same verdicts as a node that starts.
+//!
+//! The log consists of *batches* (durable writes, numbered by their *sequence*), which are stored in files called
+//! *segments*. A loss is *unidentified* if recovery cannot determine which records a damaged batch contained, so that
+//! any group may be affected.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -17,28 +21,28 @@ use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The log as it was found, and what its groups may do.
+/// The result of analysing a log: its segments and batches, and the state and verdict of each replica.
 #[derive(Debug)]
 pub struct Findings {
     /// The segments that the manifest lists, in its order.
     pub live: Vec<ScannedSegment>,
-    /// The batches that are the log. Their records were already moved to `groups`.
+    /// The batches that belong to the log. Their records have been moved to `groups`.
     pub chain: Chain,
-    /// Sequences of the batches with losses that cannot be identified.
+    /// The sequences of the damaged batches whose lost records could not be identified.
     pub unidentified: Vec<u64>,
     /// Number of damaged batches.
     pub(crate) damaged_count: usize,
-    /// Numbers of the segments with records that cancel older records.
+    /// The numbers of the segments that contain records which cancel older records, such as truncations.
     pub(crate) cancelling_segments: BTreeSet<u32>,
     /// Every replica in the log, by group.
     pub groups: Vec<RecoveredGroup>,
 }
 
-/// Reads and judges the log that `manifest` describes.
+/// Reads the log that `manifest` describes, and decides for each replica whether it is intact.
 ///
 /// # Errors
-/// If a segment has a newer format, or may not be opened. Unreadable data is not an error here: the verdicts on the
-/// groups include it.
+/// Fails if a segment has a newer format, or if this process cannot open it, for example for lack of permission.
+/// Unreadable data is not an error, but is reflected in the status of the affected groups.
 pub async fn analyze<D: Disk>(
     disk: &D,
     directory: &Path,
@@ -63,8 +67,9 @@ pub async fn analyze<D: Disk>(
     })
 }
 
-/// The batches with losses that cannot be identified. If the newest segment may be missing, batches after the end that
-/// was found may be lost with it. Then the sequence after that end is included.
+/// Returns the sequences of all batches with unidentified losses. If a missing segment may have been the newest, the
+/// log may have continued beyond the end that was found. The result then also includes the first sequence after that
+/// end.
 fn all_unidentified(
     collected: &mut CollectedFacts,
     live: &[ScannedSegment],
@@ -83,7 +88,8 @@ fn all_unidentified(
     unidentified
 }
 
-/// Did the log continue in another segment after this one? The log never returns to a segment that it left.
+/// Returns whether the log continued in another segment after `segment`. The log never returns to a segment that it has
+/// left.
 fn was_left(segment: SegmentName, chain: &Chain) -> bool {
     let placed = chain.links.iter().filter_map(Link::segment_and_hash);
     let mut from_there = placed.skip_while(|(name, _)| *name != segment);

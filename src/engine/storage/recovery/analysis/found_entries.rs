@@ -1,8 +1,11 @@
-//! The entries of a group while its records are merged.
+//! Tracks the entries of one group while recovery replays the records of the log.
 //!
-//! For good entries, their places are kept in the same form as in the log. For faulty entries, only their existence is
-//! kept. In a whole log, an entry either follows the last one, or a truncation came before it. After damage, any entry
-//! may replace any other. That also works here, but is slower.
+//! For a readable (*good*) entry, this file stores the location on disk, in the same `TailIndex` that the running log
+//! uses. For an unreadable (*faulty*) entry, it stores only that the entry exists. An `IndexItem` locates consecutive
+//! entries that one *batch* (one durable write of the log) contains.
+//!
+//! In an intact log, each entry either follows the previous entry or comes after a truncation. In a damaged log, any
+//! entry may replace any other. That case is supported too, but is slower.
 
 use crate::storage::memory::index::{IndexItem, Stretch, TailIndex};
 use crate::storage::recovery::reading::fact::GapCondition;
@@ -15,9 +18,9 @@ use std::collections::BTreeMap;
 pub(crate) struct FaultyEntry {
     /// Term of the entry.
     pub(crate) term: Term,
-    /// Does the entry change the members?
+    /// Whether the entry changes the group's membership.
     pub(crate) is_configuration: bool,
-    /// Sequence of the batch that contained the entry.
+    /// The sequence number of the batch that contained the entry.
     pub(crate) sequence: u64,
 }
 
@@ -30,7 +33,7 @@ pub(crate) struct EntrySpan {
     pub(crate) last: Index,
     /// Term of the entries.
     pub(crate) term: Term,
-    /// Sequences of the batches with the first and the last entry.
+    /// The sequence numbers of the batches that contain the first and the last entry.
     pub(crate) sequences: (u64, u64),
     /// Set if the entries are faulty.
     pub(crate) faulty: Option<FaultyEntry>,
@@ -58,18 +61,19 @@ impl EntrySpan {
     }
 }
 
-/// All entries of a group.
+/// The good and the faulty entries of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FoundEntries {
     index: TailIndex,
     faulty: BTreeMap<Index, FaultyEntry>,
-    /// Does the last item end with the newest entry? If so, the next entry of the same batch may join the item, because
-    /// no removed entry is between the two.
+    /// Whether the last item of `index` ends with the most recently stored entry. Only then may the next entry of the
+    /// same batch be merged into that item, because no removed entry lies between the two.
     can_extend_last: bool,
 }
 
 impl FoundEntries {
-    /// Stores entries, and replaces earlier ones with the same indexes.
+    /// Stores the entries of `item`, replacing earlier entries with the same indexes. `gap` says whether the records
+    /// between two entries of the batch are readable, so that one item may span them.
     pub(crate) fn store(&mut self, item: &IndexItem, gap: GapCondition) {
         if self.last().is_some_and(|last| last.index >= item.first) {
             self.cut_out(item.first, item.last);
@@ -108,7 +112,8 @@ impl FoundEntries {
         self.can_extend_last = false;
     }
 
-    /// Removes the entries up to `to` whose batch is dead according to `is_dead`.
+    /// Removes each entry up to index `to` for whose batch `is_dead` returns true. `is_dead` gets the batch's sequence
+    /// number.
     pub(crate) fn remove_dead(&mut self, to: Index, is_dead: impl Fn(u64) -> bool) {
         let items: Vec<IndexItem> = self.index.all().collect();
         self.index = TailIndex::default();
@@ -150,7 +155,7 @@ impl FoundEntries {
         later
     }
 
-    /// Adds these entries behind all others.
+    /// Appends the items that `take_after` has removed.
     pub(crate) fn put_back(&mut self, items: &[IndexItem]) {
         self.can_extend_last &= items.is_empty();
         for item in items {
@@ -158,7 +163,7 @@ impl FoundEntries {
         }
     }
 
-    /// Position of the last entry, good or faulty.
+    /// Returns the position of the last entry, good or faulty.
     pub(crate) fn last(&self) -> Option<Position> {
         let faulty = self.faulty.last_key_value();
         let faulty = faulty.map(|(index, faulty)| Position {
@@ -172,12 +177,12 @@ impl FoundEntries {
         }
     }
 
-    /// Is there a good entry at `index`?
+    /// Returns whether there is a good entry at `index`.
     pub(crate) fn has(&self, index: Index) -> bool {
         self.index.term(index).is_some()
     }
 
-    /// All entries, in order.
+    /// Returns all entries as spans, ordered by index.
     pub(crate) fn spans(&self) -> Vec<EntrySpan> {
         let good = self.index.stretches().map(EntrySpan::good);
         let faulty = self.faulty.iter();
@@ -187,12 +192,12 @@ impl FoundEntries {
         spans
     }
 
-    /// The places of the good entries, one after the other.
+    /// Returns the locations of the good entries, ordered by index.
     pub(crate) fn items(&self) -> impl Iterator<Item = IndexItem> {
         self.index.all()
     }
 
-    /// The places of the good entries.
+    /// Returns the index of the good entries, and discards the faulty entries.
     pub(crate) fn into_index(self) -> TailIndex {
         self.index
     }

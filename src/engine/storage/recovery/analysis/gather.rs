@@ -1,4 +1,13 @@
-//! Reads all live segments of a log, and collects what the batches of the log say.
+//! Reads the files of a log, and extracts the facts about each group from its batches.
+//!
+//! A *batch* is one durable write of the log, and is numbered by its *sequence*. Batches are stored in files called
+//! *segments*, which the log's manifest lists. Recovery calls this file twice:
+//!
+//! 1. `scan_segments` finds all batches on disk. `chain` then decides which of them belong to the log.
+//! 2. `collect_facts` passes the records of those batches to `merge`.
+//!
+//! Each batch has a *directory* that lists its records. A later batch may hold a copy of that directory in its
+//! *witness* record. If neither is readable, the loss is *unidentified*: it is unknown which records were lost.
 
 use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::device::disk::Disk;
@@ -19,7 +28,7 @@ use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The content of a log's live segments.
+/// The result of scanning all segments that a log's manifest lists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ScannedLog {
     /// All batches with a good header, in any order.
@@ -40,8 +49,8 @@ pub(crate) enum Detail {
 /// Reads and scans every segment that the manifest lists.
 ///
 /// # Errors
-/// If a segment has a newer format, or may not be opened. Unreadable data is not an error here. Later steps decide what
-/// its loss means.
+/// Fails if a segment has a newer format, or if this process cannot open it, for example for lack of permission.
+/// Unreadable data is not an error. Later steps decide what its loss means.
 pub(crate) async fn scan_segments<D: Disk>(
     disk: &D,
     directory: &Path,
@@ -89,8 +98,8 @@ pub(crate) async fn scan_segments<D: Disk>(
     Ok(scanned)
 }
 
-/// Is the batch from the present use of its segment? Remains of an earlier use in the same generation may follow. The
-/// header says where the present use began.
+/// Returns whether the batch belongs to the current use of its segment, which began at the sequence and epoch in the
+/// segment's header. The file may also contain leftovers of an earlier use that had the same generation number.
 fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
     header.is_none_or(|header| {
         batch.header.sequence >= header.first_sequence
@@ -99,8 +108,8 @@ fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
 }
 
 /// Marks the first batch of a segment as damaged if the segment's header does not match it. The two are written
-/// together. So either that write was torn, or the header was damaged later. Whether the batch is covered decides
-/// between the two.
+/// together, so either that write was torn, or the header was damaged later. `chain` distinguishes the two cases by
+/// whether the batch is known to have been durable.
 fn validate_first_batch(
     first: &mut FoundBatch,
     entry: &SegmentEntry,
@@ -117,7 +126,7 @@ fn validate_first_batch(
     }
 }
 
-/// Drops the copies of directories in witnesses if the described batch was found whole. They are not needed then.
+/// Drops the witnesses' copies of the directories of intact batches. These copies are not needed.
 fn drop_directory_copies(batches: &mut [FoundBatch]) {
     let intact = batches.iter().filter(|batch| batch.is_intact);
     let intact: BTreeSet<HeaderHash> = intact.map(|batch| batch.hash).collect();
@@ -129,24 +138,24 @@ fn drop_directory_copies(batches: &mut [FoundBatch]) {
     }
 }
 
-/// What the batches of the log say, and the losses that cannot be identified.
+/// The facts from all batches of the log, and a summary of the damage.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CollectedFacts {
     /// The facts about all groups.
     pub(crate) facts: FactMerger,
-    /// Sequences of the batches with losses that cannot be identified.
+    /// The sequences of the batches with unidentified losses.
     pub(crate) unidentified: Vec<u64>,
     /// Number of batches that are damaged or lost.
     pub(crate) damaged_count: usize,
-    /// Numbers of the segments with records that cancel older records.
+    /// The numbers of the segments that contain records which cancel older records, such as truncations.
     pub(crate) cancelling_segments: BTreeSet<u32>,
 }
 
-/// Collects the facts from all batches of the log, and removes their records from `chain`. Batches that are known only
-/// from a witness are read again with the help of its copy of the directory.
+/// Collects the facts from all batches of the log, and removes their records from `chain`. A batch that is known only
+/// from a witness is read again, using the witness's copy of its directory.
 ///
 /// # Errors
-/// If a segment may not be opened.
+/// Fails if this process cannot open a segment, for example for lack of permission.
 pub(crate) async fn collect_facts<D: Disk>(
     window: &mut ReadWindow<'_, D>,
     chain: &mut Chain,
@@ -207,7 +216,7 @@ impl CollectedFacts {
 }
 
 impl FoundAddress {
-    /// The place at which a batch begins.
+    /// Returns the address of the start of a batch.
     fn of_batch(extent: &Extent, sequence: u64) -> Self {
         Self {
             segment: extent.segment,

@@ -1,13 +1,20 @@
-//! What is left of a damaged replica. Many lack nothing but entries. Other members have them, byte for byte, so such a
-//! replica needs neither a new number nor a new state.
+//! Holds the surviving data of a damaged replica, and finds the entries that it lacks.
+//!
+//! Often a damaged replica has lost only some entries, of which the other members have identical copies. Such a replica
+//! can be repaired by fetching those entries. It need not be replaced by a new member, or receive a checkpoint (a
+//! snapshot).
+//!
+//! A range of missing entries is a *hole*. It is described by its first index, and by the index and term of an entry at
+//! or after its end. By Raft's log matching property, any member that has that entry also has the right entries before
+//! it.
 //!
 //! ```text
-//!   log here   7  8  ×  ×  11  12       × cannot be read
-//!   hole             9 ....... 11@4     a member whose log has 11@4 has the same entries before it
+//!   local log   7  8  ×  ×  11  12      × = missing
+//!   hole              9 ... 11, term 4
 //! ```
 //!
-//! What others send is written again as ordinary records. They are newer than the damaged ones, so they count now and
-//! at every later start.
+//! The fetched entries are appended to the log as ordinary records. They are newer than the damaged records, so they
+//! also take precedence at every later start.
 
 use crate::storage::memory::index::IndexItem;
 use crate::storage::recovery::analysis::merge::{Loss, MergedGroup};
@@ -16,34 +23,35 @@ use crate::storage::recovery::reading::runs::FoundRecord;
 use margay_raft::{Memory, Position, Standing};
 use margay_types::{GroupId, Index, Term};
 
-/// What is left of a damaged replica.
+/// The surviving data of a damaged replica, and the losses that recovery has found in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDamage {
     /// The group of the replica.
     pub group: GroupId,
     pub(crate) merged: MergedGroup,
-    /// Sequences of the batches with losses that cannot be identified.
+    /// The sequence numbers of the damaged batches (durable writes) whose lost records could not be identified.
     pub(crate) unidentified: Vec<u64>,
-    /// Would the replica be whole with some entries of others?
+    /// Whether the replica's reported damage is only missing or unreadable entries, which other members can supply.
     pub lacks_only_entries: bool,
 }
 
-/// Entries that are missing.
+/// A range of entries that a damaged replica lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hole {
-    /// Index of the first one.
+    /// The index of the first missing entry.
     pub first: Index,
-    /// The last one, or the first known entry behind them. It proves that another log is the same up to there.
+    /// The position of the last missing entry or, if its term is unknown, of the first known entry after the hole. A
+    /// log that contains this position has the same entries up to it.
     pub last: Position,
 }
 
-/// Entries behind a hole, while it is being filled.
+/// The entries after a hole, which are detached from the replica while the hole is being filled.
 #[derive(Debug)]
 #[must_use = "they are part of the replica"]
 pub struct EntriesAfterHole(Vec<IndexItem>);
 
 impl LogDamage {
-    /// The first entries that are missing. `None` if all are there.
+    /// Returns the first range of missing entries after the checkpoint, or `None` if no entry is missing.
     #[must_use]
     pub fn hole(&self) -> Option<Hole> {
         let checkpoint = self.merged.checkpoint.as_ref();
@@ -73,7 +81,8 @@ impl LogDamage {
         hole.or_else(|| self.lost_end(expected))
     }
 
-    /// Entries that a head record names, although the log ends before them.
+    /// Returns the entries that are missing at the end of the log, from `first` on. Such a loss shows in a head record
+    /// (a periodic summary of the replica) that names a later last entry.
     fn lost_end(&self, first: Index) -> Option<Hole> {
         let mut losses = self.merged.losses.iter();
         losses.find_map(|(_, loss)| match loss {
@@ -88,7 +97,7 @@ impl LogDamage {
         })
     }
 
-    /// The last entry before the first missing one.
+    /// Returns the position before the first missing entry, or the end of the log if no entry is missing.
     #[must_use]
     pub fn intact_end(&self) -> Position {
         let Some(hole) = self.hole() else {
@@ -105,7 +114,7 @@ impl LogDamage {
         })
     }
 
-    /// The last of the entries up to [`Self::intact_end`] that is known to be committed.
+    /// Returns the highest index up to [`Self::intact_end`] that is known to be committed.
     #[must_use]
     pub fn committed(&self) -> Index {
         let remembered = Memory::decode(&self.merged.recollections).unwrap_or_default();
@@ -118,7 +127,7 @@ impl LogDamage {
             .min(self.intact_end().index)
     }
 
-    /// Forgets everything that is uncertain, and what is behind the first missing entry.
+    /// Discards the recorded losses, and all entries from the first missing entry on.
     pub(crate) fn forget_losses(&mut self) {
         if let Some(hole) = self.hole() {
             self.merged.entries.truncate(hole.first);
@@ -126,12 +135,13 @@ impl LogDamage {
         }
         self.merged.losses.clear();
         self.unidentified.clear();
-        // It must not vote as one of many again, whatever happens before it takes over.
+        // The replica may have forgotten votes or entries. `Split` excludes it from all quorums, even if the forced
+        // recovery that accepts these losses is interrupted.
         self.merged.hard_state.standing = Standing::Split;
     }
 
-    /// Is this entry known to be in the log, whether or not it can be read? Not if something else is uncertain: then an
-    /// entry that looks alive may have been deleted.
+    /// Returns whether the log is known to contain `entry`, readable or not. Returns `false` if records other than
+    /// entries may be lost, because an entry that seems present may then have been truncated.
     #[must_use]
     pub fn knows(&self, entry: Position) -> bool {
         if !self.lacks_only_entries
@@ -146,7 +156,7 @@ impl LogDamage {
         there.is_some_and(|span| span.term == entry.term)
     }
 
-    /// The places of the good entries from `first` on, up to the next hole.
+    /// Returns the locations of the readable entries from `first` up to the next hole.
     pub(crate) fn items_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         let mut expected = first;
         let items = self.merged.entries.items();
@@ -158,24 +168,26 @@ impl LogDamage {
         })
     }
 
-    /// Takes out the entries behind a hole, so that many can be filled in at the cost of one.
+    /// Detaches the entries after `hole`, until `reattach` is called. Otherwise, each entry that is filled in would
+    /// have to move all of them.
     pub fn detach_after(&mut self, hole: Hole) -> EntriesAfterHole {
         EntriesAfterHole(self.merged.entries.take_after(hole.last.index))
     }
 
-    /// Puts the entries back that were behind the hole.
+    /// Puts back the entries that `detach_after` has removed.
     pub fn reattach(&mut self, later: &EntriesAfterHole) {
         self.merged.entries.put_back(&later.0);
     }
 
-    /// A missing entry was written again.
+    /// Records that a missing entry was written to the log again, at `address`.
     pub(crate) fn fill(&mut self, origin: Origin, record: FoundRecord, address: FoundAddress) {
         self.merged.apply(origin, record, address);
     }
 }
 
 impl Hole {
-    /// Could this be the next entry of the hole, behind one of term `before`? Terms never fall along a log.
+    /// Returns whether an entry with this `index` and `term` can be the first entry of the hole. `before` is the term
+    /// of the preceding entry. Terms never decrease along a log.
     #[must_use]
     pub fn accepts_next(&self, index: Index, term: Term, before: Term) -> bool {
         let is_last = index == self.last.index;

@@ -1,23 +1,30 @@
-//! Computes the state of every group from its records, whatever the order in which they were found.
+//! Computes the stored state of each group by replaying the log's records, and tracks which data was lost.
 //!
-//! Each record has an *origin*: the batch in which it was first written, and its offset there. In order of their
-//! origins, the records are the history of the group. So merging means sorting the records and repeating what they did.
-//! It is enough to sort one batch at a time, because the batches are already in the order of the log:
+//! The log consists of *batches*, each of which is one durable write and is numbered by its *sequence*. A record's
+//! *origin* is the sequence of its batch and its offset in that batch. The records of a batch arrive here as *facts* in
+//! any order, so they are sorted by origin and then applied. It is enough to sort one batch at a time, because the
+//! batches arrive in log order.
 //!
-//! | record | effect |
-//! | --- | --- |
-//! | entry | takes its index, and replaces an earlier entry there |
-//! | truncation | removes all entries from its index on |
-//! | hard state | the last standing and the greatest term count, and in it a vote; two votes are corruption |
-//! | checkpoint pointer | the last of the greatest (stream epoch, index) counts; a stream's replaces older entries |
-//! | group removed | removes everything that came before |
-//! | keeping entry, copy | gives its entry a place, whatever becomes of the tail; the last one counts |
-//! | recollections | replace earlier ones |
-//! | accepted | excuses every loss before it |
-//! | head | repeats the state of the group, and so shows what was lost |
+//! The records have these effects:
 //!
-//! Damaged records take part. A bad entry keeps its index as *faulty*, until a later truncation or entry replaces it.
-//! If a loss cannot be identified, every group may be affected, until a later head record shows that it lost nothing.
+//! * An entry replaces any earlier entry with the same index.
+//! * A truncation removes all entries from its index on.
+//! * Of the hard states, those with the greatest term count. They supply the vote, and the last of them supplies the
+//!   replica's standing (whether it may vote). Two different votes in one term are corruption.
+//! * A *pointer* completes a checkpoint (a snapshot). The last pointer with the greatest stream epoch and index wins.
+//!   The *stream epoch* counts the checkpoints that were received from other members. The pointer of a received
+//!   checkpoint also removes the older entries.
+//! * The removal of a replica discards everything that came before it.
+//! * An entry that the state machine may keep as part of its state, or a copy of such an entry, records the location of
+//!   that entry, even if it is truncated later. The last location wins.
+//! * *Recollections* (what the other members have acknowledged) replace earlier recollections.
+//! * An `Accepted` record, written on an operator's decision, clears all earlier losses.
+//! * A *head record* periodically repeats a replica's identity, hard state, last entry and checkpoint index. A mismatch
+//!   with the replayed state reveals a loss.
+//!
+//! Damaged records are replayed too. An unreadable entry occupies its index as a *faulty* entry, until a later
+//! truncation or entry replaces it. If it is unknown which records a damaged batch contained, any group may be
+//! affected, unless a later head record shows that the group lost nothing.
 
 use crate::storage::contents::{RecordAddress, ReplicaIdentity};
 use crate::storage::format::directory::RunClass;
@@ -31,19 +38,19 @@ use margay_raft::{HardState, Position};
 use margay_types::{GroupId, Index, Term};
 use std::collections::BTreeMap;
 
-/// A checkpoint that has its pointer.
+/// A checkpoint (a snapshot) that recovery has found, together with the pointer record that completed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundCheckpoint {
-    /// Content of the pointer.
+    /// The content of the pointer record.
     pub pointer: CheckpointPointer,
-    /// Place of the pointer.
+    /// The location of the pointer record.
     pub address: FoundAddress,
-    /// Places of the chunks, by number. A missing one is damaged.
+    /// The locations of the checkpoint's chunks, by chunk number. A number is absent if its chunk is damaged or lost.
     pub chunks: BTreeMap<u32, FoundAddress>,
 }
 
 impl FoundCheckpoint {
-    /// Place of the chunk with this number.
+    /// Returns the location of the chunk with this number, or `None` if the chunk was not found.
     #[must_use]
     pub fn chunk(&self, number: u32) -> Option<RecordAddress> {
         self.chunks.get(&number).map(FoundAddress::record_address)
@@ -57,15 +64,15 @@ pub(crate) enum Loss {
     HardState,
     /// Two different votes were found in this term.
     TwoVotes(Term),
-    /// A truncation from this index on.
+    /// A record that truncated the log from this index on is damaged.
     Truncation(Index),
-    /// A mark or a part of a checkpoint with this index.
+    /// Another kind of record with this index is damaged, typically a chunk or the pointer of a checkpoint.
     Other(Index),
-    /// A head record names this last entry, but it is not there.
+    /// A head record names this position as the last entry, but the replayed log does not end there.
     Head(Position),
-    /// A head record names a checkpoint at this index, but it is not there.
+    /// A head record names a checkpoint at this index, but that checkpoint was not found.
     Pointer(Index),
-    /// A head record or a pointer names another replica than the `created` record.
+    /// A head record or a pointer disagrees with earlier records about the replica's identity.
     Creation,
 }
 
@@ -81,15 +88,15 @@ pub(crate) struct MergedGroup {
     pub(crate) configurations: BTreeMap<Index, Vec<u8>>,
     pub(crate) checkpoint: Option<FoundCheckpoint>,
     pub(crate) losses: Vec<(Origin, Loss)>,
-    /// Sequence of the last batch with a head record of the group, or with its `created` record.
+    /// The sequence of the last batch with a head, `created` or `Accepted` record of the group.
     pub(crate) head_sequence: u64,
-    /// Sequence of the last batch with an operator's decision to keep what is left.
+    /// The sequence of the last batch with an `Accepted` record, by which an operator accepted the replica's losses.
     pub(crate) accepted_sequence: u64,
     pub(crate) identity: Option<ReplicaIdentity>,
     pub(crate) chunks: BTreeMap<(u64, Index, u32), FoundAddress>,
 }
 
-/// The state of all groups.
+/// Merges the facts of all groups into one `MergedGroup` per group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FactMerger {
     /// Facts that are not merged yet, in any order.
@@ -99,7 +106,7 @@ pub(crate) struct FactMerger {
 }
 
 impl FactMerger {
-    /// Adds a fact.
+    /// Queues a fact for merging. Ignores facts about the log itself, which belong to no group.
     pub(crate) fn add(&mut self, group: GroupId, origin: Origin, fact: Fact) {
         if group != GroupId::LOG {
             self.pending.push((group, origin, fact));
@@ -120,7 +127,7 @@ impl FactMerger {
         }
     }
 
-    /// The state of every group that still exists.
+    /// Merges the pending facts, and returns the state of every group whose replica was not removed.
     pub(crate) fn merge(mut self) -> BTreeMap<GroupId, MergedGroup> {
         self.merge_pending();
         self.merged
@@ -182,7 +189,7 @@ impl MergedGroup {
                         recovery_number: created.recovery_number,
                     }),
                     created: Some((*created, address)),
-                    // A loss before the creation of the replica cannot concern it.
+                    // A loss before the replica was created cannot affect it.
                     head_sequence: origin.sequence,
                     ..Self::default()
                 };
@@ -238,7 +245,7 @@ impl MergedGroup {
         self.entries.store(&item, gap);
     }
 
-    /// A head record named an entry that was not there. It was written again.
+    /// Clears each `Loss::Head` whose missing entry is in `run`, and so has been written again.
     fn clear_losses_rewritten(&mut self, run: &EntryRun) {
         self.losses.retain(|(_, loss)| match loss {
             Loss::Head(named) => {
@@ -267,9 +274,11 @@ impl MergedGroup {
         self.clear_losses_from(from);
     }
 
-    /// A later truncation excuses losses from index `from` on, because those entries would be gone anyway. If a head
-    /// record names an entry beyond `from`, that entry may have been in a segment that was freed. Nothing is missing
-    /// then if the log ends directly before `from`.
+    /// Clears the losses that a truncation at `from` makes irrelevant, because the affected entries would be gone
+    /// anyway.
+    ///
+    /// A head record may name an entry at or after `from` that is absent only because its segment was freed. Nothing is
+    /// missing in that case, provided that the log now ends directly before `from`.
     fn clear_losses_from(&mut self, from: Index) {
         let is_complete_before = self.last().index == from.previous();
         self.losses.retain(|(_, loss)| match loss {
@@ -288,8 +297,8 @@ impl MergedGroup {
         }
     }
 
-    /// Applies a durable term and vote. They repair an earlier loss, because terms only grow, and these were written
-    /// later.
+    /// Applies a stored term and vote. This repairs an earlier `Loss::HardState`, because terms only grow, and this
+    /// record was written later than the lost one.
     fn apply_hard_state(&mut self, origin: Origin, hard_state: HardState) {
         self.losses
             .retain(|(lost, loss)| *loss != Loss::HardState || *lost > origin);
@@ -319,7 +328,8 @@ impl MergedGroup {
             replica: head.replica,
             recovery_number: head.recovery_number,
         };
-        // Earlier versions may have freed the segment with the record of a recovery.
+        // Take the recovery number (which a forced recovery changes) from the head record. Earlier versions of Margay
+        // may have freed the segment with the `Recovered` record.
         self.set_recovery_number(head.recovery_number);
         if *self.identity.get_or_insert(identity) != identity {
             self.losses.push((origin, Loss::Creation));
@@ -350,8 +360,8 @@ impl MergedGroup {
         {
             self.losses.push((origin, Loss::Creation));
         }
-        // A group without new entries takes its checkpoint again at the same index, so that the segment of the previous
-        // one can be freed. Parts of the previous one may already be missing.
+        // Of two pointers with the same rank, the later wins. A group without new entries repeats its checkpoint at the
+        // same index, so that the segment with the previous copy can be freed. Parts of that copy may already be gone.
         let rank = |pointer: &CheckpointPointer| (pointer.stream_epoch, pointer.at.index);
         if self
             .checkpoint
@@ -378,8 +388,8 @@ impl MergedGroup {
         });
     }
 
-    /// A refill replaced the replica's log. Everything up to the checkpoint is dead. After it, only entries that belong
-    /// to the stream's log stay.
+    /// Applies the pointer of a checkpoint that was received from another member. Entries up to the checkpoint that
+    /// were written before it was installed are removed. `pointer.tail` says whether the later entries stay.
     fn replace_by_stream(&mut self, pointer: &CheckpointPointer) {
         let at = pointer.at.index;
         self.entries
@@ -410,7 +420,7 @@ impl MergedGroup {
         }
     }
 
-    /// Position of the last entry or, if there is none after it, of the checkpoint.
+    /// Returns the position of the last entry, or of the checkpoint if no entry follows it.
     pub(crate) fn last(&self) -> Position {
         let checkpoint = self
             .checkpoint

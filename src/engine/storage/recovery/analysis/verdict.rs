@@ -1,7 +1,18 @@
-//! Decides for each replica whether it may serve or is damaged.
+//! Decides whether each recovered replica may serve, or is damaged.
 //!
-//! A single node decides only what is certain without its peers. A group that lost anything that it may have promised
-//! does not serve until other members have helped to repair it. The other groups of the log do not wait for it.
+//! Raft is safe only if a replica remembers its votes and the entries that it has acknowledged. So a replica that may
+//! have lost any of these does not serve until other members have helped to repair it. The verdict uses only what is
+//! certain without asking other nodes. The other replicas in the same log do not wait for the repair.
+//!
+//! This file uses these terms:
+//!
+//! * A *batch* is one durable write of the log, and is numbered by its *sequence*.
+//! * A loss is *unidentified* if it is unknown which records a damaged batch contained.
+//! * A *head record* periodically repeats a replica's identity, term, vote and last entry, and so reveals earlier
+//!   losses.
+//! * A *pointer* is the record that completes a checkpoint (a snapshot).
+//! * The *floor* is the position after which the replica's entries begin.
+//! * An entry is *faulty* if its index and term are known, but it cannot be read. A readable entry is *good*.
 
 use crate::storage::contents::ReplicaIdentity;
 use crate::storage::format::payload::{CreatedRecord, HeadRecord};
@@ -17,24 +28,24 @@ use margay_types::{GroupId, Index, Term};
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// What a group lost.
+/// The kind of data that a damaged replica has lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Damage {
-    /// Durable entries cannot be read. Their indexes and terms are known. Request them from other members.
+    /// Durable entries cannot be read. Their indexes and terms are known, so they can be requested from other members.
     Entries,
-    /// The damaged entries include a change of the members. The quorum is unknown until it is repaired.
+    /// The damaged entries include a membership change. The quorum is unknown until that entry is repaired.
     Configuration,
-    /// Entries are missing, and nothing shows what they were.
+    /// Entries are missing, and no record describes them.
     Gap,
-    /// A term or a vote may be forgotten. The replica must not vote until it has asked all others.
+    /// A term or a vote may be lost. The replica must not vote until it has asked all other members.
     HardState,
     /// Two different votes were found in one term. No crash can cause this.
     TwoVotes,
-    /// A loss could not be identified, and no later record shows that this group was not affected.
+    /// Records of unknown groups were lost, and no later record shows that this replica was not affected.
     Head,
-    /// A truncation is lost. Entries that look alive may be dead.
+    /// A truncation is lost, so entries that seem valid may have been deleted.
     Truncation,
-    /// Marks or parts of a checkpoint are lost. The replica needs a refill.
+    /// A part of a checkpoint, or a related record, is lost. The replica needs a checkpoint from another member.
     Checkpoint,
     /// The identity of the replica is unknown, or two records disagree about it.
     Creation,
@@ -56,22 +67,22 @@ impl fmt::Display for Damage {
     }
 }
 
-/// May the group act?
+/// Whether a recovered replica may take part in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupStatus {
-    /// Everything that the replica ever promised is there.
+    /// The replica has all its votes and acknowledged entries, and may serve.
     Serves,
-    /// The group must not act until it is repaired.
+    /// The replica may have lost data, and must not take part in its group until it is repaired.
     Damaged {
         /// The affected indexes.
         range: RangeInclusive<Index>,
-        /// What was lost there.
+        /// The kind of data that was lost.
         reason: Damage,
     },
 }
 
 impl GroupStatus {
-    /// Would the replica be whole with some entries of others?
+    /// Returns whether the reported damage is only missing or unreadable entries, which other members can supply.
     fn lacks_only_entries(&self) -> bool {
         match self {
             Self::Serves => false,
@@ -97,45 +108,48 @@ pub struct TermRun {
     pub term: Term,
 }
 
-/// A replica as its log describes it.
+/// The state of one replica, as recovered from the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveredGroup {
     /// Id of the group.
     pub group: GroupId,
-    /// The identity of the replica, if its `created` record or a head record is there.
+    /// The identity of the replica, if its `created` record or a head record (a periodic summary) was found.
     pub identity: Option<ReplicaIdentity>,
-    /// The `created` record, if it is still there. Otherwise, the head record identifies the replica.
+    /// The record of the replica's creation and its location, if the log still has it. Otherwise, `head` identifies the
+    /// replica.
     pub created: Option<(CreatedRecord, FoundAddress)>,
-    /// The latest head record, if there is one.
+    /// The latest head record (a periodic summary of the replica), if there is one.
     pub head: Option<HeadRecord>,
-    /// Term and vote. If the replica is damaged, it may have promised more than this.
+    /// The term and vote. If the replica is damaged, it may have had a later term or vote.
     pub hard_state: HardState,
-    /// What the replica remembers of the other members of its group.
+    /// The encoded record of what the other members of the group have acknowledged to this replica.
     pub recollections: Vec<u8>,
-    /// The position before the first entry of the contiguous log. It is never after the checkpoint.
+    /// The position after which the replica's contiguous entries begin. It is never after the checkpoint.
     pub floor: Position,
     /// The terms of the entries after the floor.
     pub term_runs: Vec<TermRun>,
     /// Position of the last entry, or the floor if there is none after it.
     pub last: Position,
-    /// The changes of the members after the floor, with their payloads. Also the newest one at or below the floor, if
-    /// it is still there.
+    /// The indexes and payloads of the membership changes after the floor. The newest change at or below the floor
+    /// comes first, if it was found and no unidentified loss could have replaced it.
     pub configurations: Vec<(Index, Vec<u8>)>,
-    /// The newest checkpoint, unless it is the `created` record.
+    /// The newest checkpoint, or `None` if the replica starts from its `created` record.
     pub checkpoint: Option<FoundCheckpoint>,
-    /// The places of the good entries: those after the floor, and earlier ones that are contiguous with them. The log
-    /// takes over this index.
+    /// The locations of the good entries: those after the floor, and earlier entries that are contiguous with them. The
+    /// running log takes over this index.
     pub(crate) index: TailIndex,
-    /// The places of all entries that may be kept. The log takes them over, too.
+    /// The locations of all entries that the state machine may keep as part of its state. The running log takes them
+    /// over.
     pub kept: KeptAddresses,
-    /// Whether the group may act.
+    /// Whether the replica may serve.
     pub status: GroupStatus,
-    /// What a repair needs, if it is damaged.
+    /// The data that a repair needs. `None` if the replica is intact.
     pub(crate) damage: Option<Box<LogDamage>>,
 }
 
 impl RecoveredGroup {
-    /// The places of the good entries from `first` on, for a backup. Unlike the index, it has those before a gap.
+    /// Returns the locations of the readable entries from `first` on, for a backup or an inspection. For a damaged
+    /// replica, this includes the entries before a gap, which the recovered log omits.
     pub fn salvaged_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         let salvaged = self.damage.iter().flat_map(|it| it.merged.entries.items());
         let intact = self.damage.is_none().then(|| self.index.from(first));
@@ -144,8 +158,10 @@ impl RecoveredGroup {
             .chain(intact.into_iter().flatten())
     }
 
-    /// How far a backup may apply the log, if it meets no gap: behind that, entries of two histories may be mixed.
-    /// The status names only one finding, and also doubts entries that are intact.
+    /// Returns the last index up to which a backup may apply the log, provided that it meets no gap. Beyond that index,
+    /// entries that were truncated may be mixed with the entries that replaced them.
+    ///
+    /// `status` cannot answer this, because it names only one finding, and its range may include intact entries.
     pub fn salvaged_end(&self) -> Index {
         let last = self.last.index;
         let Some(damage) = &self.damage else {
@@ -170,7 +186,8 @@ impl RecoveredGroup {
         let replaced = possibly_replaced(&above, &damage.unidentified).map(|range| *range.start());
         let losses = merged.losses.iter().filter(|(_, loss)| match loss {
             Loss::HardState | Loss::TwoVotes(_) => false,
-            // The pointer of that checkpoint is there, and has said what became of the log.
+            // A damaged chunk of the newest checkpoint does not affect the entries. The checkpoint's pointer survived,
+            // and says which entries are valid.
             Loss::Other(index) => *index != checkpoint || missing_chunks(merged).is_none(),
             Loss::Creation | Loss::Truncation(_) | Loss::Pointer(_) | Loss::Head(_) => true,
         });
@@ -182,7 +199,8 @@ impl RecoveredGroup {
     }
 }
 
-/// Judges one group. `unidentified` are the sequences of batches with losses that cannot be identified.
+/// Builds the recovered state of one replica, and decides whether it is damaged. `unidentified` lists the sequences of
+/// the batches with unidentified losses, in ascending order.
 pub(crate) fn evaluate_group(
     group: GroupId,
     mut merged: MergedGroup,
@@ -214,7 +232,7 @@ pub(crate) fn evaluate_group(
     let spans = merged.entries.spans();
     let lowest = lowest(&spans, checkpoint.index, last.index);
     let (floor, lowest) = floor(&spans, checkpoint, released, lowest);
-    // Entries below are not contiguous with the rest, so they must not be read as part of the log.
+    // Entries before `lowest` are not contiguous with the rest, so they must not be read as part of the log.
     let mut index = merged.entries.into_index();
     index.release(lowest.previous());
     let mut configurations = merged.configurations;
@@ -254,9 +272,9 @@ fn term_runs(spans: &[EntrySpan], floor: Index) -> Vec<TermRun> {
     runs
 }
 
-/// A loss that cannot be identified may have replaced entries before it. Drops such entries if the checkpoint covers
-/// them, because they are not needed. The others must be confirmed by a later head record; otherwise the group counts
-/// as damaged.
+/// Drops the entries up to the checkpoint that were not written after the last unidentified loss. The lost records may
+/// have replaced them, and the checkpoint makes them unnecessary. Entries after the checkpoint must instead be
+/// confirmed by a later head record, or `find_damage` reports the replica as damaged.
 fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentified: &[u64]) {
     if let Some(latest) = unidentified.iter().max() {
         let is_uncertain = |sequence| sequence <= *latest;
@@ -264,8 +282,9 @@ fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentif
     }
 }
 
-/// The state of another replica replaced what this one had up to there. The record that said so may be damaged, and
-/// later checkpoints may have taken its place. They all tell a floor that is not below.
+/// Drops the entries up to the newest pointer's floor, if the replica has ever installed a checkpoint from another
+/// member. That checkpoint replaced the replica's older entries, but its pointer may since have been damaged or
+/// superseded. Every later pointer has a floor at or above that checkpoint, so its floor can be used instead.
 fn drop_replaced_entries(merged: &mut MergedGroup) {
     let newest = merged.checkpoint.as_ref().map(|it| it.pointer);
     if let Some(pointer) = newest.filter(|pointer| pointer.stream_epoch > 0) {
@@ -273,7 +292,8 @@ fn drop_replaced_entries(merged: &mut MergedGroup) {
     }
 }
 
-/// Index of the first entry of the part that is whole up to `last`.
+/// Returns the first index of the contiguous entries that end at `last`. A faulty entry at or below `checkpoint` counts
+/// as a gap.
 fn lowest(spans: &[EntrySpan], checkpoint: Index, last: Index) -> Index {
     let mut lowest = last.next();
     for span in spans.iter().rev() {
@@ -286,17 +306,18 @@ fn lowest(spans: &[EntrySpan], checkpoint: Index, last: Index) -> Index {
     lowest
 }
 
-/// The position after which the log is whole, and the first entry that is kept. The term at that position must be
-/// known, because the log of another member may end exactly there:
+/// Returns the floor, and the first index that stays readable. `lowest` is the first of the contiguous entries, and
+/// `released` is the floor that the checkpoint's pointer records.
+///
+/// The term at the floor must be known, because another member's log may end exactly there. The first matching row
+/// applies:
 ///
 /// ```text
-///   lowest entry is                 term known from      floor            first entry kept
-///   the first of the group          -                    zero             lowest entry
-///   directly after the pointer's    the pointer          pointer's floor  lowest entry
-///     floor
-///   at the checkpoint, or directly  the pointer          checkpoint       the one after the checkpoint
-///     after it
-///   anywhere else below             the entry itself     lowest entry     lowest entry
+///   `lowest` is                  floor        its term is known from   first readable index
+///   the group's first entry      zero         -                        lowest
+///   directly after `released`    released     the pointer              lowest
+///   at or after the checkpoint   checkpoint   the pointer              checkpoint + 1
+///   anywhere else                lowest       the entry itself         lowest
 /// ```
 fn floor(
     spans: &[EntrySpan],
@@ -314,7 +335,8 @@ fn floor(
         return (released, lowest);
     }
     if lowest >= checkpoint.index {
-        // If there is a gap between the two, the group is damaged, and only its checkpoint is certain.
+        // If there is a gap between the checkpoint and `lowest`, the replica is damaged, and only its checkpoint is
+        // certain.
         return (checkpoint, checkpoint.index.next());
     }
     let there = spans.iter().find(|span| span.first == lowest);
@@ -369,13 +391,14 @@ fn find_damage(
         .or_else(|| damaged_entries(&above, checkpoint, last))
 }
 
-/// Finds entries before and after an unidentified loss whose terms differ. The lost records may have truncated and
-/// replaced the earlier entries. With equal terms, that is impossible, because terms never decrease along a log.
+/// Looks for two successive entries with different terms, between which an unidentified loss occurred, and returns
+/// their index range. The lost records may have truncated and replaced the earlier entry. That is impossible if the
+/// terms are equal, because terms never decrease along a log.
 fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeInclusive<Index>> {
     let mut pairs = above.iter().zip(above.iter().skip(1));
     let uncertain = pairs.find(|(span, next)| {
         let (before, behind) = (span.sequences.1, next.sequences.0);
-        // The beginning of a batch may be there although its rest is lost.
+        // The earlier entry may be in the damaged batch itself, whose beginning can survive when the rest is lost.
         let straddles = unidentified
             .iter()
             .any(|lost| before <= *lost && *lost < behind);
@@ -391,7 +414,8 @@ fn classify_loss(loss: Loss, checkpoint: Index, last: Index) -> Option<Finding> 
         Loss::TwoVotes(_) => Some((last..=last, Damage::TwoVotes)),
         Loss::Truncation(from) => Some((from..=last.max(from), Damage::Truncation)),
         Loss::Other(index) => (index >= checkpoint).then_some((index..=index, Damage::Checkpoint)),
-        // A checkpoint at the same index was written later, and replaces the lost one.
+        // If the replica has a checkpoint at the same index, that checkpoint was written later and replaces the lost
+        // one.
         Loss::Pointer(index) => (index > checkpoint).then_some((index..=index, Damage::Checkpoint)),
         Loss::Head(position) => {
             (position.index > checkpoint).then_some((position.index..=position.index, Damage::Gap))
@@ -408,7 +432,7 @@ fn missing_chunks(merged: &MergedGroup) -> Option<Finding> {
     (!is_complete).then_some((at..=at, Damage::Checkpoint))
 }
 
-/// Range from the first to the last entry after the checkpoint that is faulty or missing.
+/// Returns the range from the first to the last faulty or missing entry after the checkpoint, and the kind of damage.
 fn damaged_entries(above: &[EntrySpan], checkpoint: Index, last: Index) -> Option<Finding> {
     let mut range: Option<(Index, Index)> = None;
     let mut reason = Damage::Entries;

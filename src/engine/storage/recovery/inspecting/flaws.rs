@@ -1,8 +1,12 @@
-//! Lists every damaged place in a log, so that an operator can find it on the disk.
+//! Lists the damaged locations in a log, so that an operator can find them on the disk.
 //!
-//! Recovery determines what a *group* lost. This module determines where. A flaw need not harm any group: a damaged
-//! witness describes batches that may be whole, and records below a checkpoint are not needed. Data that was never
-//! acknowledged (a cut tail, or the torn first write of a segment) is not a flaw.
+//! Recovery reports which data each *group* has lost. This module reports where the damage is: in which *segment*
+//! (file) and which *batch* (durable write). A batch consists of a header, records, a *directory* that lists the
+//! records, and possibly a *witness* that describes earlier batches.
+//!
+//! A flaw need not harm any group. For example, a damaged witness may describe only intact batches, and entries that a
+//! checkpoint has replaced are no longer needed. Data that was never acknowledged is not a flaw, such as a torn batch
+//! at the end of the log, or the torn first write of a segment.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::format::names::SegmentName;
@@ -14,39 +18,39 @@ use crate::storage::recovery::reading::runs::BadRecords;
 use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::BTreeSet;
 
-/// What is damaged.
+/// The part of a log that is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlawKind {
     /// A segment is missing or too short.
     SegmentMissing,
     /// A segment cannot be read completely.
     SegmentUnreadable,
-    /// The header of a segment that holds batches.
+    /// The header of a segment that holds batches is damaged.
     SegmentHeader,
-    /// A whole batch. No witness describes what it held.
+    /// A whole batch is lost, and no later batch describes its contents.
     BatchGone,
-    /// The header of a batch. A witness describes its records.
+    /// The header of a batch is damaged, but a later batch's witness describes its records.
     BatchHeader,
-    /// The directory of a batch.
+    /// The directory of a batch (the list of its records) is damaged.
     Directory,
-    /// Some records of a batch.
+    /// Some records of a batch are damaged.
     Records(BadRecords),
-    /// The witness of a batch. The batches that it describes are not affected.
+    /// The witness of a batch (its description of earlier batches) is damaged. Those earlier batches are not affected.
     Witness,
 }
 
-/// A damaged place.
+/// One damaged location in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flaw {
-    /// What is damaged.
+    /// The part of the log that is damaged.
     pub kind: FlawKind,
-    /// Sequence of the batch. `None` if a whole segment is damaged.
+    /// The sequence number of the damaged batch. `None` if the flaw concerns a segment as a whole, or its header.
     pub sequence: Option<u64>,
-    /// Segment and offset. `None` if the place of a lost batch is not known.
+    /// The segment and the offset of the damage. `None` if the location of a lost batch is unknown.
     pub at: Option<(SegmentName, u32)>,
 }
 
-/// All flaws of a log. Those of segments come first, then those of batches in the order of the log.
+/// Returns all flaws of a log: first those of segments, then those of batches in log order.
 pub async fn flaws<D: Disk>(outline: &Outline, window: &mut ReadWindow<'_, D>) -> Vec<Flaw> {
     let holding: BTreeSet<SegmentName> = outline
         .batches

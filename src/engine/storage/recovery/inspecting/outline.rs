@@ -1,12 +1,18 @@
-//! An outline lists the batches of a log and their places, for tools that look at one batch after the other.
+//! Lists the batches of a log and their locations, for tools that inspect one batch at a time.
+//!
+//! A *batch* is one durable write of the log, stored in a file called a *segment*. It consists of a header, records, a
+//! *directory* that lists the records, and possibly a *witness* that describes earlier batches and copies their
+//! directories.
+//!
+//! Deciding which batches belong to the log requires the headers of all batches at once, but no records. So an outline
+//! holds only locations, and the records are read on demand. A log of any size can be shown with a few hundred bytes of
+//! memory per batch, plus one segment.
 //!
 //! ```text
-//!   headers of all batches ──chain──> Outline: one place per batch ──window──> one batch after the other, with records
+//!   headers of all batches ──chain──> Outline: location of each batch ──window──> records of one batch
 //! ```
 //!
-//! To build the chain, the headers of all batches are needed at once, but no records. So a log of any size can be shown
-//! with a few hundred bytes of memory per batch, plus one segment. Recovery uses the same chain. So a batch that is
-//! called kept, damaged, lost or cut here is treated in the same way by a node that starts.
+//! Recovery uses the same `chain`, so a starting node treats each batch as its `BatchOutcome` here says.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -26,24 +32,25 @@ use std::path::Path;
 /// How recovery treats a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchOutcome {
-    /// Part of the log, and completely good.
+    /// The batch is part of the log, and intact.
     Kept,
-    /// Part of the log, but something in it is damaged.
+    /// The batch is part of the log, but some part of it is damaged.
     Damaged,
-    /// Part of the log, but its header or its directory is damaged. A witness may say where it was.
+    /// The batch is part of the log, but its header or its directory is unreadable. A later batch's witness may
+    /// describe it.
     Lost,
-    /// After the end of the log. It was never acknowledged, so a start discards it.
+    /// The batch lies after the end of the log. It was never acknowledged, so recovery discards it.
     Cut,
 }
 
-/// A batch of the log.
+/// The location of one batch (one durable write of the log), and how recovery treats it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchOutline {
-    /// Sequence of the batch.
+    /// The sequence number of the batch.
     pub sequence: u64,
     /// How recovery treats the batch.
     pub outcome: BatchOutcome,
-    /// Place of the batch. `None` if the batch is lost and its place is unknown.
+    /// The location of the batch. `None` if the batch is lost and its location is unknown.
     pub extent: Option<Extent>,
     /// The witness's description of a lost batch, if there is one.
     pub(crate) item: Option<WitnessItem>,
@@ -56,29 +63,30 @@ pub struct Outline {
     pub live: Vec<ScannedSegment>,
     /// The batches in the order of the log, followed by those that are cut off.
     pub batches: Vec<BatchOutline>,
-    /// Sequence of the next batch that will be written.
+    /// The sequence number of the next batch that will be written.
     pub next_sequence: u64,
 }
 
 /// The content of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchContents {
-    /// The header, if it is good.
+    /// The header, if it is intact.
     pub header: Option<BatchHeader>,
-    /// The records, found with the batch's own directory or with a witness's copy.
+    /// The records, identified by the batch's own directory (its list of records) or by a later batch's copy of it.
     pub records: FoundRecords,
-    /// Is the batch's own directory good? If not, and if there is no copy, only the first good records are known.
+    /// Whether the batch's own directory is intact. If it is not, and there is no copy, `records` holds only the
+    /// records before the first damaged record.
     pub directory_is_good: bool,
     /// The state of the batch's witness.
     pub witness: WitnessState,
 }
 
-/// The state of a batch's witness.
+/// The state of a batch's witness, which is the record that describes earlier durable batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WitnessState {
     /// The batch has no witness.
     None,
-    /// The witness is good, and describes this many batches.
+    /// The witness is intact, and describes this many batches.
     Good(usize),
     /// The witness is damaged.
     Damaged,
@@ -88,7 +96,8 @@ impl Outline {
     /// Reads the outline of the log that `manifest` describes.
     ///
     /// # Errors
-    /// If a segment has a newer format, or may not be opened. Unreadable data is not an error here.
+    /// Fails if a segment has a newer format, or if this process cannot open it, for example for lack of permission.
+    /// Unreadable data is not an error.
     pub async fn read<D: Disk>(
         disk: &D,
         directory: &Path,
@@ -114,7 +123,7 @@ impl Outline {
         }
     }
 
-    /// The batches that recovery treats in this way.
+    /// Returns the batches that have the given outcome.
     pub fn with_outcome(&self, outcome: BatchOutcome) -> impl Iterator<Item = &BatchOutline> {
         self.batches
             .iter()
@@ -148,7 +157,7 @@ fn outline_of(link: &Link) -> BatchOutline {
 }
 
 impl BatchOutline {
-    /// Reads the batch. `None` if its place is unknown.
+    /// Reads the contents of the batch. Returns `None` if its location is unknown.
     pub async fn read<D: Disk>(&self, window: &mut ReadWindow<'_, D>) -> Option<BatchContents> {
         let extent = self.extent?;
         let log_id = window.log_id();

@@ -1,7 +1,8 @@
-//! Reads the stream of a checkpoint, and checks that it is the one that the pointer names.
+//! Reads the chunks of a stored checkpoint (a snapshot), and verifies them against the *pointer* record that completed
+//! the checkpoint.
 //!
-//! Each chunk has its own checksum. The hash in the pointer covers all chunks, so it also detects an intact chunk in
-//! the wrong place. A starting node reads the whole stream and makes the same check.
+//! Each chunk has its own checksum. The pointer has a hash over all chunks, which also detects an intact chunk that is
+//! misplaced. A starting node makes the same check when it reads a checkpoint.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::disk::Disk;
@@ -14,7 +15,8 @@ use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Reads the chunks of the stream. `None` if a chunk is missing or damaged, or the hash differs.
+/// Reads all chunks of a checkpoint. Returns `None` if a chunk is missing or damaged, or the hash over all chunks
+/// differs from the hash in the checkpoint's pointer record.
 pub async fn read<D: Disk>(
     checkpoint: &FoundCheckpoint,
     window: &mut ReadWindow<'_, D>,
@@ -33,7 +35,8 @@ pub async fn read<D: Disk>(
     is_same.then_some(chunks)
 }
 
-/// The write units that contain a record, and the record's offset in them.
+/// Returns the smallest extent that contains a record and is aligned to `WRITE_UNIT_BYTES`, and the record's offset in
+/// that extent.
 fn units_around(address: &FoundAddress) -> (Extent, usize) {
     let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
     let skip = address.offset % unit;

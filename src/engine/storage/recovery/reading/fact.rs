@@ -1,4 +1,8 @@
-//! What a single record says about a group, and where the record was found.
+//! Defines the *facts* that recovery extracts from the log's records, and the types that order and locate records.
+//!
+//! A fact is one statement about a group, for example that some entries exist or that a record is damaged. Records are
+//! stored in *batches*, each of which is one durable write and is numbered by its *sequence*. Batches are stored in
+//! files called *segments*.
 
 use crate::storage::contents::RecordAddress;
 use crate::storage::format::names::SegmentName;
@@ -7,16 +11,16 @@ use crate::storage::memory::kept_addresses::EntryId;
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord};
 use margay_types::{GroupId, Index, Term};
 
-/// When a record was first written. This orders all records of a log.
+/// The position in the log at which a record was first written. Origins order all records of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
-    /// Sequence of the batch.
+    /// The sequence number of the batch (the durable write) that contains the record.
     pub sequence: u64,
     /// Offset of the record in the batch.
     pub offset: u32,
 }
 
-/// The place of a record's bytes.
+/// The location of a record on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundAddress {
     /// The segment that contains the record.
@@ -30,7 +34,7 @@ pub struct FoundAddress {
 }
 
 impl FoundAddress {
-    /// The place in the form that the log uses.
+    /// Converts the location to the type that the running log uses.
     pub(crate) fn record_address(&self) -> RecordAddress {
         RecordAddress {
             segment: self.segment.number,
@@ -41,23 +45,25 @@ impl FoundAddress {
     }
 }
 
-/// A statement about a group, made by a record or by a directory whose records are damaged.
+/// A statement about a group. It comes from a record or, if the record is damaged, from its batch's list of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fact {
-    /// Good entries and their place.
+    /// Readable entries and their location.
     Entries(EntryRun, FoundAddress, GapCondition),
-    /// One of those entries may be kept.
+    /// An entry that the state machine may keep as part of its state, and its location. The entry also appears in an
+    /// `Entries` fact.
     Keeping(EntryId, FoundAddress),
-    /// Another good record and its place.
+    /// Any other readable record, and its location.
     Record(FoundRecord, FoundAddress),
-    /// Damaged records that are known only from a directory.
+    /// Damaged records, which are known only from their batch's list of records.
     Bad(BadRecords),
 }
 
-/// What is between two entries of a group in the same batch. If it is readable, a single read fetches both.
+/// Whether the records between two entries of a group in the same batch are readable. If so, a single read can fetch
+/// both entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GapCondition {
-    /// Only good records of other groups.
+    /// The batch has no damaged records.
     Good,
     /// The batch is damaged, so only adjacent entries are read together.
     Damaged,
@@ -81,7 +87,7 @@ pub(crate) struct EntryRun {
 }
 
 impl EntryRun {
-    /// A run of one entry. Its place is not set.
+    /// Returns a run of the single entry with these header fields. Its offset and size are zero.
     pub(crate) fn one(fields: &RecordFields) -> Self {
         Self {
             group: fields.group,
@@ -92,7 +98,8 @@ impl EntryRun {
         }
     }
 
-    /// A run of one entry. `None` if the record is not an entry, or is one that recovery must interpret.
+    /// Returns a run of the single entry `record`. Returns `None` if the record is not an entry, or is a membership
+    /// change, whose payload recovery needs.
     pub(crate) fn of(record: &FoundRecord) -> Option<Self> {
         matches!(record.content, Content::Entry(_) | Content::Keeping(_)).then_some(Self {
             offset: record.offset,
@@ -105,7 +112,7 @@ impl EntryRun {
         u64::from(self.offset) + u64::from(self.bytes)
     }
 
-    /// Adds the run `next` if it continues this one. Returns whether it did.
+    /// Appends `next` to this run if it directly continues the run. Returns whether it was appended.
     pub(crate) fn extend(&mut self, next: &Self) -> bool {
         let follows = (self.group, self.term) == (next.group, next.term)
             && self.last.next() == next.first
@@ -117,6 +124,7 @@ impl EntryRun {
         follows
     }
 
+    /// Appends this run to `into` as six varints. The first four are zigzag-encoded differences from the run `before`.
     pub(crate) fn encode(&self, before: &Self, into: &mut Vec<u8>) {
         let difference = |now: u64, before: u64| {
             let difference = now.wrapping_sub(before).cast_signed();
@@ -145,7 +153,8 @@ impl EntryRun {
         }
     }
 
-    /// Decodes the next run. The bytes come from [`Self::encode`]. `None` at their end.
+    /// Decodes the run that follows `before`, from bytes that [`Self::encode`] wrote. Returns `None` at the end of the
+    /// bytes.
     pub(crate) fn decode(before: &Self, bytes: &mut impl Iterator<Item = u8>) -> Option<Self> {
         let mut number = || {
             let (mut number, mut shift) = (0, 0);

@@ -1,10 +1,14 @@
-//! Turns the bytes of segments into batches, and their records into facts. Does not know which batches belong to the
-//! log.
+//! Parses the log's files (*segments*) into *batches* (durable writes), and their records into *facts* about groups.
 //!
 //! ```text
-//!   segment ──read──> bytes ──scan──> batches ──runs──> records ──summary──> facts
-//!                       └──window──> one batch after the other
+//!   segment ──read──> bytes ──scan──> batches ──runs──> records ──summary──> facts (defined in `fact`)
 //! ```
+//!
+//! `window` reads single batches without loading a whole segment. `relocated` parses records that contain copies of
+//! entries, and `scrub` checks a segment while the log is running.
+//!
+//! Invariants: nothing here writes, and nothing here decides which batches belong to the log. `analysis` makes that
+//! decision.
 
 pub(crate) mod fact;
 pub(crate) mod read;

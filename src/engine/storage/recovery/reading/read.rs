@@ -1,4 +1,10 @@
-//! Reads whole segments in large pieces, and continues after pieces that cannot be read.
+//! Reads a whole segment (a file of the log) into memory, tolerating read errors.
+//!
+//! One bad sector should not make the rest of the file unreadable. So if a large read fails, its range is read again in
+//! units of `WRITE_UNIT_BYTES`, and the units that still fail are left as zeros.
+//!
+//! Segment files are reused, and a segment's *generation* counts these uses. A *spare* is a segment that has not been
+//! written in its current generation.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::device::block::Block;
@@ -9,11 +15,11 @@ use crate::storage::format::segment::{SegmentError, SegmentHeader, segment_path}
 use std::io;
 use std::path::Path;
 
-/// Error numbers of the kernel when the process, or the whole machine, has too many open files.
+/// The Linux error number for too many open files in this process. `ENFILE` is the error for the system-wide limit.
 const EMFILE: i32 = 24;
 const ENFILE: i32 = 23;
 
-/// Bytes of one read while scanning. This is enough to use the full bandwidth of a device.
+/// The size of one read. It is large enough to use the full bandwidth of a device.
 const READ_BYTES: usize = 1 << 20;
 const _: () = assert!(READ_BYTES.is_multiple_of(WRITE_UNIT_BYTES));
 
@@ -22,19 +28,19 @@ const _: () = assert!(READ_BYTES.is_multiple_of(WRITE_UNIT_BYTES));
 pub(crate) struct SegmentBytes {
     /// The content of the file, always with the full size.
     pub(crate) bytes: Vec<u8>,
-    /// Does the file exist, with at least the expected size?
+    /// Whether the file exists, and has at least the expected size.
     pub(crate) exists: bool,
-    /// Could the whole file be read?
+    /// Whether the whole file could be read.
     pub(crate) is_readable: bool,
-    /// Could the segment's header be read?
+    /// Whether the segment's header could be read.
     pub(crate) is_header_readable: bool,
 }
 
 impl SegmentBytes {
-    /// The header, if it has the expected log id, number and generation.
+    /// Returns the segment's header, if it is intact and has the expected log id, number and generation.
     ///
     /// # Errors
-    /// If a newer version wrote the header.
+    /// Fails if a newer version of Margay wrote the header.
     pub(crate) fn header(
         &self,
         log_id: u32,
@@ -50,14 +56,14 @@ impl SegmentBytes {
         }
     }
 
-    /// Like [`Self::reads_as_spare`], for a segment whose rest cannot be read. The header is written together with the
-    /// first batch, so it is enough to look at the header.
+    /// Returns whether a partly unreadable segment is a spare, like [`Self::reads_as_spare`]. A readable header is
+    /// enough to decide that, because the header is written together with the segment's first data.
     pub(crate) fn begins_as_spare(&self, name: SegmentName) -> bool {
         self.is_header_readable && self.reads_as_spare(name)
     }
 
-    /// Does the segment look unused in this generation? That is the case if it is blank or has an intact header of an
-    /// earlier generation.
+    /// Returns whether the segment looks like a spare: its header is blank, or is an intact header of an earlier
+    /// generation.
     pub(crate) fn reads_as_spare(&self, name: SegmentName) -> bool {
         match SegmentHeader::parse(&self.bytes) {
             Ok(header) => header.name.generation < name.generation,
@@ -67,10 +73,11 @@ impl SegmentBytes {
     }
 }
 
-/// Reads a segment. A missing or short file is not an error here. What the file held decides.
+/// Reads a segment. A missing or short file is not an error, because the consequences depend on what the file held.
 ///
 /// # Errors
-/// If the file exists but we may not open it. That says nothing about its content, which must not be treated as lost.
+/// Fails if the file cannot be opened for a reason that concerns this process (see `is_process_error`). The file's
+/// content may be intact then, and must not be treated as lost.
 pub(crate) async fn read_segment<D: Disk>(
     disk: &D,
     directory: &Path,
@@ -109,8 +116,8 @@ pub(crate) async fn read_segment<D: Disk>(
     })
 }
 
-/// Does the error concern this process and not the file? Examples are permissions, a read-only mount and too many open
-/// files.
+/// Returns whether the error concerns this process or its environment, and not the file's content. Examples are missing
+/// permissions, a read-only mount and too many open files.
 pub(crate) fn is_process_error(error: &io::Error) -> bool {
     let is_used_up = matches!(error.raw_os_error(), Some(ENFILE | EMFILE));
     is_used_up
@@ -122,8 +129,8 @@ pub(crate) fn is_process_error(error: &io::Error) -> bool {
         )
 }
 
-/// Reads from offset `start` on in large pieces, and leaves zeros where that fails. Returns whether everything could be
-/// read.
+/// Fills `into` from offset `start` of the file, in large reads, and leaves zeros where reading fails. Returns whether
+/// everything could be read.
 pub(crate) async fn read_into<D: Disk>(
     disk: &D,
     file: &D::File,
@@ -144,7 +151,8 @@ pub(crate) async fn read_into<D: Disk>(
     is_complete
 }
 
-/// Reads a piece one write unit at a time, and leaves zeros where that fails. Returns whether everything could be read.
+/// Fills `into` in reads of `WRITE_UNIT_BYTES`, and leaves zeros where reading fails. Returns whether everything could
+/// be read.
 async fn read_units<D: Disk>(disk: &D, file: &D::File, offset: usize, into: &mut [u8]) -> bool {
     let mut is_complete = true;
     let mut buffer = Block::for_reading(WRITE_UNIT_BYTES);

@@ -1,22 +1,27 @@
-//! Finds the entries in a record of copies. Each has its own checksum, so damage takes no other one with it.
+//! Finds the intact entries in a `Relocated` record.
+//!
+//! A state machine may keep log entries as part of its state. To free old files, the log copies such entries into
+//! `Relocated` records. Each copy has its own checksum, so damage to one copy does not destroy the others.
 
 use crate::storage::format::record::{RECORD_ALIGNMENT, RecordKind, RecordView};
 use crate::storage::memory::kept_addresses::EntryId;
 use margay_raft::EntryKind;
 use margay_types::GroupId;
 
-/// An intact entry that may be kept.
+/// The location of an intact entry that a state machine may keep as part of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundKeptEntry {
-    /// The entry.
+    /// The index and checksum that identify the entry.
     pub id: EntryId,
-    /// Its offset from the start of the record that contains it.
+    /// The offset of the entry from the start of the record that contains it. In a `BatchSummary`, the offset is from
+    /// the start of the batch.
     pub(crate) offset: u32,
-    /// Its size.
+    /// The size of the entry in bytes.
     pub(crate) bytes: u32,
 }
 
-/// The intact entries of `group` in the bytes of a whole record, which may be damaged.
+/// Returns the intact entries of `group` that `record` contains. `record` is a whole `Relocated` record, and may be
+/// damaged.
 pub(crate) fn relocated_entries_in(record: &[u8], group: GroupId) -> Box<[FoundKeptEntry]> {
     let kind = RecordKind::Entry(EntryKind::CommandKeeping);
     let (mut found, mut at) = (Vec::new(), 0);

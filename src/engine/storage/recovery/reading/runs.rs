@@ -1,16 +1,18 @@
-//! Reads the records of a batch run by run, even if some of them are damaged.
+//! Reads the records of a batch (one durable write of the log), even if some of them are damaged.
 //!
-//! A run says how many records there are between two offsets, and which indexes they have. So reading can continue
-//! after a bad record. The next good record is searched at multiples of eight. It is accepted only if all records from
-//! there on have consecutive indexes, and the last one ends exactly at the end of the run:
+//! A damaged record's length cannot be trusted, so the next record cannot be found by skipping it. The batch's
+//! *directory* helps here. It lists the records as *runs*, each of which gives the byte range and the indexes of some
+//! adjacent records. After a bad record, the reader searches the run for a good record at every multiple of eight
+//! bytes. It accepts a candidate only if all records from there on have consecutive indexes, and the last one ends
+//! exactly at the end of the run:
 //!
 //! ```text
-//!   run   first 5, count 6        ┌ bad ┐
+//!   run   first 5, count 6
 //!         │  5  │  6  │  7  │xxxxxxxxxx│  9  │ 10  │
-//!                           ^ expected 8  ^ found; accepted because 9 and 10 end the run, so only 8 is damaged
+//!                           ^ expected 8 ^ accepted, because 9 and 10 end the run; so only 8 is damaged
 //! ```
 //!
-//! Without a directory, only the good records before the first bad one can be identified.
+//! Without a directory, only the good records before the first bad record can be identified.
 
 use crate::storage::format::directory::{Directory, Run, RunClass};
 use crate::storage::format::payload::{
@@ -23,7 +25,7 @@ use crate::storage::recovery::reading::relocated::{FoundKeptEntry, relocated_ent
 use margay_raft::{EntryKind, HardState};
 use margay_types::{GroupId, Index, Term};
 
-/// A good record, with the parts that recovery needs.
+/// An intact record, with the parts that recovery needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundRecord {
     /// The header fields.
@@ -37,7 +39,7 @@ pub struct FoundRecord {
 }
 
 impl FoundRecord {
-    /// Decodes a record. `None` if it is intact but has impossible values.
+    /// Decodes a record. Returns `None` if the record has a valid checksum but impossible values.
     pub(crate) fn of(record: &RecordView<'_>, offset: u32) -> Option<Self> {
         Some(Self {
             fields: *record.fields(),
@@ -53,38 +55,38 @@ impl FoundRecord {
 pub enum Content {
     /// An entry. Recovery does not need its payload.
     Entry(EntryKind),
-    /// An entry that may be kept, with its checksum.
+    /// An entry that the state machine may keep as part of its state. The value is the entry's checksum.
     Keeping(u32),
-    /// Copies of such entries.
+    /// Copies of entries that the state machine may keep as part of its state.
     Relocated(Box<[FoundKeptEntry]>),
-    /// An entry that changes the members, with its payload.
+    /// An entry that changes the group's membership, with its payload.
     Configuration(Vec<u8>),
     /// A replica was created.
     Created(Box<CreatedRecord>),
-    /// Term and vote.
+    /// The replica's term and vote.
     HardState(HardState),
-    /// State of the group when a segment began.
+    /// A summary of the replica's state, which the log repeats in each of its files.
     Head(Box<HeadRecord>),
     /// The entries from the record's index on were removed.
     Truncation,
-    /// A piece of the checkpoint at the record's index.
+    /// A chunk of the checkpoint at the record's index.
     Chunk(ChunkHeader),
-    /// Completes a checkpoint.
+    /// The record that completes a checkpoint.
     Pointer(Box<CheckpointPointer>),
-    /// What the replica remembers of the other members.
+    /// The encoded record of what the other members have acknowledged to this replica.
     Recollections(Vec<u8>),
-    /// An operator keeps what is left of the replica.
+    /// An operator has accepted the replica's losses, and continues with its remaining data.
     Accepted,
-    /// The group has this recovery number now.
+    /// An operator has forced the group to continue without its quorum. The value is the group's new recovery number.
     Recovered(u32),
     /// The replica was removed.
     Removed,
-    /// A record that recovery does not act on: marks, restarts, witnesses.
+    /// A record that does not affect the state of any replica in recovery, such as the record of a restart.
     Other,
 }
 
 impl Content {
-    /// Decodes a record. `None` if it is intact but has impossible values.
+    /// Decodes a record's payload. Returns `None` if it has impossible values.
     fn of(record: &RecordView<'_>) -> Option<Self> {
         Some(match record.kind() {
             RecordKind::Entry(EntryKind::Configuration) => {
@@ -115,8 +117,10 @@ impl Content {
 }
 
 impl Content {
-    /// Does this record cancel older ones? Without it, they could come back: remains of the previous life may follow
-    /// the start of a life, and removed or truncated entries are on disk until their segment is freed.
+    /// Returns whether this record cancels older records, which could come back if it were freed before them.
+    ///
+    /// For example, removed or truncated entries stay on disk until their file is freed. And the record of a restart
+    /// invalidates leftover writes of the previous process run.
     pub(crate) fn has_cancellations(&self) -> bool {
         match self {
             Self::Configuration(_)
@@ -138,7 +142,7 @@ impl Content {
     }
 }
 
-/// Records that a directory lists but that cannot be read.
+/// Consecutive records that cannot be read, but that their batch's directory (its list of records) describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadRecords {
     /// The group of the records.
@@ -149,7 +153,7 @@ pub struct BadRecords {
     pub first: Index,
     /// Index of the last record.
     pub last: Index,
-    /// What their loss means.
+    /// The kind of the records, which determines the consequences of their loss.
     pub class: RunClass,
     /// Offset of the first record from the start of the batch.
     pub offset: u32,
@@ -173,7 +177,8 @@ pub(crate) fn read_runs(batch: &[u8], directory: &Directory) -> FoundRecords {
     found
 }
 
-/// The good records from `offset` on, up to the first bad one. Without a directory, no others can be identified.
+/// Returns the good records between `offset` and `end`, up to the first bad record. Used for a batch without a readable
+/// directory.
 pub(crate) fn read_prefix(batch: &[u8], offset: usize, end: usize) -> Vec<FoundRecord> {
     let mut at = offset;
     let mut good = Vec::new();
@@ -202,7 +207,8 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
             break;
         };
         if !run.class.is_entries() && record.fields().time != sequence {
-            // The record is intact, but belongs to a batch that was at this place in an earlier life.
+            // In a record that is not an entry, `time` is the sequence number of its batch. So this record is intact,
+            // but is a leftover of an older batch at the same offset.
             break;
         }
         let Some(good) = found(&record, start + at) else {
@@ -239,7 +245,7 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
         }));
 }
 
-/// The intact entries in a damaged record of copies.
+/// Returns a record with the intact copies that remain in a damaged `Relocated` record.
 fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
     FoundRecord {
         fields: RecordFields {
@@ -255,8 +261,8 @@ fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
     }
 }
 
-/// The records after the bad one at `at`, if they end exactly where the run ends. Offsets count from the start of the
-/// run.
+/// Returns the good records after the bad record at `at`, if they end exactly where the run ends. Their offsets are
+/// relative to the start of the run.
 fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
     let candidates = (at + RECORD_ALIGNMENT..bytes.len()).step_by(RECORD_ALIGNMENT);
     let mut chains = candidates.filter_map(|start| chain_to_end(bytes, run, start, expected));
@@ -268,7 +274,8 @@ fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<
         return None;
     }
     let last = run.first.number() + u64::from(run.count) - 1;
-    // A payload can look like a long record at every offset. A checksum for each would take time by the square.
+    // Check the header fields before the checksum. A payload can look like a long record at every offset, and computing
+    // all those checksums would take quadratic time.
     let first = RecordView::claimed_index(bytes.get(start..)?, run.group, run.term)?.number();
     if first <= expected || first > last {
         return None;
@@ -283,7 +290,8 @@ fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<
     (at == bytes.len()).then_some(chain)
 }
 
-/// The record at the start of `bytes`, if it belongs to this run and has this index.
+/// Parses the record at the start of `bytes`. Returns `None` unless it is intact, belongs to `run`, and has this
+/// `index`.
 fn parse_in_run<'a>(bytes: &'a [u8], run: &Run, index: u64) -> Option<RecordView<'a>> {
     let record = RecordView::parse(bytes).ok()?;
     let fits = record.group() == run.group

@@ -1,8 +1,12 @@
-//! Finds every batch with a good header in one segment, whether or not it is part of the log.
+//! Finds every batch (durable write) with an intact header in one segment (file) of the log.
 //!
-//! A scan trusts only checksums. It looks for a batch at every write unit that is not inside a good batch. So it also
-//! finds torn batches, batches after a damaged one, and remains of earlier lives and generations. `chain` later decides
-//! which of them are the log, for all segments together. That is why the order of scanning does not matter.
+//! Damage can be anywhere, so the scan trusts only checksums. It looks for a batch at every multiple of
+//! `WRITE_UNIT_BYTES` that is not inside an intact batch. So it also finds torn batches, batches after a damaged batch,
+//! and leftovers of earlier process runs. `chain` later decides which batches belong to the log, for all segments
+//! together. The order in which segments are scanned therefore does not matter.
+//!
+//! Besides its records, a batch has a *directory* that lists them. It may also have a *witness*, which describes
+//! earlier batches and copies their directories.
 
 use crate::limits;
 use crate::storage::format::batch::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
@@ -12,7 +16,7 @@ use crate::storage::format::witness::{Witness, WitnessItem};
 use crate::storage::recovery::reading::runs::{FoundRecords, read_prefix, read_runs};
 use crate::storage::recovery::reading::summary::BatchSummary;
 
-/// The bytes of a batch in its segment.
+/// A range of bytes in a segment (a file of the log), usually those of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
     /// The segment that contains the batch.
@@ -23,30 +27,30 @@ pub struct Extent {
     pub length: u32,
 }
 
-/// A batch with a good header.
+/// A batch with an intact header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FoundBatch {
     /// The header of the batch.
     pub(crate) header: BatchHeader,
-    /// Hash of the header, which the next batch must chain to.
+    /// The hash of the header. The next batch's header must contain this hash.
     pub(crate) hash: HeaderHash,
     /// The witness. `None` if the batch has none, or a damaged one.
     pub(crate) witness: Option<Witness>,
-    /// Is everything in the batch good?
+    /// Whether the directory, all records and the witness (if any) are intact.
     pub(crate) is_intact: bool,
-    /// Is the directory good? If not, only the good records before the first bad one are known.
+    /// Whether the directory is intact. If not, only the records before the first damaged record are known.
     pub(crate) has_directory: bool,
     /// The records of the batch, in compact form.
     pub(crate) summary: BatchSummary,
 }
 
 impl FoundBatch {
-    /// Offset in the segment at which the next batch starts.
+    /// Returns the offset in the segment at which the next batch starts.
     pub(crate) fn end(&self) -> u32 {
         self.header.offset + self.header.length
     }
 
-    /// Place of the batch.
+    /// Returns the location of the batch.
     pub(crate) fn extent(&self) -> Extent {
         Extent {
             segment: self.header.segment,
@@ -56,8 +60,8 @@ impl FoundBatch {
     }
 }
 
-/// Returns all batches with a good header at a write unit of `segment`, in order. `bytes` is the whole file, with zeros
-/// for unreadable parts.
+/// Returns all batches in `segment` that have an intact header, with their records, ordered by offset. `bytes` is the
+/// whole file, with zeros for unreadable parts.
 pub(crate) fn scan(
     bytes: &[u8],
     log_id: u32,
@@ -77,8 +81,8 @@ pub(crate) fn scan(
     std::iter::from_fn(next).flatten()
 }
 
-/// Reads the batch at the start of `bytes` with its records. `None` unless its header is good and names exactly this
-/// place.
+/// Parses the batch at the start of `bytes`, with its records. Returns `None` unless its header is intact, and names
+/// this log, this segment and the offset `at`.
 pub(crate) fn batch_at(
     bytes: &[u8],
     at: usize,
@@ -121,7 +125,7 @@ pub(crate) fn batch_at(
     Some((batch, records))
 }
 
-/// Reads the records of a covered, damaged batch with the help of the directory in a witness.
+/// Reads the records of a damaged batch, using the copy of its directory in a later batch's witness.
 pub(crate) fn read_witnessed(batch: &[u8], item: &WitnessItem) -> Option<FoundRecords> {
     let directory = Directory::parse(&item.directory, item.sequence).ok()?;
     Some(read_runs(batch, &directory))

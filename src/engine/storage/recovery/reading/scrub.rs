@@ -1,7 +1,7 @@
-//! Reads a segment again while its log runs, to find damage before the data is needed.
+//! Verifies a segment (a file of the log) while the log is running, to find damage before the data is needed.
 //!
-//! A disk may lose what it has stored without a word. As long as the replicas run, their memory has everything, so the
-//! segment can be emptied: see `log/damaged_segments`.
+//! A disk can corrupt stored data silently. If that is found while the replicas are still running, they have their
+//! state in memory, and the segment can be emptied. `log/damaged_segments` does that.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
 use crate::storage::device::background_io::BackgroundIo;
@@ -13,13 +13,14 @@ use crate::storage::recovery::reading::scan::{Extent, batch_at};
 use crate::storage::recovery::reading::window::ReadWindow;
 use std::time::Duration;
 
-/// After this many bytes, others have their turn.
+/// The number of bytes that the check verifies between two pauses.
 const PIECE_BYTES: u32 = 256 << 10;
 
-/// The pause between two pieces. So a check takes a small part of the disk.
+/// The default length of a pause. It keeps the check to a small share of the disk's bandwidth.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Are the header and all batches as they were written? `None` if the segment may not be opened, or the shard stops.
+/// Returns whether the segment's header and all of its batches (durable writes) are intact. Returns `None` if this
+/// process cannot open the segment, for example for lack of permission, or if the shard is stopping.
 pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> {
     let manifest = LogManifest {
         log_id: target.log_id,

@@ -1,14 +1,15 @@
-//! The content of a batch in a few bytes. Recovery keeps all batches of a log in memory until it knows which of them
-//! count.
+//! Summarises the records of a batch (one durable write of the log) in a few bytes.
 //!
-//! Nearly all records are entries, and only their places matter. So adjacent entries are combined into a run. A run
-//! takes about ten bytes, because its numbers are stored as differences from the previous run:
+//! Recovery must keep all batches in memory until it knows which of them belong to the log, so each batch has to be
+//! small. Nearly all records are entries, of which recovery needs only the locations. So adjacent entries of one group
+//! and term are combined into a *run*. A run takes about ten bytes, because it is stored as varints, most of them
+//! differences from the previous run:
 //!
 //! ```text
-//!   offset after the last run · group · term · first index · number of further entries · bytes     seven bits per byte
+//!   gap after the previous run · group · term · first index · number of further entries · bytes
 //! ```
 //!
-//! All other records are rare, and are kept as they were found.
+//! All other records are rare, and are stored as they were found.
 
 use crate::storage::memory::kept_addresses::EntryId;
 use crate::storage::recovery::reading::fact::{EntryRun, Fact, FoundAddress, GapCondition, Origin};
@@ -21,9 +22,10 @@ use margay_types::GroupId;
 pub(crate) struct BatchSummary {
     /// Runs of entries, encoded.
     entries: Box<[u8]>,
-    /// Those that may be kept. Their offsets count from the start of the batch.
+    /// The entries that a state machine may keep as part of its state. Their offsets are relative to the start of the
+    /// batch.
     keeping: Box<[(GroupId, FoundKeptEntry)]>,
-    /// All other good records, in order.
+    /// The intact records that are not part of a run, in order.
     rare: Box<[FoundRecord]>,
     /// The damaged records, in order.
     pub(crate) bad: Box<[BadRecords]>,
@@ -63,7 +65,8 @@ impl BatchSummary {
         }
     }
 
-    /// Does the batch cancel records in older segments? Damaged records may, so they count.
+    /// Returns whether the batch may cancel older records, as a truncation does. Any damaged record might have done so,
+    /// and therefore counts.
     pub(crate) fn has_cancellations(&self) -> bool {
         !self.bad.is_empty()
             || self
@@ -72,7 +75,8 @@ impl BatchSummary {
                 .any(|record| record.content.has_cancellations())
     }
 
-    /// What the batch says about groups, in any order. `batch` is the place of its header.
+    /// Converts the summary to facts about groups, in no particular order. `batch` is the location of the batch's
+    /// header.
     pub(crate) fn into_facts(
         self,
         batch: FoundAddress,

@@ -1,8 +1,11 @@
-//! Reads batches in the order of the log, with only a few mebibytes in memory.
+//! Reads batches (the log's durable writes) from their segment files through a buffer of a few mebibytes.
+//!
+//! Callers mostly read batches in log order. So each disk read also fetches the bytes after the requested batch, and
+//! the window moves only when a requested batch lies outside it.
 //!
 //! ```text
-//!   segment  ├──────────────┼═══════════════════════┼──────────────────┤
-//!                           ^ wanted batch           the window moves when the next batch is outside
+//!   segment  ├──────────────┼═══════ window ════════┼──────────────────┤
+//!                           ^ requested batch
 //! ```
 
 use crate::limits::BATCH_BYTES_MAX;
@@ -15,10 +18,10 @@ use crate::storage::recovery::reading::scan::Extent;
 use std::io;
 use std::path::Path;
 
-/// Bytes of one read: enough for the largest batch. After a small batch, the next ones are read along with it.
+/// The size of the window. It holds the largest possible batch, or many small batches.
 const WINDOW_BYTES: usize = 2 * BATCH_BYTES_MAX;
 
-/// The part of a log that is in memory.
+/// A buffered reader for the segment files of a log.
 pub struct ReadWindow<'a, D: Disk> {
     disk: &'a D,
     directory: &'a Path,
@@ -44,19 +47,18 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         }
     }
 
-    /// The error if a file exists but could not be opened. That says nothing about its content, which must not be
-    /// treated as lost.
+    /// Returns the error if a segment could not be opened for a reason that concerns this process, such as missing
+    /// permissions. The segment's content may be intact then, and must not be treated as lost.
     pub(crate) fn open_error(&self) -> Option<StorageError> {
         self.open_error.clone()
     }
 
-    /// Id of the log.
     pub(crate) fn log_id(&self) -> u32 {
         self.manifest.log_id
     }
 
-    /// The bytes of a batch. Unreadable parts are zeros. If the batch goes beyond the end of the segment, the rest is
-    /// missing.
+    /// Returns the bytes of `extent`, with zeros for unreadable parts. The result is shorter if the extent reaches
+    /// beyond the end of the segment.
     pub async fn bytes(&mut self, extent: &Extent) -> &[u8] {
         let (Ok(offset), Ok(length)) = (
             usize::try_from(extent.offset),

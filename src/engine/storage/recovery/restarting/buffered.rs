@@ -1,8 +1,9 @@
-//! Makes durable what a start reads through the page cache.
+//! Rewrites data that recovery may have read only from the page cache, to make sure that it is on disk.
 //!
-//! After a failed sync, the cache may keep pages as clean although the disk lacks them. A node that built
-//! on them would lose later writes with the power. So the same bytes are written again, and synced. With direct I/O,
-//! nothing here does anything.
+//! After a failed fsync, the kernel may keep pages in the cache and mark them as clean, although the disk lacks them.
+//! Recovery would then see data that is not durable. If the node built on that data, a power failure could destroy
+//! later acknowledged writes too. So the same bytes are written again, and synced. With direct I/O, these functions do
+//! nothing.
 
 use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::device::block::Block;
@@ -22,7 +23,7 @@ fn is_needed(disk: &impl Disk) -> bool {
     disk.access() == FileAccess::Buffered && !mutant::is(Mutant::CacheTrusted)
 }
 
-/// Rewrites the good copies of a manifest, one at a time. Nobody else may be writing them.
+/// Rewrites the intact copies of a manifest, one at a time. The caller must ensure that nothing else is writing them.
 pub(crate) async fn rewrite_manifest<D: Disk>(
     disk: &D,
     directory: &Path,
@@ -41,7 +42,7 @@ pub(crate) async fn rewrite_manifest<D: Disk>(
     Ok(())
 }
 
-/// Rewrites the batches that no later one calls durable, in their order.
+/// Rewrites the intact batches (the log's writes) that no later batch confirms as durable, in log order.
 pub(super) async fn rewrite_tail<D: Disk>(
     log: &LogFiles<D>,
     chain: &Chain,

@@ -1,4 +1,4 @@
-//! The files of the log while recovery works on them.
+//! Opens, writes and syncs the files of a log during recovery, before the `Log` exists.
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::block::Slice;
@@ -11,7 +11,7 @@ use margay_types::mutant::{self, Mutant};
 use std::io;
 use std::path::PathBuf;
 
-/// The manifest and the segments that it lists.
+/// The manifest of a log, and access to the segments (the log's data files) that it lists.
 pub(crate) struct LogFiles<D: Disk> {
     pub(crate) disk: D,
     pub(crate) directory: PathBuf,
@@ -35,7 +35,7 @@ impl<D: Disk> LogFiles<D> {
         synced.map_err(|error| StorageError::io("sync", &path, error))
     }
 
-    /// Writes whole units into a segment, and makes them durable.
+    /// Writes `bytes` into a segment, and makes them durable. The length must be a multiple of `WRITE_UNIT_BYTES`.
     pub(crate) async fn write(
         &self,
         number: u32,

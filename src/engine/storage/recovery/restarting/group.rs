@@ -1,12 +1,14 @@
-//! Gives the log what it needs to know of a recovered group.
+//! Converts a recovered replica to the `GroupContents` with which the running log tracks it.
 
 use crate::storage::contents::{GroupContents, StoredCheckpoint};
 use crate::storage::recovery::analysis::verdict::{GroupStatus, RecoveredGroup};
 use crate::storage::recovery::reading::fact::FoundAddress;
 use margay_types::Index;
 
-/// What the log needs to know of a group. Takes the index out of `group`. `None` for a damaged group: if the log knew
-/// it, a new head record would hide the damage.
+/// Returns the state with which the running log tracks `group`, and moves the locations of the entries out of `group`.
+///
+/// Returns `None` for a damaged replica. The log periodically writes a summary of each replica that it tracks, and such
+/// a summary would hide the damage from the next recovery.
 pub(crate) fn contents_of(group: &mut RecoveredGroup) -> Option<GroupContents> {
     match group.status {
         GroupStatus::Damaged { .. } => None,
@@ -25,7 +27,7 @@ pub(crate) fn contents_of(group: &mut RecoveredGroup) -> Option<GroupContents> {
     }
 }
 
-/// Indexes of the configurations, starting with the one in force at the checkpoint.
+/// Returns the indexes of the configuration entries, starting with the entry that is in force at the checkpoint.
 fn configurations(group: &RecoveredGroup) -> Vec<Index> {
     let at = group
         .checkpoint

@@ -1,9 +1,14 @@
-//! Continues the log after a restart. This is the only part of recovery that writes.
+//! Prepares a recovered log for new writes, and repairs damaged replicas.
 //!
-//! ```text
-//!   order ──> restart ──roles of the segments, files──> restart batch durable        group: what the log gets
-//!   mending: while the log runs, entries of others repair what was damaged
-//! ```
+//! * `restart` writes the *restart batch*, which marks where the writes of earlier process runs end. It uses `roles` to
+//!   decide how each file of the log is used, and `files` to access the files.
+//! * `buffered` rewrites data that may exist only in the page cache.
+//! * `group` converts each intact replica to the state that the running log needs.
+//! * `repair` fills in a damaged replica's missing entries while the log is running.
+//! * `options` defines the options and errors of recovery.
+//!
+//! Invariants: this is the only part of recovery that writes. The restart batch is durable before the log accepts any
+//! other record.
 
 pub(crate) mod buffered;
 pub(crate) mod files;

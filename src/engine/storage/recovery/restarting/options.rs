@@ -6,12 +6,12 @@ use crate::storage::recovery::analysis::verdict::GroupStatus;
 use margay_types::{GroupId, ProcessLife};
 use std::path::PathBuf;
 
-/// Do other members have copies of damaged data?
+/// Whether other nodes may have copies of data that is damaged on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peers {
-    /// Yes.
+    /// The cluster has other nodes, which may be able to repair a damaged replica.
     Some,
-    /// No, this is a cluster of one. Whatever is lost here is lost for good.
+    /// The cluster has only this node, so damaged data cannot be repaired.
     None,
 }
 
@@ -20,29 +20,30 @@ pub enum Peers {
 pub struct RecoveryOptions {
     /// Settings of the recovered log.
     pub log: LogOptions,
-    /// Random; drawn at the start of this process.
+    /// A random id that identifies this run of the process.
     pub boot_id: ProcessLife,
-    /// Do other members have copies of damaged data?
+    /// Whether other nodes may have copies of damaged data.
     pub peers: Peers,
 }
 
-/// Why a log was not recovered. Recovery can be tried again: whatever it has changed, the next start would change in
-/// the same way.
+/// The reason why a log could not be recovered. It is safe to retry, because the next attempt would make the same
+/// changes that the failed attempt has already made.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// The disk failed, a manifest is bad, or a format is too new.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A cluster of one lost acknowledged data, and there is no other copy. The operator must decide.
+    /// A single-node cluster has lost acknowledged data, and there is no other copy. An operator must decide how to
+    /// continue.
     #[error("{} is damaged, and there is no other copy: {}", directory.display(), damage_list(groups))]
     AloneAndDamaged {
         /// Directory of the log.
         directory: PathBuf,
-        /// The damaged groups, and what each lost.
+        /// The damaged groups, each with a description of its loss.
         groups: Vec<(GroupId, GroupStatus)>,
     },
-    /// The last batch fills its segment, no spare is left for the restart batch, and the disk has no room for a new
-    /// one. Free disk space and start again.
+    /// Recovery has no space for its first write: the current segment (log file) cannot take it, no spare segment is
+    /// left, and a new segment cannot be created. Free disk space and start again.
     #[error("no spare segment left in {}, and no space for a new one", directory.display())]
     NoSpare {
         /// Directory of the log.

@@ -1,8 +1,13 @@
-//! Repairs a replica that lacks entries, with those of other members, while the log runs.
+//! Repairs a damaged replica with entries from other members, while the log is running.
+//!
+//! The caller fetches the entries of each *hole* (a range of missing entries), and stores them. When they are durable,
+//! the replica is evaluated again, as the next start would evaluate it.
 //!
 //! ```text
-//!   hole ──> others ──> entries ──store──> durable ──heal──> verdict of the next start: whole ──> the log takes it up
+//!   hole ──> another member sends entries ──store_entry──> durable ──finish_repair──> the log adopts the replica
 //! ```
+//!
+//! If a repair is impossible, an operator can accept the losses, or let the group continue without this replica.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
@@ -19,10 +24,11 @@ use margay_raft::Standing;
 use margay_types::Index;
 
 impl LogDamage {
-    /// Writes a missing entry again. It counts once the returned batch is durable.
+    /// Writes a missing entry to the log again. Returns the batch (the write) that must be durable before the entry
+    /// counts as repaired.
     ///
     /// # Errors
-    /// If the log has failed, or there is no room. Call [`Log::make_room`] first.
+    /// Fails if the log has failed, or is out of space. Call [`Log::make_space_for_repair`] first.
     pub fn store_entry<D: Disk>(
         &mut self,
         log: &mut Log<D>,
@@ -30,7 +36,7 @@ impl LogDamage {
     ) -> Result<Sequence, StorageError> {
         let rewritten = log.rewrite_entry(record)?;
         let Some(found) = FoundRecord::of(record, rewritten.offset) else {
-            // An entry of a later version. It fills no hole, so the replica stays as it is.
+            // The entry is from a later version of Margay. It fills no hole, so the replica stays as it is.
             return Ok(Sequence(rewritten.sequence));
         };
         let origin = Origin {
@@ -47,8 +53,9 @@ impl LogDamage {
         Ok(Sequence(rewritten.sequence))
     }
 
-    /// Reads entries that this replica has and another one lacks: from `first` on, up to `last` or to the next hole
-    /// here. `None` if its log is not known to be the same up to there.
+    /// Reads entries of this damaged replica to fill another member's `hole`. Reads from the start of that hole up to
+    /// its end, or up to the next entry that is missing here. Returns `None` if this replica's log is not known to
+    /// contain `hole.last`.
     ///
     /// The future returns the same errors as [`Log::load`].
     pub fn load_for_peer<D: Disk>(
@@ -63,8 +70,8 @@ impl LogDamage {
             .then(|| log.load_items(wanted, &mut items, bytes_max))
     }
 
-    /// Judges the replica again, as the next start would. If it is whole, the log takes it up. Everything that was
-    /// stored must be durable.
+    /// Evaluates the replica again, as the next start would. If the replica is now intact, the log adopts it. All
+    /// entries from `store_entry` must be durable before this is called.
     pub fn finish_repair<D: Disk>(self, log: &mut Log<D>) -> RecoveredGroup {
         let mut group = evaluate_group(self.group, self.merged, &self.unidentified);
         if let Some(contents) = contents_of(&mut group) {
@@ -73,11 +80,12 @@ impl LogDamage {
         group
     }
 
-    /// Takes the replica as it is, because an operator says so: what it may have promised is forgotten, and its log
-    /// ends before the first missing entry. The log takes it up, unless its state or its identity is lost.
+    /// Accepts the replica's losses, on an operator's decision. Votes and acknowledged entries that it may have lost
+    /// are given up, and its log is cut before the first missing entry. The log then adopts the replica, unless its
+    /// checkpoint or its identity is lost.
     ///
     /// # Errors
-    /// As for [`Self::store_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::store_entry`].
     pub fn accept_losses<D: Disk>(
         mut self,
         log: &mut Log<D>,
@@ -92,10 +100,11 @@ impl LogDamage {
         Ok(group)
     }
 
-    /// The replica must not vote again, whoever repairs it: an operator lets its group continue without it.
+    /// Records that the replica must not vote again, even if it is repaired later. Called when an operator lets its
+    /// group continue without it.
     ///
     /// # Errors
-    /// As for [`Self::store_entry`].
+    /// Fails if the log has failed or is out of space, like [`Self::store_entry`].
     pub fn give_up_vote<D: Disk>(&mut self, log: &mut Log<D>) -> Result<(), StorageError> {
         self.merged.hard_state.standing = Standing::Split;
         log.rewrite_hard_state(self.group, self.merged.hard_state)

@@ -1,14 +1,21 @@
-//! Writes the restart batch, the first thing that a new process life makes durable. It says where the earlier lives
-//! end.
+//! Writes the *restart batch*, the first batch that a new run of the process appends to the log.
 //!
-//! ```text
-//!   1  sync the segments of the last batches, because readable data may not be durable yet
-//!   2  wipe torn headers of spares, and list spares with remains of batches under a new generation
-//!   3  write and sync the restart batch, after the last kept batch or in a spare, which is made if none is left
-//! ```
+//! A *batch* is one durable write of the log, stored in a file called a *segment*. A crash can leave unacknowledged
+//! batches after the end of the log. The restart batch records where the log ends, and begins a new *epoch*, so that
+//! later recoveries never accept those leftovers.
 //!
-//! The restart batch contains the witness of every kept batch that had none, so it covers all of them. After a crash at
-//! any point, the next start repeats these steps. Steps 1 and 2 do not change where the log ends.
+//! The restart has three steps:
+//!
+//! 1. Sync the segments with the last batches, because data that is readable may not be durable yet.
+//! 2. Clean the *spares* (unused segments). Torn headers are wiped, and a spare with leftovers gets a new *generation*
+//!    number, which invalidates its old contents.
+//! 3. Write and sync the restart batch, either after the last batch of the log or in a spare. A spare is created if
+//!    none is left.
+//!
+//! A batch is *covered* once a later batch confirms that it is durable. The restart batch covers all batches that
+//! recovery kept. Its *witness* record describes those that were not covered before.
+//!
+//! After a crash at any point, the next start repeats these steps. Steps 1 and 2 do not change where the log ends.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, SEGMENTS_MAX};
 use crate::storage::batches::open_batch::{BatchPrefix, OpenBatch, SealContext, SealedBatch};
@@ -45,7 +52,7 @@ pub(crate) struct RestartOutcome {
 }
 
 impl<D: Disk> LogFiles<D> {
-    /// Performs all three steps.
+    /// Performs the three steps that the module's documentation lists. The restart batch is durable when this returns.
     pub(crate) async fn restart(
         &mut self,
         chain: &Chain,
@@ -89,7 +96,8 @@ impl<D: Disk> LogFiles<D> {
         Ok(())
     }
 
-    /// Gives a new generation to spares with remains of the last life, so that these remains never count again.
+    /// Gives a new generation to each spare that contains leftovers of earlier writes, so that no later recovery
+    /// accepts them. Also wipes an invalid header.
     async fn refresh_spares(
         &mut self,
         roles: &mut SegmentRoles,
@@ -182,7 +190,8 @@ impl<D: Disk> LogFiles<D> {
         Ok(sealed)
     }
 
-    /// Witness items for the kept batches that are not covered yet. Their directories are read again.
+    /// Returns the witness items for the kept batches that are not covered yet. Each item includes a copy of the
+    /// batch's directory (its list of records), which is read from disk again.
     async fn unwitnessed(&self, chain: &Chain) -> Vec<WitnessItem> {
         let kept = || chain.links.iter().filter_map(Link::kept);
         let covered = kept().map(|batch| batch.header.durable_sequence).max();
@@ -196,8 +205,8 @@ impl<D: Disk> LogFiles<D> {
         items
     }
 
-    /// The place for the restart batch: after the last batch, if that place is known and there is room, otherwise at
-    /// the start of a spare.
+    /// Chooses the location of the restart batch. It follows the last batch if that batch's end is known and the
+    /// segment has enough space. Otherwise it starts a spare.
     async fn choose_address(
         &mut self,
         chain: &Chain,
@@ -218,9 +227,9 @@ impl<D: Disk> LogFiles<D> {
         Ok((roles.spares.remove(0), offset, BatchPrefix::SegmentHeader))
     }
 
-    /// The log continues in a segment that was full before, because all later batches were cut off. The manifest must
-    /// no longer call it full. Otherwise, if batches after its old end were lost, the next recovery would assume that
-    /// their segment had been freed.
+    /// Clears the manifest's record that `segment` is full, if there is one. The log can continue in such a segment
+    /// when all later batches were cut off. If the record stayed, and batches after the recorded end were lost, the
+    /// next recovery would wrongly assume that their segment had been freed.
     async fn reopen(&mut self, segment: SegmentName) -> Result<(), StorageError> {
         let mut entries = self.manifest.segments.iter_mut();
         let full = entries.find(|entry| entry.name == segment && entry.full.is_some());
@@ -229,8 +238,8 @@ impl<D: Disk> LogFiles<D> {
         self.files.replace(self.manifest.encode()).await
     }
 
-    /// Creates a spare. This is necessary if a full disk used up the reserve. If there is room again, a new one is
-    /// made, as the log itself would.
+    /// Creates a spare, in the same way as the running log would. This is necessary if the spares were used up while
+    /// the disk was full. Returns `NoSpare` if there is still no space.
     async fn make_spare(&mut self, roles: &mut SegmentRoles) -> Result<(), RecoveryError> {
         let no_spare = || RecoveryError::NoSpare {
             directory: self.directory.clone(),

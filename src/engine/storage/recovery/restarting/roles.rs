@@ -1,4 +1,8 @@
-//! Decides how each segment is used after the restart: which hold the log, which are spares, and which are not touched.
+//! Decides how each segment (file) of the log is used after a restart.
+//!
+//! A segment is *used* if it contains batches of the log. A batch is one durable write, and is numbered by its
+//! *sequence*. An unused segment that can safely be written is a *spare*. A segment that is unreadable, or may have
+//! contained lost data, is *held*, which means that it is not touched.
 
 use crate::storage::contents;
 use crate::storage::device::disk::Disk;
@@ -9,29 +13,30 @@ use crate::storage::recovery::analysis::chain::{Chain, Link, ScannedSegment, Seg
 use crate::storage::recovery::restarting::files::LogFiles;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How each segment is used from now on.
+/// The role of each segment after the restart.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SegmentRoles {
-    /// Segments with batches: first and last sequence, lost ones included, and the hash of the last header.
+    /// The used segments in log order. Each has the sequences of its first and last batch, including lost batches, and
+    /// the hash of its last batch's header.
     pub(crate) used: Vec<(SegmentName, u64, u64, HeaderHash)>,
     /// Segments that can be written to.
     pub(crate) spares: Vec<SegmentName>,
-    /// Segments that may have held lost data. They are not touched.
+    /// The segments that are unreadable, or may have contained lost data.
     pub(crate) held: Vec<SegmentEntry>,
-    /// One of the held segments may have held batches, and nothing shows which.
+    /// Whether a held segment may have contained batches whose sequences are unknown.
     pub(crate) has_unidentified_loss: bool,
-    /// From this batch on, the end of the log is lost. These batches count as part of the segment where the log
-    /// continues.
+    /// The sequence of the first batch of a lost end of the log, if the segment of those batches is unknown. They are
+    /// attributed to the segment in which the log continues.
     lost_from: Option<u64>,
 }
 
 impl SegmentRoles {
-    /// Can the log continue in this segment? That is possible only in the segment that was used last.
+    /// Returns whether `segment` is the most recently used segment. The log cannot continue in any other used segment.
     pub(crate) fn is_last_used(&self, segment: SegmentName) -> bool {
         self.used.last().is_some_and(|(name, ..)| *name == segment)
     }
 
-    /// The log continues in `segment` with this batch.
+    /// Records that the batch with this `sequence` and header `hash` was appended to `segment`.
     pub(crate) fn extend(&mut self, segment: SegmentName, sequence: u64, hash: HeaderHash) {
         match self.used.last_mut().filter(|(name, ..)| *name == segment) {
             Some((_, _, last, last_hash)) => (*last, *last_hash) = (sequence, hash),
@@ -42,7 +47,8 @@ impl SegmentRoles {
         }
     }
 
-    /// Opens the used segments for the log. The last one now contains the restart batch.
+    /// Opens the used segments for the running log. The last of them contains the restart batch, which recovery has
+    /// just written.
     pub(crate) async fn open_used<D: Disk>(
         &self,
         log: &LogFiles<D>,
@@ -82,8 +88,8 @@ impl SegmentRoles {
     }
 }
 
-/// The range of batches that a segment held when the log was whole, including lost ones at its ends. If the manifest
-/// named only the kept batches, the next recovery would assume that the lost ones were in freed segments.
+/// The range of batches that a segment contained before any damage, including lost batches at its ends. If the manifest
+/// listed only the surviving batches, the next recovery would assume that the lost batches were in freed segments.
 struct BatchSpan {
     first: u64,
     last: u64,
@@ -91,8 +97,8 @@ struct BatchSpan {
     is_kept: bool,
 }
 
-/// The spans of all segments with known batches. Lost batches without a known segment are counted as part of the
-/// segment after them. If they are at the end of the log, the first of them is returned separately.
+/// Returns the span of each segment with known batches. Lost batches whose segment is unknown are attributed to the
+/// next segment. If such batches end the log, the sequence of the first of them is returned as the second value.
 fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
     let mut spans: BTreeMap<SegmentName, BatchSpan> = BTreeMap::new();
     let mut lost_from = None;
@@ -120,7 +126,7 @@ fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
 }
 
 impl BatchSpan {
-    /// Extends the span by what the manifest says about the segment.
+    /// Widens the span to include the range that the manifest records for the segment.
     fn widened(self, full: Option<FullSegment>) -> Self {
         let Some(full) = full else { return self };
         let (last, last_hash) =
@@ -134,7 +140,7 @@ impl BatchSpan {
     }
 }
 
-/// Decides which segments hold the log, which can be written to, and which must not be touched.
+/// Assigns a role to each segment in `live`: used, spare or held.
 pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
     let (mut spans, lost_from) = spans(chain);
     let is_damaged = chain.links.iter().any(|link| link.kept().is_none());
@@ -153,7 +159,8 @@ pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
         };
         let span = spans.remove(&entry.name);
         match span.map(|span| span.widened(entry.full)) {
-            // The records of a batch with a bad header or directory may all be good, and in use.
+            // A written segment counts as used even if all its batches count as lost. A batch with a damaged header or
+            // record list may still have intact records that are in use.
             Some(span) if span.is_kept || segment.condition == SegmentCondition::Written => {
                 roles
                     .used

@@ -1,4 +1,8 @@
-//! The allocator for servers, which counts what it has handed out, and the thread that gives its free memory back.
+//! The global allocator for servers (mimalloc), and its tuning.
+//!
+//! The allocator counts the bytes in use, because the resident size of the process hardly falls when scattered
+//! allocations are freed. A background thread returns free memory to the kernel, so that the shards are not stalled by
+//! that work.
 
 use super::root::HostRoot;
 use libmimalloc_sys as allocator;
@@ -11,11 +15,12 @@ use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-/// The allocator of servers: mimalloc, with a count of the bytes in use.
+/// The global allocator for servers: mimalloc, with a count of the bytes in use.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Allocator;
 
-/// A thread adds to the count of the process when it has this much to add or take off.
+/// Each thread counts its allocations locally, and updates the process-wide count only when its local balance exceeds
+/// this many bytes in either direction.
 const UNCOUNTED_BYTES_MAX: isize = 64 << 10;
 static ALLOCATED_BYTES: AtomicIsize = AtomicIsize::new(0);
 thread_local! {
@@ -31,74 +36,79 @@ fn count(bytes: isize) {
     }
 }
 
-// SAFETY: every call is passed on to mimalloc as it came, and counting allocates nothing.
+// SAFETY: every call is forwarded to mimalloc unchanged, and counting allocates nothing.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size().cast_signed());
-        // SAFETY: the caller keeps the contract of this trait.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.alloc(layout) }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size().cast_signed());
-        // SAFETY: as above.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     #[inline]
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         count(-layout.size().cast_signed());
-        // SAFETY: as above.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.dealloc(pointer, layout) }
     }
 
     #[inline]
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size.cast_signed() - layout.size().cast_signed());
-        // SAFETY: as above.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.realloc(pointer, layout, size) }
     }
 }
 
-/// About the bytes that are allocated. Zero in a program with another allocator.
+/// Returns the approximate number of allocated bytes. Returns zero in a program that uses another allocator.
 pub(super) fn allocated_bytes() -> u64 {
     u64::try_from(ALLOCATED_BYTES.load(Relaxed)).unwrap_or(0)
 }
 
-/// `mi_option_purge_delay`, by its number: for so many milliseconds memory stays free before it is given back.
+/// The number of mimalloc's option `mi_option_purge_delay`: the milliseconds for which memory stays free before
+/// mimalloc purges it (returns it to the kernel).
 const PURGE_DELAY: allocator::mi_option_t = 15;
-/// Longer than it ever takes until [`run_purge_loop`] comes by.
+/// A purge delay so long that [`run_purge_loop`] always purges first.
 const PURGE_DELAY_MS: std::ffi::c_long = 600_000;
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of the option for the size of the next range of addresses that the allocator takes for itself.
+/// The number of mimalloc's option for the size of its next arena (a range of addresses that it reserves at once).
 const ARENA_RESERVE: allocator::mi_option_t = 23;
-/// Their sizes are multiples of this.
+/// The size of an arena is a multiple of this value.
 const ARENA_BYTES_MIN: u64 = 32 << 20;
-/// The largest such range. Beside a larger limit, the usual ones are small enough.
+/// The largest arena that is reserved in advance. If the resource limits allow more, mimalloc's default arenas are
+/// small enough in comparison.
 const ARENA_BYTES_MAX: u64 = 8 << 30;
-/// The number of the option for how many pages with holes a thread keeps, for each size of block.
+/// The number of mimalloc's option for how many partly used pages a thread keeps for each block size.
 const PAGE_MAX_RECLAIM: allocator::mi_option_t = 41;
-/// [`abandon_thread_pages`] visits each hole of those pages. Without a bound it takes up to 0.5 s for a GiB.
+/// The value for `PAGE_MAX_RECLAIM`. [`abandon_thread_pages`] visits each free block in the pages that a thread keeps.
+/// Without this limit, that takes up to 0.5 s per GiB.
 const OWN_PAGES_MAX: std::ffi::c_long = 256;
 
-/// Gives free memory back to the system on a thread of its own. The allocator would have it done by whoever asks for
-/// memory next. After a large checkpoint that is a shard, and all of its core would wait for tens of milliseconds.
+/// Periodically returns free memory to the kernel. Runs on a dedicated thread.
+///
+/// By default, mimalloc does this work on the next thread that allocates. After a large checkpoint, that thread is a
+/// shard, and everything on its core would stall for tens of milliseconds.
 fn run_purge_loop() {
     loop {
         thread::sleep(PURGE_INTERVAL);
-        // SAFETY: any thread may call it at any time.
+        // SAFETY: any thread may call `mi_collect` at any time.
         unsafe { allocator::mi_collect(true) };
     }
 }
 
-/// Gives up the pages of the calling thread, as if it had ended. Only then can another thread fill their holes, or
-/// empty them for [`run_purge_loop`].
+/// Makes the calling thread abandon its heap pages, as if the thread had exited. Only then can other threads reuse the
+/// free blocks in those pages, or empty the pages so that [`run_purge_loop`] can purge them.
 pub(crate) fn abandon_thread_pages() {
-    // The heap of the main thread cannot be made a second time. No shard runs there.
+    // The heap of the main thread cannot be initialised a second time. No shard runs on that thread.
     if rustix::thread::gettid() != rustix::process::getpid() {
-        // SAFETY: what the thread has allocated stays valid, and it has a new heap before it allocates again.
+        // SAFETY: the thread's existing allocations stay valid, and it has a new heap before it allocates again.
         unsafe {
             allocator::mi_thread_done();
             allocator::mi_thread_init();
@@ -106,8 +116,8 @@ pub(crate) fn abandon_thread_pages() {
     }
 }
 
-/// Starts that thread, and says whether it runs. Signals are for others: it is born with all of them blocked, because
-/// one that it took would end the process.
+/// Starts the thread that runs `run_purge_loop`, and returns whether that succeeded. The thread starts with all signals
+/// blocked, because a signal that was delivered to it would terminate the process.
 fn spawn_purge_thread() -> bool {
     let Ok(before) = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK) else {
         return false;
@@ -117,15 +127,18 @@ fn spawn_purge_thread() -> bool {
     before.thread_set_mask().is_ok() && is_begun
 }
 
-/// Is it the allocator of this program?
+/// Returns whether mimalloc is the global allocator of this program.
 fn is_in_use() -> bool {
     let sample = Box::new(0_u8);
-    // SAFETY: it takes any address, and reads nothing there.
+    // SAFETY: the function accepts any address, and does not dereference it.
     unsafe { allocator::mi_is_in_heap_region((&raw const *sample).cast()) }
 }
 
-/// Resource limits count addresses, and the allocator takes 128 MiB or more at a time. That may be all that is left,
-/// and the next thread or table would end the process. So it takes most of the limit now, and later only what it needs.
+/// Reserves one large arena in advance if the process has a low `RLIMIT_DATA` or `RLIMIT_AS`.
+///
+/// These limits count mapped addresses, and mimalloc maps 128 MiB or more at a time. One such step could use up the
+/// rest of the limit, and the next new thread or table would then abort the process. So this function reserves most of
+/// the limit at startup, and configures mimalloc to map only as much as it needs afterwards.
 fn reserve_within_limits() {
     let root = HostRoot::real();
     let left = |(resource, title): (Resource, &str)| {
@@ -142,7 +155,7 @@ fn reserve_within_limits() {
         .filter_map(left)
         .min();
     if let Some(bytes) = least.filter(|it| *it <= ARENA_BYTES_MAX) {
-        // SAFETY: no other thread runs yet. If the range is too small or refused, nothing is reserved.
+        // SAFETY: no other thread runs yet. If the size is too small or the kernel refuses it, nothing is reserved.
         unsafe {
             allocator::mi_option_set(ARENA_RESERVE, 0);
             allocator::mi_reserve_os_memory_ex(
@@ -156,22 +169,25 @@ fn reserve_within_limits() {
     }
 }
 
-/// Takes giving back memory off the shards, if the program has this allocator.
+/// Configures memory allocation for a server. Must be called before the program starts any thread.
+///
+/// If the program uses mimalloc, this starts a thread that returns free memory to the kernel, so that the shards do not
+/// have to.
 pub fn tune() {
-    // The C library reserves 64 MiB of addresses for each thread, and such a limit counts them.
+    // glibc reserves 64 MiB of addresses for each thread's arena, and these count towards `RLIMIT_AS`.
     #[cfg(target_env = "gnu")]
     if getrlimit(Resource::As).current.is_some() {
-        // SAFETY: it only sets a number, and no other thread runs yet.
+        // SAFETY: the call only sets an option, and no other thread runs yet.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
     }
     if !is_in_use() {
         return;
     }
     reserve_within_limits();
-    // SAFETY: it only sets a number, and no other thread runs yet.
+    // SAFETY: the call only sets an option, and no other thread runs yet.
     unsafe { allocator::mi_option_set(PAGE_MAX_RECLAIM, OWN_PAGES_MAX) };
     if spawn_purge_thread() {
-        // SAFETY: options are set here alone, at the start of the program. The new thread sleeps meanwhile.
+        // SAFETY: options are set only at the start of the program, while the new thread is still in its first sleep.
         unsafe { allocator::mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) };
     }
 }

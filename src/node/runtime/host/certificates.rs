@@ -1,7 +1,7 @@
-//! Reads certificates again when their files have changed, and on SIGHUP.
+//! Reloads TLS certificates when their files have changed, and on SIGHUP.
 //!
-//! It compares their contents. Notifications of the kernel would miss a link that is turned to another folder, which is
-//! how secrets are usually replaced.
+//! A background thread polls the files and compares their contents. Secrets are usually replaced by pointing a symbolic
+//! link to another folder, and the kernel's file notifications would miss that.
 
 use super::signal::Signals;
 use crate::runtime::clock::BootClock;
@@ -15,18 +15,23 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 
-/// Follows the files of a node on a thread of its own, as long as somebody has the store. SIGHUP must be blocked.
+/// Starts a thread that reloads the certificates in `store` when their files change, and on SIGHUP. The thread ends
+/// after the store is dropped. SIGHUP must already be blocked.
 ///
 /// # Errors
-/// If the kernel refuses a descriptor or a thread.
+/// Fails if the kernel refuses to create a file descriptor or a thread.
 pub fn watch(store: &Arc<Store>) -> Result<(), RuntimeError> {
     watch_with(std::slice::from_ref(store), |_| ())
 }
 
-/// The same for the stores of a door. It has no `health`, so its log warns of an expiry.
+/// Starts a thread that reloads the certificates in `stores` when their files change, and on SIGHUP. The thread also
+/// logs a warning when a certificate is about to expire.
+///
+/// This is for a proxy such as `margay etcd`, which has no `health` report to show that warning. SIGHUP must already be
+/// blocked.
 ///
 /// # Errors
-/// As [`watch`].
+/// Fails in the same cases as [`watch`].
 pub fn watch_and_warn(stores: &[Arc<Store>]) -> Result<(), RuntimeError> {
     let mut warned_ns: BTreeMap<String, u64> = BTreeMap::new();
     watch_with(stores, move |store| {

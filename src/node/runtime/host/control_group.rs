@@ -1,22 +1,25 @@
-//! The limit of memory that the control groups of this process set, in either version.
+//! Reads the memory limit that control groups (cgroup v1 or v2) impose on this process.
 
 use super::root::HostRoot;
 use std::path::Path;
 
-/// The lowest limit from the group of this process upwards. `None` if there is none, or none that can be seen.
+/// Returns the lowest memory limit of this process's control group and its ancestors. Returns `None` if no limit is set
+/// or visible.
 pub(super) fn memory_bytes_max(root: &HostRoot) -> Option<u64> {
     let groups = root.text("/proc/self/cgroup").ok()?;
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
         let (top, files): (&str, &[&str]) = match controllers {
-            // Above `memory.high`, the kernel slows a process until it misses its heartbeats.
+            // `memory.high` counts as a limit too: above it, the kernel throttles the process until it misses
+            // heartbeats.
             "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|it| it == "memory") => {
                 ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
-        // A container may have its own group at the top. No limit is `max`, which is not a number.
+        // In a container, the process's own group may be mounted at the root, which is the last ancestor. An unlimited
+        // group has the value `max`, which is skipped because it is not a number.
         let limit = |folder: &Path| {
             let read = |file: &&str| {
                 root.number(&format!("{top}{}/{file}", folder.display()))

@@ -1,8 +1,11 @@
-//! Keeps a file system from copying the log on write.
+//! Prevents the file system from using copy-on-write for the files of the log.
 //!
-//! A log survives a full disk because it overwrites room that it has reserved. Copy on write needs new room for each
-//! write. btrfs does it unless a file is marked, and btrfs and XFS do it for blocks that a copy or a snapshot shares.
-//! A copy may also have holes where the original had reserved room.
+//! A log survives a full disk because it overwrites space that it has preallocated. With copy-on-write, even an
+//! overwrite needs free space. btrfs copies on write unless a file has the `NOCOW` attribute. Both btrfs and XFS do so
+//! for blocks that are shared with a copy or a snapshot. A copied file may also have holes where the original had
+//! preallocated space.
+//!
+//! This module sets the attribute on the node's folders, fills the holes, and unshares the blocks.
 
 use super::devices::{Mount, file_systems, log_folders};
 use margay_engine::storage::manifest::{FILE_NAMES, NODES_FILE_NAMES};
@@ -13,10 +16,11 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Unsharing needs some room beyond the blocks themselves.
+/// The free space that unsharing needs in addition to the size of the shared blocks.
 const MARGIN_BYTES: u64 = 64 << 20;
 
-/// Marks a folder as `chattr +C` does. New files in it inherit that; file systems without the mark refuse it.
+/// Turns copy-on-write off for a folder, as `chattr +C` does. New files in the folder inherit the attribute. Errors are
+/// ignored, because file systems without this attribute reject it.
 pub fn turn_off(folder: &Path) {
     if let Ok(folder) = File::open(folder)
         && let Ok(flags) = ioctl_getflags(&folder)
@@ -26,7 +30,10 @@ pub fn turn_off(folder: &Path) {
     }
 }
 
-/// Gives the files of a node blocks of their own. Returns why writes still need new room, if they do.
+/// Ensures that the logs and manifests in the data directory `data` can be overwritten without free disk space. Turns
+/// copy-on-write off for their folders, fills holes in the files, and unshares their blocks.
+///
+/// Returns `None` on success, or else the reason why writes still need free space.
 pub fn avoid(data: &Path) -> Option<String> {
     let kind_of = |path: &Path| Mount::containing(path).map(|it| it.file_system);
     let kinds = Vec::from_iter(file_systems(data).iter().filter_map(|it| kind_of(it)));
@@ -42,7 +49,7 @@ pub fn avoid(data: &Path) -> Option<String> {
         .map(|it| data.join(it));
     let (mut lacking, mut lacking_bytes) = (Vec::new(), 0);
     for path in manifests.chain(log_files(data, usize::MAX)) {
-        // Recovery reports a file that cannot be opened.
+        // A file that cannot be opened is reported later, by recovery.
         let Ok(file) = File::open(&path) else {
             continue;
         };
@@ -66,7 +73,8 @@ pub fn avoid(data: &Path) -> Option<String> {
     let free_bytes = statvfs(data).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
     let has_shared = lacking.iter().any(|(_, mode)| !mode.is_empty());
     let needed_bytes = lacking_bytes + if has_shared { MARGIN_BYTES } else { 0 };
-    // Half of the work would fill the disk, and leave files that need more.
+    // Do not start unless there is space for all files. Otherwise the work would fill the disk, and still leave files
+    // that need free space to be written.
     let allocated = lacking
         .iter()
         .try_for_each(|(path, mode)| match free_bytes < needed_bytes {
@@ -79,7 +87,7 @@ pub fn avoid(data: &Path) -> Option<String> {
         .map(|error| format!("{mib} MiB are holes, or shared with a copy: {error}"))
 }
 
-/// The files of the first logs in a data directory.
+/// Returns the paths of the files in the first `log_count` log folders of the data directory `data`.
 pub fn log_files(data: &Path, log_count: usize) -> impl Iterator<Item = PathBuf> {
     let entries = log_folders(data)
         .take(log_count)
@@ -95,7 +103,7 @@ fn allocate(path: &Path, mode: FallocateFlags) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Extents that one call asks for.
+/// The number of extents that one `FIEMAP` call requests.
 const EXTENTS: u32 = 32;
 
 /// `struct fiemap` of Linux.
@@ -123,7 +131,8 @@ struct Extent {
     padding: [u32; 3],
 }
 
-/// Zero on a file system that does not tell.
+/// Returns how many bytes of `file` are in extents that are shared with another file or a snapshot. Returns zero if the
+/// file system does not report this.
 fn count_shared_bytes(file: &File) -> u64 {
     const FIEMAP: Opcode = opcode::read_write::<[u8; 32]>(b'f', 11);
     const SHARED: u32 = 0x2000;
@@ -135,7 +144,7 @@ fn count_shared_bytes(file: &File) -> u64 {
             extent_count: EXTENTS,
             ..ExtentMap::default()
         };
-        // SAFETY: the map has the kernel's layout, and room for as many extents as it says.
+        // SAFETY: `map` has the kernel's layout, and its array holds `extent_count` extents.
         let result = unsafe { ioctl(file, Updater::<FIEMAP, ExtentMap>::new(&mut map)) };
         for extent in map.extents.iter().take(map.mapped_count as usize) {
             shared_bytes += if extent.flags & SHARED == 0 {

@@ -1,4 +1,6 @@
-//! Finds the devices that a node uses: the disks below its directory, and the network cards.
+//! Finds the file systems, disks and network cards that a node uses, by reading `/proc` and `/sys`.
+//!
+//! A disk is identified by the path of its folder in sysfs.
 
 use super::root::{HostRoot, format_error};
 use margay_engine::storage::segment::log_directory;
@@ -9,19 +11,19 @@ use std::path::{Path, PathBuf};
 /// A mounted file system.
 pub(super) struct Mount {
     point: String,
-    /// The number of its device, such as `259:1`.
+    /// The major and minor number of the file system's device, such as `259:1`.
     device: String,
     pub(super) file_system: String,
-    /// The options of the file system, with commas between them.
+    /// The options of the file system, separated by commas.
     options: String,
 }
 
 impl Mount {
-    /// The file system of a directory, whose path is absolute and has no links.
+    /// Returns the mount that contains `directory`. The path must be absolute and free of symbolic links.
     pub(super) fn of(root: &HostRoot, directory: &Path) -> Result<Self, String> {
         let path = "/proc/self/mountinfo";
         let text = root.text(path)?;
-        // Paths alone would also find a mount that a later one hides.
+        // Prefer the mount id, because matching by path could select a mount that a later mount hides.
         let id = mount_id(root, directory);
         let own = text
             .lines()
@@ -31,34 +33,36 @@ impl Mount {
         }
         let mounts = text.lines().filter_map(Self::parse);
         let above = mounts.filter(|mount| directory.starts_with(&mount.point));
-        // Of several at one point this takes the last, which hides the others.
+        // Of several mounts at the same point, `max_by_key` returns the last, which hides the others.
         above
             .max_by_key(|mount| mount.point.len())
             .ok_or_else(|| format_error(path))
     }
 
-    /// The file system of any directory of this host.
+    /// Returns the mount of the real host that contains `directory`. The path may be relative or contain links.
     pub(super) fn containing(directory: &Path) -> Option<Self> {
         Self::of(&HostRoot::real(), &directory.canonicalize().ok()?).ok()
     }
 
-    /// Does a program serve it? Then the kernel cannot know which other mounts show the same files.
+    /// Returns whether a program outside the kernel serves this file system, as with FUSE. The kernel then cannot know
+    /// which other mounts show the same files.
     fn is_served_by_process(&self) -> bool {
         let kind = self.file_system.split('.').next().unwrap_or_default();
         ["fuse", "fuseblk", "virtiofs", "9p", "vboxsf"].contains(&kind)
     }
 
-    /// Its device, if a lock here may not keep out a process that has the same files through another mount.
+    /// Returns the device number if a file lock covers only this mount, and so may not exclude a process that reaches
+    /// the same files through another mount. Returns `None` otherwise.
     pub(super) fn lock_scope(self) -> Option<String> {
-        // NFS shows `nolock` as the first of these. The last one is of SMB.
+        // NFS shows its option `nolock` as `local_lock=all`. `nobrl` is an option of SMB.
         let options = ["local_lock=all", "local_lock=flock", "nobrl"];
         let is_confined =
             self.is_served_by_process() || options.iter().any(|it| self.has_option(it));
         is_confined.then_some(self.device)
     }
 
-    /// Why direct I/O would not do here what it says, even if the file system accepts it. A FUSE server, for one, need
-    /// not make a write durable unless a sync follows.
+    /// Returns the reason why direct I/O would not give its usual guarantees on this mount, even if the file system
+    /// accepts `O_DIRECT`. For example, a FUSE server need not make a write durable unless a sync follows.
     pub(super) fn direct_io_problem(&self) -> Option<String> {
         let cache = "scrubs may read its cache instead of the disk";
         if self.is_served_by_process() {
@@ -74,7 +78,8 @@ impl Mount {
             .then(|| "it is mounted with data=journal".to_owned())
     }
 
-    /// The folders of the disks that hold the data: for a logical volume or a RAID, those that it is made of.
+    /// Returns the sysfs folders of the disks that hold the data. For a logical volume or a RAID, these are its member
+    /// disks.
     pub(super) fn disks(&self, root: &HostRoot) -> Result<Vec<String>, String> {
         if self.device.starts_with("0:") {
             return Err(format!("{} names no block device", self.file_system));
@@ -86,7 +91,8 @@ impl Mount {
         self.options.split(',').any(|it| it == option)
     }
 
-    /// Is it mounted so that a sync does not empty the cache of the disk? The last two are options of overlays.
+    /// Returns whether a mount option keeps a sync from flushing the disk's cache. `volatile` and `fsync=volatile` are
+    /// options of overlayfs.
     pub(super) fn omits_flushes(&self) -> bool {
         let options = [
             "nobarrier",
@@ -98,7 +104,8 @@ impl Mount {
         options.iter().any(|option| self.has_option(option))
     }
 
-    /// Is all or a part of it in memory: the file system itself, a disk below it, or the file of a loop device?
+    /// Returns whether any of the data is stored only in memory. That is the case for a file system such as tmpfs, on a
+    /// RAM disk, and on a loop device whose backing file is on a file system in memory.
     pub(super) fn is_in_memory(&self, root: &HostRoot) -> bool {
         let is_of_memory = |mount: &Self| {
             ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&mount.file_system.as_str())
@@ -115,7 +122,7 @@ impl Mount {
                 .is_ok_and(|disks| disks.iter().any(is_disk_of_memory))
     }
 
-    /// Are all disks below it known, and none of them virtual by its name?
+    /// Returns whether the disks below this file system could be determined, and none has the name of a virtual device.
     pub(super) fn is_on_real_disks(&self, root: &HostRoot) -> bool {
         let is_virtual =
             |disk: &String| has_name_prefix(disk, &["vd", "xvd", "loop", "dm-", "ram", "zram"]);
@@ -143,8 +150,8 @@ impl Mount {
     }
 }
 
-/// Returns the folders of the disks at the bottom of the block device that `link` leads to. A plain disk is its own
-/// only member.
+/// Returns the sysfs folders of the lowest-level disks below the block device that `link` points to. For a plain disk,
+/// the result is that disk.
 pub(super) fn member_disks(root: &HostRoot, link: &str) -> Result<Vec<String>, String> {
     let mut disks = Vec::new();
     let mut links = vec![link.to_owned()];
@@ -159,7 +166,7 @@ pub(super) fn member_disks(root: &HostRoot, link: &str) -> Result<Vec<String>, S
     Ok(disks)
 }
 
-/// Returns the folders of the logs that a data directory has.
+/// Returns the log folders that exist in the data directory `data`.
 pub(super) fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
     (0..)
         .map(|id| log_directory(data, id))
@@ -187,19 +194,20 @@ fn mount_id(root: &HostRoot, path: &Path) -> Option<String> {
     root.row(&details, "mnt_id:").ok()?.pop()
 }
 
-/// Does the name of the disk with this folder begin with one of these?
+/// Returns whether the name of a disk, given by its sysfs folder, begins with one of `prefixes`.
 fn has_name_prefix(disk: &str, prefixes: &[&str]) -> bool {
     let name = disk.rsplit('/').next().unwrap_or(disk);
     prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// The I/O scheduler of a disk. The kernel lists all, with the one in use in brackets.
+/// Returns the I/O scheduler of a disk. The kernel lists all schedulers, and puts the active one in brackets.
 pub(super) fn scheduler(root: &HostRoot, disk: &str) -> Result<String, String> {
     let all = root.text(&format!("{disk}/queue/scheduler"))?;
     Ok(all.split(['[', ']']).nth(1).unwrap_or(&all).to_owned())
 }
 
-/// The links to the network cards that are not down. Bridges, bonds and the loopback have no device.
+/// Returns the sysfs `device` links of the network cards that are not down. Bridges, bonds and the loopback interface
+/// are left out, because they have no such link.
 pub(super) fn network_cards(root: &HostRoot) -> Result<Vec<String>, String> {
     let mut cards = Vec::new();
     for name in root.names("/sys/class/net")? {

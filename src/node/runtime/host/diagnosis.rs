@@ -1,15 +1,16 @@
-//! What a node tells `margay debug bundle` about its process and its host.
+//! Collects the information about this process and its host that a node sends to `margay debug bundle`.
 //!
-//! A shard answers, so nothing here waits for a disk. The environment and the command line are left out: a server of
-//! one's own may have secrets there.
+//! A shard answers that request, so nothing here may wait for a disk: all data comes from memory or from `/proc`. The
+//! environment and the command line are left out, because a custom server built on Margay may have secrets there.
 
 use std::collections::VecDeque;
 use std::fs;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-/// The newest lines of the log are kept up to this size. With the other files, they fit into one frame.
+/// The maximum size of the recent log output that is kept. It is chosen so that all files of the response fit into one
+/// network frame.
 const LOG_BYTES_MAX: usize = 384 << 10;
-/// Any other file is cut to this size.
+/// The size to which each file other than the log is truncated.
 const FILE_BYTES_MAX: usize = 32 << 10;
 
 const KERNEL_FILES: [(&str, &str); 9] = [
@@ -27,7 +28,8 @@ const KERNEL_FILES: [(&str, &str); 9] = [
 static LOG: Mutex<VecDeque<u8>> = Mutex::new(VecDeque::new());
 static SETTINGS: OnceLock<String> = OnceLock::new();
 
-/// Keeps what was written to the log. Only the log's own thread calls it.
+/// Appends log output to the in-memory copy for `margay debug bundle`, and drops the oldest lines if the copy is full.
+/// Only the logging thread calls this function.
 pub fn note_log(bytes: &[u8]) {
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
     log.extend(bytes);
@@ -37,12 +39,12 @@ pub fn note_log(bytes: &[u8]) {
     }
 }
 
-/// Keeps the settings with which the node has started.
+/// Records the settings with which the node has started, for `margay debug bundle`. Later calls have no effect.
 pub fn note_settings(text: String) {
     SETTINGS.get_or_init(|| text);
 }
 
-/// The name and the text of each file.
+/// Returns the name and the contents of each file that this node contributes to the bundle.
 pub(crate) fn files() -> Vec<(String, String)> {
     let kernel = KERNEL_FILES
         .iter()
@@ -64,7 +66,8 @@ pub(crate) fn files() -> Vec<(String, String)> {
     files
 }
 
-/// Where each thread is, which tells why a shard hangs.
+/// Returns a table with the current system call and wait channel of each thread. It helps to find out why a shard
+/// hangs.
 fn threads() -> String {
     let mut text = "name\tsystem call\twaits in\n".to_owned();
     for thread in fs::read_dir("/proc/self/task")
@@ -74,7 +77,7 @@ fn threads() -> String {
     {
         let [name, call, wait] = ["comm", "syscall", "wchan"]
             .map(|it| fs::read_to_string(thread.path().join(it)).unwrap_or_default());
-        // The arguments of the call follow its number.
+        // Keep only the number of the system call, and drop the arguments that follow it.
         let call = call.split_whitespace().next().unwrap_or("?");
         text += &format!("{}\t{call}\t{wait}\n", name.trim());
     }

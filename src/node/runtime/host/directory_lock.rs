@@ -1,13 +1,15 @@
-//! One process per data directory: an advisory lock on `<data>/lock`, held as long as the process lives.
+//! Ensures that only one process uses a data directory, by holding an advisory lock on `<data>/lock` while the process
+//! runs.
 //!
-//! The kernel releases the lock when the process has ended *and* all its I/O has completed, because every ring refers
-//! to the locked file. The ring of a killed process lives until its requests are complete. Otherwise a late write of
-//! the old process could reach a log that the new process has already recovered. So a start waits for a lock whose
-//! holder is dead. The file stays and names its last holder.
+//! A late write of a killed process must not reach a log that its successor has already recovered. Each io_uring
+//! instance therefore holds a reference to the locked file, and the kernel keeps such an instance until its requests
+//! have completed. So the lock is released only when the process has ended *and* all its I/O has completed. If a
+//! starting process finds that the holder of the lock is dead, it waits for that release. The lock file is not deleted,
+//! and contains the process id of its last holder.
 //!
-//! Commands that only read use the kernel's list of locks (`/proc/locks`) and take no lock: a server that starts at the
-//! same moment could otherwise fail. The list contains only processes of the same name space, so a server in another
-//! container is not seen.
+//! Read-only commands take no lock, because that could make a server fail that starts at the same moment. They consult
+//! the kernel's list of locks (`/proc/locks`) instead. That list contains only processes of the same namespace, so it
+//! does not show a server in another container.
 
 use super::lock_marker::LockMarker;
 use crate::runtime::error::RuntimeError;
@@ -27,22 +29,26 @@ use std::thread;
 /// Name of the lock file.
 pub(crate) const FILE_NAME: &str = "lock";
 
-/// Locks that this process holds: one, but in tests.
+/// The number of directory locks that this process holds. It exceeds 1 only in tests.
 static HELD_COUNT: AtomicUsize = AtomicUsize::new(0);
 
-/// A lock that is held.
+/// An exclusive lock on a data directory, held by this process.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    /// It goes before the lock does, or it might be the next holder's by then.
+    /// A marker file that backs up the lock on file systems such as FUSE. It is declared before `file` so that it is
+    /// deleted before the lock is released. Otherwise this process could delete the marker of the next holder.
     marker: Option<LockMarker>,
     file: Arc<OwnedFd>,
 }
 
 impl DirectoryLock {
-    /// Locks `directory`.
+    /// Locks the data directory `directory`. If a process that has ended still holds the lock, waits a limited time for
+    /// its I/O to complete.
     ///
     /// # Errors
-    /// `DirectoryLocked` with the holder if another process has the lock; `Lock` if the file cannot be created.
+    /// Returns `DirectoryLocked` if another process holds the lock, and `LockedElsewhere` if the directory has the
+    /// marker file of a process on another mount. Returns `Lock` if a file operation fails, such as creating the lock
+    /// file.
     pub fn acquire(directory: &Path) -> Result<Self, RuntimeError> {
         let failed = |error: Errno| RuntimeError::Lock {
             directory: directory.to_owned(),
@@ -69,8 +75,11 @@ impl DirectoryLock {
         Ok(lock)
     }
 
-    /// Overwrites the old content and then cuts the file. If the file were emptied first, a full disk might have no
-    /// block for it. That can also happen to a new file; the name is only for people, so it is no error.
+    /// Writes the id of this process into the lock file.
+    ///
+    /// The old contents are overwritten before the file is truncated, because a full disk might have no block for a
+    /// file that was emptied first. A new file can still fail to get a block. That is not an error, because the id is
+    /// only informational.
     fn write_holder_pid(&self) -> rustix::io::Result<()> {
         let name = format!("{}\n", std::process::id());
         match rustix::io::pwrite(&self.file, name.as_bytes(), 0) {
@@ -80,20 +89,23 @@ impl DirectoryLock {
         }
     }
 
-    /// The file that is locked, whatever has become of its name.
+    /// Returns a new descriptor for the locked file. It refers to that file even if the file has been renamed or
+    /// deleted.
     pub fn file(&self) -> io::Result<OwnedFd> {
         self.file.try_clone()
     }
 
-    /// The same file, for whoever writes to the directory.
+    /// Returns a shared handle to the locked file, for threads that write to the directory. The lock stays held while
+    /// any such handle exists.
     pub fn share(&self) -> Arc<OwnedFd> {
         Arc::clone(&self.file)
     }
 
-    /// The process that holds the lock of `directory`. Locks and writes nothing.
+    /// Returns the id of the process that holds the lock on `directory`, as text for a message, or `None` if the
+    /// directory is not locked. Takes no lock and writes nothing. Waits a limited time if the holder is dead.
     ///
     /// # Errors
-    /// If the lock file or the kernel's list of locks cannot be read.
+    /// Fails if the lock file or the kernel's list of locks cannot be read.
     pub fn holder_of(directory: &Path) -> io::Result<Option<String>> {
         let file = match stat(directory.join(FILE_NAME)) {
             Ok(file) => file,
@@ -110,14 +122,15 @@ impl DirectoryLock {
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         if Arc::strong_count(&self.file) > 1 {
-            // A shard that hangs may yet write, so the directory stays marked as after a crash.
+            // A shard that hangs may still write, so leave the marker file in place, as a crash would.
             std::mem::forget(self.marker.take());
         }
         HELD_COUNT.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Waits while a dead process holds the lock, up to [`LOCK_TIMEOUT`].
+/// Polls `holder` while the lock belongs to a dead process, for up to [`LOCK_TIMEOUT`]. Returns `None` if the lock is
+/// free, or else a description of its holder.
 fn wait_for_dead_holder<E>(
     mut holder: impl FnMut() -> Result<Option<String>, E>,
 ) -> Result<Option<String>, E> {
@@ -139,9 +152,12 @@ fn wait_for_dead_holder<E>(
     }
 }
 
-/// Does a process run? One that has ended may not have been waited for: then it is still listed, as a zombie or dead.
-/// One whose number cannot be read is taken for one that runs. Our own number is that of a process before us if we hold
-/// nothing: in a container that was started again all have the same.
+/// Returns whether the process with the given id is running.
+///
+/// * A process that has ended but was not reaped is still listed in `/proc`, as a zombie or as dead.
+/// * An id that cannot be parsed counts as running.
+/// * If the id is this process's own but this process holds no lock, the id belongs to a predecessor. In a container,
+///   the server gets the same id after each restart.
 fn is_alive(process: &str) -> bool {
     match process.parse::<u32>() {
         Ok(number) if number == std::process::id() => {
@@ -153,13 +169,14 @@ fn is_alive(process: &str) -> bool {
     let Ok(line) = fs::read_to_string(format!("/proc/{process}/stat")) else {
         return false;
     };
-    // The name of the process may contain any characters, so the state is searched after its end.
+    // The state follows the name of the process, which may itself contain parentheses.
     let state = line.rsplit(')').next().map(str::trim_start);
     !state.is_some_and(|state| state.starts_with(['Z', 'X']))
 }
 
-/// The process in a line such as `1: FLOCK  ADVISORY  WRITE 4711 fe:00:131090 0 EOF`, if it is about `file`. A line of
-/// one that waits has an arrow in the second place.
+/// Parses a line of `/proc/locks`, such as `1: FLOCK  ADVISORY  WRITE 4711 fe:00:131090 0 EOF`. Returns the process id
+/// if the line describes a lock that is held on `file`. The line of a waiting process has an arrow as its second word,
+/// and does not match.
 fn parse_holder(line: &str, file: &Stat) -> Option<String> {
     let mut words = line.split_whitespace().skip(1);
     let is_flock = words.next() == Some("FLOCK");
@@ -169,13 +186,13 @@ fn parse_holder(line: &str, file: &Stat) -> Option<String> {
     let device = (device()?, device()?);
     let inode = parts.next()?.parse::<u64>().ok()?;
     let own = (major(file.st_dev), minor(file.st_dev));
-    // A file system without a device of its own may show another number in each place.
+    // For a file system without a block device, `stat` and `/proc/locks` may report different device numbers.
     let is_own_device = device == own || own.0 == 0;
     let is_match = is_flock && inode == file.st_ino && is_own_device;
     is_match.then(|| process.to_owned())
 }
 
-/// The process id in the file.
+/// Returns the process id that is stored in the lock file, or `?` if there is none.
 fn holder(file: &OwnedFd) -> String {
     let mut bytes = [0; 16];
     let count = rustix::io::pread(file, &mut bytes, 0).unwrap_or(0);

@@ -1,17 +1,17 @@
-//! Looks once a second whether the data directory is still the one that the node runs on.
+//! Detects that the data directory of a running node was deleted, moved or unmounted.
 //!
-//! Files that are open outlive their names: a node whose directory was deleted, moved away or unmounted goes on to
-//! write and to acknowledge, and at the next start all of it is gone. So the place is looked at, not the open files:
+//! Open files remain usable after they lose their names. Without this check, such a node would continue to write and
+//! acknowledge entries, and all of them would be gone at its next start. So a thread checks these paths once a second:
 //!
 //! ```text
-//!   <data>/lock                    the very file that is locked
-//!   <data>/manifest.a  .b          there
-//!   <data>/log-<id>/               the very folders that were there at first, and their manifests
+//!   <data>/lock                    must be the file that this process has locked
+//!   <data>/manifest.a  .b          must exist
+//!   <data>/log-<id>/               must be the same folder as at the start, and its manifests must exist
 //! ```
 //!
-//! The first thing that is missing ends the watch, and the node with it. A missing segment does not: the state in
-//! memory may be its only copy, so the shard writes it again. An error that does not say that something is gone, such
-//! as one of the disk, says nothing here.
+//! The first missing path ends the watch, and the node stops. Log segments are not checked. If a segment is missing,
+//! the state in memory may be the only copy of its data, so the shard keeps running and writes the data again. Errors
+//! that do not prove that a path is gone, such as I/O errors, are ignored.
 
 use margay_engine::storage::manifest;
 use margay_engine::storage::segment::log_directory;
@@ -24,27 +24,29 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Time between two looks.
+/// The time between two checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A message to the watch.
+/// A message to the watching thread.
 enum WatchCommand {
     Begin,
     End,
 }
 
-/// A watch that runs.
+/// A handle to the thread that checks once a second whether the data directory is still in place.
 pub struct DirectoryWatch {
     sender: Sender<WatchCommand>,
     thread: JoinHandle<Option<PathBuf>>,
 }
 
 impl DirectoryWatch {
-    /// Starts a thread that begins to look when told to, and calls `on_missing` once, with what is missing. `lock` is
-    /// the locked file, and each of `log_count` shards has a log.
+    /// Starts a thread that watches the data directory `directory`. The checks begin when the function from
+    /// `start_trigger` is called. If a path is missing, the thread calls `on_missing` once with that path, and ends.
+    ///
+    /// `lock` is the directory's locked file, and `log_count` is the number of logs (one per shard).
     ///
     /// # Errors
-    /// When the kernel refuses a thread.
+    /// Fails if the thread cannot be created.
     pub fn start(
         directory: &Path,
         lock: OwnedFd,
@@ -69,18 +71,19 @@ impl DirectoryWatch {
         Ok(Self { sender, thread })
     }
 
-    /// A function that starts the watch, callable from any thread. Before that, the directory is still being created.
+    /// Returns a function that makes the checks begin, and that any thread may call. Call it when the files of the
+    /// directory have been created.
     pub fn start_trigger(&self) -> impl FnOnce() + Send + use<> {
         let sender = self.sender.clone();
         move || {
-            // A watch that has ended needs no beginning.
+            // Sending fails only if the watching thread has already ended.
             let _ = sender.send(WatchCommand::Begin);
         }
     }
 
-    /// Ends the watch, and gives what was missing, if anything was.
+    /// Stops the watching thread. Returns the path that it found missing, if any.
     pub fn finish(self) -> Option<PathBuf> {
-        // A watch that has ended by itself listens no more.
+        // Sending fails only if the watching thread has already ended.
         let _ = self.sender.send(WatchCommand::End);
         self.thread.join().unwrap_or(None)
     }
@@ -90,7 +93,8 @@ impl DirectoryWatch {
 fn watch(expected: &ExpectedFiles, receiver: &Receiver<WatchCommand>) -> Option<PathBuf> {
     let mut is_over = false;
     loop {
-        // Also when the node ends: a log that could not make a file may have noticed it first.
+        // Check once more after the request to stop. The node may be stopping because a log could not create a file,
+        // and the missing directory may be the cause.
         let missing = expected.missing();
         if missing.is_some() || is_over {
             return missing;
@@ -102,19 +106,19 @@ fn watch(expected: &ExpectedFiles, receiver: &Receiver<WatchCommand>) -> Option<
     }
 }
 
-/// Device and inode of a file, which identify it whatever its name is.
+/// The device and inode numbers of a file, which identify it regardless of its name.
 type FileIdentity = (u64, u64);
 
 /// The files that must exist at each check.
 struct ExpectedFiles {
     /// Paths that must refer to the same files as at the start.
     unchanged: Vec<(PathBuf, FileIdentity)>,
-    /// Any of that name.
+    /// Paths that only have to exist. Their files may be replaced.
     existing: Vec<PathBuf>,
 }
 
 impl ExpectedFiles {
-    /// The files that a running node needs. It may serve already, so some of them may be gone by now.
+    /// Lists the files that a running node needs. The node may already be serving, so some of them may be gone by now.
     fn find(directory: &Path, lock: &OwnedFd, log_count: u32) -> Self {
         let mut expected = Self {
             unchanged: Vec::new(),
@@ -137,7 +141,7 @@ impl ExpectedFiles {
         expected
     }
 
-    /// The first that is not there, or is another one.
+    /// Returns the first path that no longer exists, or that refers to another file than it should.
     fn missing(&self) -> Option<PathBuf> {
         let is_other = |(path, known): &&(PathBuf, FileIdentity)| match stat(path) {
             Ok(found) => identity(&found) != *known,

@@ -1,4 +1,7 @@
-//! Measures how many durable writes and how many bytes a disk takes in a second.
+//! Benchmarks a disk, to find values for the settings `disk.iops` and `disk.bandwidth`.
+//!
+//! Several threads make durable writes for a few seconds: first large writes for the bandwidth, and then small writes
+//! for the IOPS.
 
 use super::disk_probe::{DiskFacts, ProbeFile};
 use crate::runtime::clock::BootClock;
@@ -10,44 +13,45 @@ use rustix::io::ReadWriteFlags;
 use std::path::Path;
 use std::{io, thread};
 
-/// Writers at once, each with a file of its own, as shards are.
+/// The number of concurrent writers. Like a shard, each writes to its own file.
 const WRITERS: u64 = 8;
 const FILE_BYTES: u64 = 4 << 20;
 const LARGE_BYTES: usize = 256 << 10;
-/// A throttle lets a first burst through, so the beginning is not counted.
+/// The initial period that is not counted, because a throttled disk allows a burst at first.
 const WARM_UP_NS: u64 = 1_000_000_000;
 const COUNTED_SECONDS: u64 = 2;
 
-/// Values for `disk.iops` and `disk.bandwidth`.
+/// The measured limits of a disk, as values for the settings `disk.iops` and `disk.bandwidth`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DiskLimits {
-    /// Durable writes of 4 KiB in a second.
+    /// The number of durable 4 KiB writes per second.
     pub iops: u64,
-    /// In whole MiB.
+    /// The bandwidth of durable writes in bytes per second, rounded to a whole number of MiB.
     pub bytes_per_second: u64,
 }
 
-/// Open files to measure with. Their folder may be removed at once, so that nothing stays after Ctrl-C.
+/// A prepared disk benchmark, which holds its files open. The caller may remove their folder before the benchmark runs,
+/// so that nothing is left behind after Ctrl-C.
 pub struct Measurement(Vec<ProbeFile>);
 
 impl Measurement {
-    /// Creates the files.
+    /// Creates the files for the benchmark in `folder`. `disk` determines whether they use direct I/O.
     ///
     /// # Errors
-    /// If the file system refuses.
+    /// Fails if a file cannot be created.
     pub fn prepare(folder: &Path, disk: &DiskFacts) -> io::Result<Self> {
         let open =
             |it: u64| ProbeFile::open(&folder.join(it.to_string()), OFlags::CREATE, disk.access());
         Ok(Self((0..WRITERS).map(open).collect::<Result<_, _>>()?))
     }
 
-    /// Takes six seconds.
+    /// Runs the benchmark, which takes six seconds.
     ///
     /// # Errors
-    /// If a write fails, as on a disk with less than 32 MiB free.
+    /// Fails if a write fails, for example on a disk with less than 32 MiB free.
     pub fn run(self) -> io::Result<DiskLimits> {
-        // Large writes come first: like the log, the small ones then overwrite.
+        // The large writes come first, so that the small writes overwrite existing blocks, as the log does.
         let bytes = self.writes_per_second(LARGE_BYTES)? * LARGE_BYTES as u64;
         Ok(DiskLimits {
             bytes_per_second: (bytes >> 20).max(1) << 20,
@@ -70,9 +74,10 @@ impl Measurement {
     }
 }
 
-/// Returns how many writes have ended in the counted time.
+/// Writes blocks of `bytes` bytes in a loop. Returns how many writes completed in the `COUNTED_SECONDS` after
+/// `begin_ns`.
 fn write(file: &ProbeFile, bytes: usize, begin_ns: u64) -> io::Result<u64> {
-    // Some disks do not store zeros, or compress.
+    // Write random data, because some disks skip zeros or compress.
     let mut noise = vec![0; bytes];
     rustix::rand::getrandom(&mut noise[..], rustix::rand::GetRandomFlags::empty())?;
     let (block, mut offset, mut count) = (Block::copy_of(&noise), 0, 0);

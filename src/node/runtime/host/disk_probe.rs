@@ -1,14 +1,18 @@
-//! Tests the disk of a data directory before a log is written there: does it support direct I/O, and does a synchronous
-//! write really reach the device?
+//! Tests whether the disk of a data directory supports direct I/O, and whether its synchronous writes are really
+//! durable.
 //!
-//! *Proven* means that every durable write is forced unit access (FUA), or that the probe sees a flush after it: then a
-//! synchronous write takes at least one and a half times as long as another one. *Told* means that a real device
-//! reports a write-through cache. In that case the kernel sends no flush that the probe could see, and anybody who may
-//! write to `/sys` can change what the device reports. A virtual device reports the same if its host never flushes, so
-//! that counts as unproven. So does whatever has a [`Hazard`]. The probe blocks, so it runs before the cores.
+//! The probe writes a small file and times the writes. It blocks, so it runs before the shards start. It classifies
+//! durability as follows:
 //!
-//! Each disk of an array is judged separately, and each file system that holds a log is probed. The worst result
-//! counts, because a node that loses any of its logs has lost answered commands.
+//! * *Proven*: every durable write uses forced unit access (FUA), or the probe observes a cache flush after it. A flush
+//!   counts as observed if a synchronous write takes at least 1.5 times as long as a plain write.
+//! * *Reported*: a physical device reports a write-through cache. The kernel then sends no flush that the probe could
+//!   observe. This is weaker than a proof, because any user who may write to `/sys` can change the reported value.
+//! * *Unproven*: all other cases. A virtual device that merely reports a write-through cache is unproven, because it
+//!   would report the same if its hypervisor never flushed. A file system with a [`Hazard`] is always unproven.
+//!
+//! Each disk of an array is classified separately, and each file system that holds a log is probed. The worst result
+//! counts, because a node that loses any of its logs has lost acknowledged commands.
 
 pub(super) mod write_cache;
 
@@ -33,32 +37,33 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use write_cache::{BlockDevice, WriteCache};
 
-/// Name of the file that is written and removed.
+/// The name of the temporary file that the probe writes.
 const FILE_NAME: &str = "probe";
-/// Writes of each kind that are timed; the median counts.
+/// The number of plain writes, and of synchronous writes, that are timed. The median of each is used.
 const TIMED_WRITES: usize = 21;
 
-/// Medians that prove nothing.
+/// The placeholder for the two medians when the disk is too full to time writes. It never looks like a flush.
 const NOT_TIMED: (u64, u64) = (u64::MAX / 2, 0);
 
-/// Does a synchronous write reach the disk? The variants are ordered from the best to the worst.
+/// How certain it is that a synchronous write survives a power failure. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Durability {
-    /// It was seen.
+    /// Durable writes bypass the disk's cache with forced unit access, or their timing shows that the cache is flushed.
     Proven,
-    /// By the device's word.
+    /// A physical disk reports a write-through cache, which the probe cannot verify.
     Reported,
-    /// Unknown.
+    /// There is no reliable evidence that writes are durable.
     Unproven,
 }
 
-/// Why writes are not durable, whatever the device says and however long they take.
+/// A property of a file system that endangers durability, regardless of the device's reports and the timing of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hazard {
-    /// The file system lives in memory.
+    /// The file system is stored in memory.
     InMemory,
-    /// It is mounted so that it sends no flushes. Forced unit access covers only writes that change no metadata.
+    /// The file system is mounted with an option that disables cache flushes. Forced unit access does not make up for
+    /// that, because it covers only writes that change no metadata.
     NoFlushes,
 }
 
@@ -70,7 +75,7 @@ impl Hazard {
         mount.omits_flushes().then_some(Self::NoFlushes)
     }
 
-    /// Writes it into the log of a node.
+    /// Logs a warning that the directory `data` has this hazard.
     pub fn warn(self, data: &Path) {
         let code = match self {
             Self::InMemory => Code::DataInMemory,
@@ -81,36 +86,38 @@ impl Hazard {
     }
 }
 
-/// Everything that was found out.
+/// The results of probing the disk below a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFacts {
     /// The folder that these facts describe: the data directory, or a log on another file system.
     pub directory: PathBuf,
-    /// Offsets, sizes and memory addresses of writes must be multiples of this.
+    /// The required alignment of the offsets, sizes and memory addresses of writes.
     pub write_unit_bytes: u64,
-    /// Name of the block device below, such as `vda`; empty when there is none.
+    /// The name of the underlying block device, such as `vda`. It is empty if there is no block device.
     pub device: String,
     /// The write cache of each disk that the device is made of.
     caches: Vec<WriteCache>,
-    /// Does the device, or the machine, say that it is virtual?
+    /// Whether the block device is not known to be physical, or the processor reports a hypervisor.
     pub is_virtual: bool,
-    /// What is wrong with the file system.
+    /// The property of the file system that endangers durability, if there is one.
     pub hazard: Option<Hazard>,
-    /// Why files go through the page cache; `None` with direct I/O.
+    /// The reason why files go through the page cache, or `None` if they use direct I/O.
     pub buffered_because: Option<String>,
-    /// Median of a write.
+    /// The median duration of a plain write, in nanoseconds. It is meaningless if the disk was too full for the probe.
     pub write_ns: u64,
-    /// Median of a synchronous write.
+    /// The median duration of a synchronous write, in nanoseconds. It is zero if the disk was too full for the probe.
     pub synchronous_write_ns: u64,
-    /// Whether durable writes are known to be durable.
+    /// How certain it is that synchronous writes survive a power failure.
     pub durability: Durability,
 }
 
 /// Calls `probe_one` for a folder on each file system that holds the data directory or one of its logs, and returns the
-/// facts of the least durable one. All logs open their files in the same way, so they are buffered if any has to be.
+/// facts of the least durable file system.
+///
+/// All logs open their files in the same way. So if any file system needs buffered I/O, the result says so.
 ///
 /// # Errors
-/// The first error of `probe_one`.
+/// Returns the first error of `probe_one`.
 pub fn probe_each<E>(
     data: &Path,
     mut probe_one: impl FnMut(&Path) -> Result<DiskFacts, E>,
@@ -128,10 +135,11 @@ pub fn probe_each<E>(
     })
 }
 
-/// Probes the disk under `directory`, and chooses between direct I/O and buffered files.
+/// Probes the disk below `directory`, and chooses between direct and buffered I/O.
 ///
 /// # Errors
-/// `NoDirectIo` if that is demanded and missing, `Directory` if the file system takes no durable writes at all.
+/// Returns `NoDirectIo` if `wanted` requires direct I/O and it is unavailable. Returns `Directory` if the file system
+/// accepts no durable writes at all.
 pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeError> {
     let failed = |error: Errno| RuntimeError::Directory {
         path: directory.join(FILE_NAME),
@@ -175,14 +183,16 @@ pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeErr
     Ok(facts)
 }
 
-/// Does to a file what a log does to a segment. Returns the medians of a plain write and of a durable one.
+/// Writes a temporary file in the way that a log writes its segment files. Returns the median durations of a plain
+/// write and of a synchronous write, in nanoseconds.
 fn time_writes(directory: &Path, access: FileAccess) -> Result<(u64, u64), Errno> {
     let path = directory.join(FILE_NAME);
     let timed = ProbeFile::open(&path, OFlags::CREATE, access).and_then(|it| it.time_writes());
-    // A file that stays is written over by the next probe.
+    // If the file cannot be removed, the next probe overwrites it.
     let _ = unlinkat(CWD, &path, AtFlags::empty());
     match timed {
-        // A node that a full disk stopped must be able to start on it; then only the device can speak for itself.
+        // A node that stopped because of a full disk must be able to restart on it. So only test whether an existing
+        // file can be opened in this mode. Durability then depends on the device's reports alone.
         Err(Errno::NOSPC | Errno::DQUOT) => {
             match ProbeFile::open(
                 &directory.join(directory_lock::FILE_NAME),
@@ -207,7 +217,7 @@ fn time_writes(directory: &Path, access: FileAccess) -> Result<(u64, u64), Errno
 }
 
 impl DiskFacts {
-    /// How the log opens its files.
+    /// Returns whether the log opens its files for direct or for buffered I/O.
     #[must_use]
     pub fn access(&self) -> FileAccess {
         match self.buffered_because {
@@ -216,19 +226,20 @@ impl DiskFacts {
         }
     }
 
-    /// Are the medians measured? On a full disk they are not.
+    /// Returns whether the durations of writes were measured. On a full disk they are not.
     pub(crate) fn is_timed(&self) -> bool {
         (self.write_ns, self.synchronous_write_ns) != NOT_TIMED
     }
 
-    /// Is nothing known that loses writes with the power? A disk without a volatile cache needs no flushes.
+    /// Returns `false` if the file system has a hazard that loses writes in a power failure. Disabled flushes are
+    /// harmless if no disk has a volatile cache.
     pub(crate) fn is_persistent(&self) -> bool {
         let needs_no_flushes = self.caches.iter().all(|it| *it == WriteCache::Through);
         self.hazard
             .is_none_or(|it| it == Hazard::NoFlushes && needs_no_flushes)
     }
 
-    /// Returns a key that is greater for a worse file system. Of two equally durable ones, the slower is worse.
+    /// Returns a sort key that is greater for a worse file system. If two are equally durable, the slower is worse.
     fn risk(&self) -> impl Ord + use<> {
         (
             self.hazard == Some(Hazard::InMemory),
@@ -241,10 +252,11 @@ impl DiskFacts {
 
     /// Returns the durability of the worst disk.
     fn classify_durability(&self) -> Durability {
-        // A plain buffered write does not reach the device, so the difference would show more than the flush.
+        // Timing proves a flush only with direct I/O. A plain buffered write does not reach the device, so a
+        // synchronous write would be slower even without a flush.
         let flush_is_seen = self.access() == FileAccess::Direct
             && self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
-        // The flush of one member slows the whole array, which proves nothing about members that get no flush.
+        // The flush of one disk slows down a whole array, so timing proves nothing about disks that get no flush.
         let is_single_disk = self.caches.len() == 1;
         let of_disk = |cache: &WriteCache| match cache {
             _ if self.hazard.is_some() => Durability::Unproven,
@@ -275,7 +287,8 @@ impl ProbeFile {
         let mut flags = OFlags::RDWR | OFlags::CLOEXEC | creation;
         flags.set(OFlags::DIRECT, access == FileAccess::Direct);
         let file = openat(CWD, path, flags, Mode::from_raw_mode(0o640))?;
-        // Some file systems take such writes, and buffer them. Those that name no alignment are tried by writing.
+        // Some file systems accept `O_DIRECT` but buffer the writes, so check the alignment that `statx` reports (zero
+        // means no direct I/O). If it reports nothing, the writes that follow are the test.
         if access == FileAccess::Direct
             && let Ok(found) = statx(&file, c"", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)
             && found.stx_mask & StatxFlags::DIOALIGN.bits() != 0
@@ -286,8 +299,8 @@ impl ProbeFile {
         Ok(Self { file, access })
     }
 
-    /// Medians of a write and of a synchronous one, in turn, over blocks that were written before: the first
-    /// write of a block also changes the file system.
+    /// Alternates plain and synchronous writes, and returns the median duration of each. The block is written once
+    /// beforehand, because the first write to a block also changes file system metadata.
     fn time_writes(&self) -> Result<(u64, u64), Errno> {
         match fallocate(
             &self.file,
@@ -339,14 +352,16 @@ impl ProbeFile {
     }
 }
 
-/// Does the processor say that a hypervisor runs below? `None` if it has no such flag: only x86 has.
+/// Returns whether the processor reports a hypervisor. Returns `None` if `/proc/cpuinfo` lists no flags, as on
+/// architectures other than x86.
 fn has_hypervisor() -> Option<bool> {
     let text = fs::read_to_string("/proc/cpuinfo").ok()?;
     let flags = text.lines().find(|line| line.starts_with("flags"))?;
     Some(flags.split_whitespace().any(|flag| flag == "hypervisor"))
 }
 
-/// Does the processor say that no hypervisor runs below?
+/// Returns whether the processor reports that it runs without a hypervisor. Returns `false` if that is unknown, as on
+/// architectures other than x86.
 #[must_use]
 pub fn is_bare_metal() -> bool {
     has_hypervisor() == Some(false)

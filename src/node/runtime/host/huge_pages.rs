@@ -1,17 +1,18 @@
-//! Keeps the kernel from backing this process with huge pages that it did not ask for.
+//! Disables transparent huge pages for this process.
 //!
-//! A huge page is filled with zeros as a whole when its first byte is touched: two megabytes at once, for which a
-//! virtual machine took 3 to 5 ms, in the middle of a turn, with every group of the shard waiting. The memory of a
-//! shard is many small things that come and go, so a page of that size is seldom used whole either: a node with one
-//! group took 83 MiB without them, and 110 MiB with them.
+//! The kernel zeroes a whole 2 MiB page when its first byte is touched. On a virtual machine that took 3 to 5 ms,
+//! during which every Raft group of the shard had to wait. Huge pages also waste memory, because a shard makes many
+//! small, short-lived allocations that seldom fill such a page. A node with one group used 83 MiB without huge pages,
+//! and 110 MiB with them.
 //!
-//! What is asked for by hand, as pages that were set aside for a process, is another matter and not touched.
+//! Huge pages that are requested explicitly, such as those reserved for a process, are not affected.
 
 use rustix::thread::disable_transparent_huge_pages;
 
-/// From here on memory comes in pages of the usual size. To be called before a process takes much of it.
+/// Disables transparent huge pages for the memory that this process touches from now on. Call it before the process
+/// allocates much memory.
 ///
-/// A kernel that cannot do it serves as well, with longer pauses while memory grows.
+/// If the kernel does not support this, the node still works, but has longer pauses while its memory grows.
 pub fn refuse() {
     if let Err(error) = disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "huge pages are not refused");

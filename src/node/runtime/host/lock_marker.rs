@@ -1,13 +1,18 @@
-//! Backs up the lock of a data directory where a lock covers only one mount, as on FUSE.
+//! Backs up the lock of a data directory with a marker file.
+//!
+//! On some file systems, such as FUSE, a file lock covers only one mount. Two processes could then lock the same
+//! directory through different mounts. So the holder of the lock also creates an empty marker file with one of these
+//! names:
 //!
 //! ```text
-//!     lock.local                   the holder uses a file system of the kernel, whose lock covers all of its mounts
-//!     lock.MACHINE.BOOT.DEVICE     the holder's lock covers only this mount
+//!     lock.local                   the holder's lock covers all mounts of the file system
+//!     lock.MACHINE.BOOT.DEVICE     the holder's lock covers only the mount with this machine id, boot id and device
 //! ```
 //!
-//! A process takes the lock, creates its empty marker, and then looks for other markers. Of two processes that start at
-//! once, at least one sees the other. A marker counts for as long as it is there, because a holder that is silent may
-//! only be paused.
+//! A process takes the lock, creates its marker, and then looks for other markers. If two processes start at once, at
+//! least one sees the other's marker and fails. A marker does not expire, because its process may only be paused. A
+//! starting process ignores only a marker with its own name, and deletes markers from earlier boots of the same
+//! machine.
 
 use super::devices::Mount;
 use super::root::HostRoot;
@@ -18,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 const LOCAL: &str = "lock.local";
 
-/// So many digits of the ids of a machine and a boot tell them apart.
+/// The number of leading digits of the machine id and the boot id that a marker's name contains.
 const ID_DIGITS: usize = 16;
 
 /// The marker of this process. Dropping it deletes the file.
@@ -26,7 +31,8 @@ const ID_DIGITS: usize = 16;
 pub(super) struct LockMarker(PathBuf);
 
 impl LockMarker {
-    /// Marks a directory whose lock this process holds.
+    /// Creates the marker in a directory whose lock this process holds, and deletes markers from earlier boots. Fails
+    /// with `LockedElsewhere` if the directory has any other marker.
     pub(super) fn set(directory: &Path) -> Result<Self, RuntimeError> {
         let failed = |source: io::Error| RuntimeError::Lock {
             directory: directory.to_owned(),
@@ -34,11 +40,11 @@ impl LockMarker {
         };
         let own = own_name(directory);
         let marker = Self(directory.join(&own));
-        // A link to the lock file needs no free inode.
+        // If no file can be created, try a hard link to the lock file, which needs no free inode.
         let link = |_| fs::hard_link(directory.join(LOCAL).with_extension(""), &marker.0);
         match File::create(&marker.0).map(drop).or_else(link) {
             Err(error) if own != LOCAL => return Err(failed(error)),
-            // A full local disk must not stop a start.
+            // The local marker is optional, because a full local disk must not prevent a start.
             Ok(()) | Err(_) => {}
         }
         for entry in fs::read_dir(directory).map_err(failed)? {
@@ -58,17 +64,21 @@ impl LockMarker {
 
 impl Drop for LockMarker {
     fn drop(&mut self) {
-        // If this fails, the marker stays as after a crash.
+        // If this fails, the marker stays behind, as it does after a crash.
         let _ = fs::remove_file(&self.0);
     }
 }
 
-/// Is this file of a data directory the marker of a process?
+/// Returns whether `name` is the name of a lock marker: a file with which a process shows that it uses a data
+/// directory.
 pub fn is_lock_marker(name: &str) -> bool {
     name == LOCAL || machine_and_boot(name).is_some()
 }
 
-/// The kernel gives the number of a device to another mount only when no process has a file of the first one open.
+/// Returns the file name of this process's marker.
+///
+/// The device number identifies the mount. The kernel reuses the number for another mount only when no process has a
+/// file of the first mount open.
 fn own_name(directory: &Path) -> String {
     let Some(device) = Mount::containing(directory).and_then(Mount::lock_scope) else {
         return LOCAL.to_owned();
@@ -91,7 +101,8 @@ fn machine_and_boot(name: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// Without the id of the machine, another boot may be that of another virtual machine, which still runs.
+/// Returns whether the marker `name` is from an earlier boot of the same machine as the marker `own`. Returns `false`
+/// if the machine id is unknown, because another boot id could then belong to another virtual machine that still runs.
 fn is_of_earlier_boot(name: &str, own: &str) -> bool {
     let both = machine_and_boot(name).zip(machine_and_boot(own));
     both.is_some_and(|((machine, boot), (own_machine, own_boot))| {

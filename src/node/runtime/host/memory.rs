@@ -1,8 +1,12 @@
-//! How much memory this process may use, and how much it does.
+//! Determines how much memory this process may use, and measures how much it uses.
 //!
-//! The kernel judges by resident memory. But that hardly falls when every other key is deleted, although the allocator
-//! can use the gaps. So what counts is the allocator's own count, plus what else was resident when that was highest.
-//! Gaps may be of no use for what comes next, so no more than a small share of the limit is taken off for them.
+//! The kernel enforces its limits on resident memory. But the resident size is a poor measure of use: it hardly falls
+//! when every second key is deleted, although the allocator can reuse the gaps. So the usage is estimated as the
+//! allocator's own count of bytes, plus the overhead (all other resident memory) that was measured when that count was
+//! highest.
+//!
+//! The gaps may not suit future allocations. The estimate is therefore kept within a small share of the limit below the
+//! resident size.
 
 pub(super) mod usable;
 
@@ -14,31 +18,35 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// The most that is taken off the resident memory, as a share of the limit.
+/// The estimated usage is below the resident size by at most the limit divided by this value.
 const GAPS_DIVISOR: u64 = 25;
-/// Resource limits also count what is mapped and not touched: stacks, and the allocator's margins.
+/// `RLIMIT_DATA` and `RLIMIT_AS` also count memory that is mapped but untouched, such as stacks and the allocator's
+/// margins. This is the allowance for each thread, and `MAPPED_BYTES` is the allowance for the process.
 const MAPPED_BYTES_PER_THREAD: u64 = 2 << 20;
 const MAPPED_BYTES: u64 = 16 << 20;
-/// And the allocator rounds sizes up, so with some sizes this share of what it maps is never touched.
+/// The allocator rounds sizes up, so for some sizes a part of its mapped memory is never touched. A resource limit is
+/// reduced by one part in this many to allow for that.
 const ROUNDING_DIVISOR: u64 = 4;
-/// No node grows faster than this, so the next look can wait for the time that the room lasts at this pace.
+/// The assumed maximum growth rate of a node. The next sample is due when the usage could reach 90% of the limit at
+/// this rate.
 const GROWTH_BYTES_PER_MS_MAX: u64 = 2 << 20;
 const PAUSE_MS_MIN: u64 = 10;
 const PAUSE_MS_MAX: u64 = 500;
-/// The limits are read again after so many looks: an administrator may change those of a running process.
+/// The number of samples after which the limits are read again. An administrator may change the limits of a running
+/// process.
 const SAMPLES_PER_LIMIT_READ: u64 = 8;
 
-/// Zero until the memory is watched.
+/// The memory limit of the process. It is zero until `watch` is called.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
-/// What is in use besides the allocator's count.
+/// The estimated usage minus the allocator's count, as of the last sample.
 static UNCOUNTED_BYTES: AtomicI64 = AtomicI64::new(0);
 
 static HOLE_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// What the shards keep free for the timers of their machines.
+/// The memory that all shards together want to keep free, for example for the timers of their state machines.
 static RESERVED_BYTES: AtomicU64 = AtomicU64::new(0);
 
-/// Replaces one shard's part of the reserve, and returns the whole.
+/// Changes one shard's share of the memory reserve from `before_bytes` to `bytes`. Returns the total for all shards.
 pub(crate) fn reserve(before_bytes: u64, bytes: u64) -> u64 {
     let change = bytes.wrapping_sub(before_bytes);
     RESERVED_BYTES
@@ -46,7 +54,8 @@ pub(crate) fn reserve(before_bytes: u64, bytes: u64) -> u64 {
         .wrapping_add(change)
 }
 
-/// The memory of this process right now, if it is watched.
+/// Returns the current memory usage and limit of this process. Returns `None` before `watch` is called, or if no limit
+/// is known.
 #[must_use]
 pub fn usage() -> Option<MemoryUse> {
     let used_bytes =
@@ -55,7 +64,8 @@ pub fn usage() -> Option<MemoryUse> {
     Some(usage.with_holes(HOLE_BYTES.load(Relaxed))).filter(|it| it.limit_bytes > 0)
 }
 
-/// The least of the usable memory of the host, the limits of the control groups, and what the resource limits leave.
+/// Returns how much memory this process may use. That is the least of the host's usable memory, the limits of the
+/// control groups, and the usable part of `RLIMIT_DATA` and `RLIMIT_AS`. Returns `None` if none of these is known.
 #[must_use]
 pub fn limit_bytes() -> Option<u64> {
     let root = HostRoot::real();
@@ -77,10 +87,11 @@ pub fn limit_bytes() -> Option<u64> {
     limits.into_iter().flatten().min()
 }
 
-/// Measures the memory from now on, on a thread of its own. `setting_bytes` is a further limit.
+/// Starts a thread that keeps measuring the memory of this process, and that calls `prepare_thread` first.
+/// `setting_bytes` is a configured limit, which applies if it is lower than the detected limit.
 ///
 /// # Errors
-/// If the kernel refuses the thread.
+/// Fails if the thread cannot be created.
 pub fn watch(
     setting_bytes: Option<u64>,
     prepare_thread: impl FnOnce() + Send + 'static,
@@ -113,7 +124,7 @@ pub fn watch(
         .map(drop)
 }
 
-/// What was resident when the allocator's count was highest.
+/// The highest count that the allocator has reached in a sample, and the other memory that was resident at that time.
 #[derive(Default)]
 struct Gauge {
     peak_bytes: u64,
@@ -121,7 +132,7 @@ struct Gauge {
 }
 
 impl Gauge {
-    /// Returns the time until the next look.
+    /// Measures the memory and publishes the results. Returns the time until the next sample.
     fn sample(&mut self) -> Duration {
         let (allocated, limit) = (allocator::allocated_bytes(), LIMIT_BYTES.load(Relaxed));
         let (resident, of_files) = resident_and_file_bytes().unwrap_or((allocated, 0));
@@ -147,7 +158,10 @@ impl Gauge {
     }
 }
 
-/// Rounded sizes take about an eighth more, however densely they lie. Another allocator tells nothing.
+/// Estimates the bytes lost to fragmentation, from the allocator's count and the resident anonymous memory.
+///
+/// Rounding of sizes costs about an eighth even if allocations are densely packed, so that part is not counted. A count
+/// of zero means that the program uses another allocator, and no estimate is possible.
 fn hole_bytes(allocated: u64, anonymous: u64) -> u64 {
     match allocated {
         0 => 0,

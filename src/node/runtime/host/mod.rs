@@ -1,5 +1,8 @@
-//! The machine under a server: what it allows, which cores it has, how its disk writes, and who else uses the data
-//! directory. Most of it is checked once, before anything depends on it.
+//! Examines and configures the computer and the process that a server runs in.
+//!
+//! This covers resource limits, CPU cores, memory, the durability of the disk, exclusive use of the data directory,
+//! signals and systemd. Most checks run once at startup, before anything depends on their results. Memory, certificates
+//! and the data directory are also watched by background threads while the node runs.
 
 pub mod allocator;
 pub mod certificates;

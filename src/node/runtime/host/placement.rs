@@ -1,4 +1,5 @@
-//! Which cores the shards run on.
+//! Detects which CPU cores this process may use, and pins threads to them. Each shard has its own thread, and helper
+//! threads can be kept off the cores of the shards.
 
 use rustix::io::Errno;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -6,21 +7,21 @@ use std::fs;
 use std::io;
 use std::thread;
 
-/// The core of a shard's thread.
+/// Where the thread of a shard runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShardPlacement {
-    /// On this core only.
+    /// The thread is pinned to the core with this number.
     Core(usize),
-    /// Wherever the scheduler puts it: for laptops, tests and shared machines.
+    /// The thread is not pinned, and the kernel's scheduler places it. This suits laptops, tests and shared hosts.
     Anywhere,
 }
 
 impl ShardPlacement {
-    /// Pins the calling thread to the core. The executor could also do that, but it panics if `/sys` has no topology of
-    /// the cores, as in some containers.
+    /// Pins the calling thread to the core, if there is one. The glommio executor could do this too, but it panics if
+    /// `/sys` has no CPU topology, as in some containers.
     ///
     /// # Errors
-    /// If this process may not use the core.
+    /// Fails if this process may not use the core.
     pub(crate) fn pin_this_thread(self) -> io::Result<()> {
         let Self::Core(core) = self else {
             return Ok(());
@@ -34,21 +35,22 @@ impl ShardPlacement {
     }
 }
 
-/// What this process may do with the cores of its host.
+/// The CPU cores and the CPU time that are available to this process.
 #[derive(Clone, Debug)]
 pub struct HostCores {
-    /// The cores of its affinity that are online, ascending.
+    /// The online cores in the affinity mask of the process, in ascending order.
     pub allowed: Vec<usize>,
-    /// For how many of them its control group has processor time; at least 1.
+    /// The number of allowed cores that the CPU quota of the control group can keep busy. It is at least 1.
     pub quota: usize,
-    /// The cores between which the kernel moves no thread.
+    /// The isolated cores (`isolcpus`), between which the kernel's scheduler does not move threads.
     pub isolated: Vec<usize>,
-    /// Can a thread be pinned to this core? It may be outside of the affinity, as isolated cores are.
+    /// A function that tests whether a thread can be pinned to a core. That can succeed for a core outside the affinity
+    /// mask, such as an isolated core.
     pub can_pin: fn(usize) -> bool,
 }
 
 impl HostCores {
-    /// Why these shards should not keep their cores busy, if there is a reason.
+    /// Returns the reason why shards with these placements should not busy-poll, or `None` if they may.
     #[must_use]
     pub fn reason_not_to_poll(&self, shards: &[ShardPlacement]) -> Option<&'static str> {
         if shards.contains(&ShardPlacement::Anywhere) {
@@ -58,7 +60,7 @@ impl HostCores {
         is_short.then_some("they would use up the quota of the control group")
     }
 
-    /// Asks the kernel.
+    /// Reads the cores and the quota of this process from the kernel.
     pub fn detect() -> Self {
         let allowed = allowed_cores();
         Self {
@@ -74,19 +76,21 @@ impl HostCores {
     }
 }
 
-/// Cores that this process runs on, ascending. The list in `/proc/self/status` would include those that are offline.
+/// Returns the cores that this process may run on, in ascending order. Uses `sched_getaffinity`, because the list in
+/// `/proc/self/status` includes offline cores.
 #[must_use]
 pub fn allowed_cores() -> Vec<usize> {
     match sched_getaffinity(Some(rustix::process::getpid())) {
         Ok(set) => (0..CpuSet::MAX_CPU)
             .filter(|core| set.is_set(*core))
             .collect(),
-        // The host could have more cores than a set has room for.
+        // The call fails if the host has more cores than a `CpuSet` can hold.
         Err(_) => read_core_list("online"),
     }
 }
 
-/// The physical core of a hardware thread, named by its first thread. Without a topology, each is a core of its own.
+/// Returns the physical core of a hardware thread, identified by the number of the core's first thread. If the kernel
+/// shows no topology, each thread counts as a separate core.
 #[must_use]
 pub fn physical_core(thread: usize) -> usize {
     let siblings = read_core_list(&format!("cpu{thread}/topology/thread_siblings_list"));
@@ -98,10 +102,11 @@ fn read_core_list(name: &str) -> Vec<usize> {
     parse_core_list(list.unwrap_or_default().trim()).unwrap_or_default()
 }
 
-/// Reads a list as the kernel and people write it: `0-3,8,10-11`. Nothing when it is not one.
+/// Parses a list of cores in the kernel's notation, such as `0-3,8,10-11`. Returns the cores in ascending order without
+/// duplicates, or `None` if the list is invalid.
 #[must_use]
 pub fn parse_core_list(list: &str) -> Option<Vec<usize>> {
-    /// More than any machine has; a typing error must not fill the memory.
+    /// A bound above the core count of any real host. It keeps a mistyped range from exhausting memory.
     const CORES_MAX: usize = 4_096;
     let mut cores = Vec::new();
     for range in list.split(',') {
@@ -118,7 +123,7 @@ pub fn parse_core_list(list: &str) -> Option<Vec<usize>> {
     Some(cores)
 }
 
-/// Keeps this thread, and those that it starts, on the cores without a shard.
+/// Restricts the calling thread, and the threads that it starts later, to the allowed cores that no shard is pinned to.
 pub fn avoid_shard_cores(shards: &[ShardPlacement]) {
     let mut cores = CpuSet::new();
     for core in allowed_cores() {
@@ -126,7 +131,7 @@ pub fn avoid_shard_cores(shards: &[ShardPlacement]) {
             cores.set(core);
         }
     }
-    // If there is none, the kernel refuses, and the thread runs anywhere.
+    // If every core has a shard, the kernel rejects the empty set, and the thread keeps its affinity.
     let _ = sched_setaffinity(None, &cores);
 }
 

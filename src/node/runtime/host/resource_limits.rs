@@ -1,4 +1,4 @@
-//! The limits of this process, and the share that each shard has in them.
+//! Raises and reads the limits on open files and locked memory, and divides the file descriptors among the shards.
 
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{
@@ -8,22 +8,22 @@ use crate::runtime::limits::{
 use margay_engine::limits::{SEGMENTS_MAX, WRITE_UNIT_BYTES};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Limits of this process, for `status` and for what is built on them.
+/// The resource limits of this process. They are shown by `status`, and other limits are derived from them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessLimits {
-    /// Bytes of memory that may be locked; `None` is no limit.
+    /// The number of bytes that the process may lock in memory, or `None` if there is no limit.
     pub locked_memory_bytes: Option<u64>,
-    /// Descriptors that may be open.
+    /// The number of file descriptors that the process may have open.
     pub descriptors: u64,
 }
 
-/// Raises both limits as far as the administrator allows, and reads what then holds.
+/// Raises the soft limits on open files and locked memory to the hard limits, and returns the limits that then apply.
 #[must_use]
 pub fn process_limits() -> ProcessLimits {
     for resource in [Resource::Nofile, Resource::Memlock] {
         let maximum = getrlimit(resource).maximum;
         let current = maximum;
-        // If it may not be raised, the limit read below is the one that holds.
+        // A failure is harmless, because the limit that actually applies is read below.
         let _ = setrlimit(resource, Rlimit { current, maximum });
     }
     ProcessLimits {
@@ -32,20 +32,20 @@ pub fn process_limits() -> ProcessLimits {
     }
 }
 
-/// The share of each shard in the limit of open files.
+/// One shard's share of the limit on open files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DescriptorShares {
-    /// Clients that it takes.
+    /// The maximum number of clients that the shard accepts.
     pub clients_max: usize,
-    /// Segments that its log may have: each is an open file.
+    /// The maximum number of segments in the shard's log. Each segment is an open file.
     pub segments_max: usize,
 }
 
-/// Divides the descriptors between the segments and the clients of `shard_count` shards: connections must never take
-/// what files need, because a log that cannot open a file ends the node.
+/// Divides the file descriptors between the log segments and the clients of `shard_count` shards. Connections must
+/// never use up the descriptors that files need, because the node stops if a log cannot open a file.
 ///
 /// # Errors
-/// `TooFewDescriptors` when not even what is reserved is there.
+/// Returns `TooFewDescriptors` if the limit is below the minimum that the process and its shards need.
 pub fn descriptor_shares(
     limits: ProcessLimits,
     shard_count: usize,
@@ -53,10 +53,11 @@ pub fn descriptor_shares(
     descriptor_shares_reserving(limits, shard_count, 0)
 }
 
-/// The same, when other threads of the process need up to `reserved` descriptors.
+/// Divides the file descriptors between the log segments and the clients of `shard_count` shards, after setting aside
+/// `reserved` descriptors for other threads of the process.
 ///
 /// # Errors
-/// See [`descriptor_shares`].
+/// Fails in the same case as [`descriptor_shares`].
 pub fn descriptor_shares_reserving(
     limits: ProcessLimits,
     shard_count: usize,
@@ -82,7 +83,7 @@ pub fn descriptor_shares_reserving(
     })
 }
 
-/// A shard that cannot serve this many clients is not worth starting.
+/// The minimum number of clients per shard. A node that has too few descriptors for this many refuses to start.
 const CLIENTS_MIN: u64 = 16;
 
 const _: () = assert!(WRITE_UNIT_BYTES.is_power_of_two(), "an alignment");

@@ -1,22 +1,23 @@
-//! Reads the files of `/proc` and `/sys` below a root. Errors are sentences that name the file.
+//! Reads the files of `/proc` and `/sys` relative to a root folder, so that tests can supply a fake host. Errors are
+//! messages for the user that name the file.
 
 use crate::runtime::host::placement::parse_core_list;
 use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
 
-/// How much of a file [`HostRoot::head`] reads.
+/// The number of bytes that [`HostRoot::head`] reads.
 const HEAD_BYTES: u64 = 128;
 
-/// The folder that has `proc` and `sys`: `/`, except in tests.
+/// The folder that contains `proc` and `sys`. It is `/`, except in tests.
 #[derive(Debug)]
 pub struct HostRoot(pub(crate) PathBuf);
 
-/// The values of a fact, one for each core or device that it is about, or why it is unknown.
+/// The values of a property of the host, which may differ between cores or devices, or the reason why they are unknown.
 pub type Reading = Result<Vec<String>, String>;
 
 impl HostRoot {
-    /// That of this machine.
+    /// Returns the root of the real host, which is `/`.
     pub fn real() -> Self {
         Self(PathBuf::from("/"))
     }
@@ -30,7 +31,8 @@ impl HostRoot {
         Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
     }
 
-    /// Reads only the first bytes of a file that the kernel would need long to produce in full.
+    /// Reads only the first bytes of a file. This is for files that the kernel would take a long time to generate in
+    /// full.
     pub(super) fn head(&self, path: &str) -> Result<String, String> {
         let mut bytes = Vec::new();
         fs::File::open(self.join(path))
@@ -43,7 +45,7 @@ impl HostRoot {
         self.text(path)?.parse().map_err(|_| format_error(path))
     }
 
-    /// A list such as `0-3,8`, which may be empty.
+    /// Reads a file with a list of numbers such as `0-3,8`. The list may be empty.
     pub(super) fn list(&self, path: &str) -> Result<Vec<usize>, String> {
         match self.text(path)?.as_str() {
             "" => Ok(Vec::new()),
@@ -51,7 +53,7 @@ impl HostRoot {
         }
     }
 
-    /// The words behind `label`, in the first line that begins with it.
+    /// Finds the first line of a file that begins with `label`, and returns the words after the label.
     pub(super) fn row(&self, path: &str, label: &str) -> Result<Vec<String>, String> {
         let text = self.text(path)?;
         let row = text.lines().find_map(|line| line.strip_prefix(label));
@@ -59,7 +61,7 @@ impl HostRoot {
         Ok(row.split_whitespace().map(str::to_owned).collect())
     }
 
-    /// The names in a folder, sorted.
+    /// Returns the sorted names of the entries in a folder.
     pub(super) fn names(&self, path: &str) -> Result<Vec<String>, String> {
         let mut names = Vec::new();
         for entry in fs::read_dir(self.join(path)).map_err(|error| read_error(path, &error))? {
@@ -70,8 +72,9 @@ impl HostRoot {
         Ok(names)
     }
 
-    /// The nearest folder that has `name`, from the target of `link` upwards. A partition is inside its disk, and a
-    /// device inside the slot that it is plugged into.
+    /// Resolves `link`, and returns the nearest folder at or above its target that contains `name`. In sysfs, the
+    /// folder of a partition is inside that of its disk, and the folder of a device is inside that of the slot it is
+    /// plugged into.
     pub(super) fn ancestor_with(&self, link: &str, name: &str) -> Result<String, String> {
         let resolved = |path| fs::canonicalize(self.join(path)).map_err(|it| read_error(path, &it));
         let (top, target) = (resolved("/")?, resolved(link)?);
@@ -93,7 +96,7 @@ fn read_error(path: &str, error: &io::Error) -> String {
     format!("cannot read {path}: {error}")
 }
 
-/// Why a file that could be read says nothing.
+/// Returns the error message for a file that was read but could not be parsed.
 pub(super) fn format_error(path: &str) -> String {
     format!("{path} has an unexpected form")
 }

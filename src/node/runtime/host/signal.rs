@@ -1,9 +1,8 @@
-//! SIGTERM and SIGINT as events: they end the process cleanly and interrupt nothing.
+//! Receives SIGTERM and SIGINT as events, so that the process can shut down cleanly and no system call is interrupted.
 //!
-//! The first thread of a server sleeps until one comes; a command waits for them with a time limit.
-//!
-//! The signals are blocked before anything else of a start, so that every thread inherits the mask, none of them is
-//! ever interrupted, and one that comes early waits until it is read; a signalfd says when one has come.
+//! The signals are blocked first thing at startup, so that every thread inherits the mask. A signal then stays pending
+//! until it is read from a signalfd, even if it arrives early. The main thread of a server sleeps until a signal
+//! arrives. A subcommand waits for signals with a timeout.
 
 use crate::runtime::error::RuntimeError;
 use nix::sys::signal::{SigSet, Signal};
@@ -17,34 +16,36 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-/// One signal, as a signalfd tells it: `signalfd_siginfo`.
+/// The size of `signalfd_siginfo`, the record that a signalfd returns for each signal.
 const SIGNAL_BYTES: usize = 128;
 
-/// Proof that the signals are blocked, and where they arrive.
+/// A descriptor from which signals are read. Holding this value proves that those signals have been blocked.
 #[derive(Debug)]
 pub struct Signals {
     descriptor: OwnedFd,
 }
 
 impl Signals {
-    /// Blocks the signals for this thread and all that it starts from now on. Call it first in `main`.
+    /// Blocks SIGTERM and SIGINT for this thread and for all threads that it starts later. Call it first in `main`.
     ///
     /// # Errors
-    /// `Kernel` when there are no descriptors left.
+    /// Returns `Kernel` if no file descriptor is available.
     pub fn block() -> Result<Self, RuntimeError> {
         Self::of(&[Signal::SIGTERM, Signal::SIGINT])
     }
 
-    /// The same for a node, which also ignores the signals that ask a daemon to reload or to reopen its log. They
-    /// would end it without a handover.
+    /// Blocks SIGTERM and SIGINT as `block` does, and also keeps SIGHUP, SIGUSR1 and SIGUSR2 from terminating the
+    /// process. Those signals commonly ask a daemon to reload or to reopen its log, and by default they would kill a
+    /// node before it has handed over its leaderships.
     ///
     /// # Errors
-    /// As [`Self::block`].
+    /// Fails in the same cases as [`Self::block`].
     pub fn block_for_node() -> Result<Self, RuntimeError> {
         let signals = Self::block()?;
         let mut ignored = SigSet::empty();
         for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2] {
-            // A server of somebody's own may have started threads before, which do not inherit the mask.
+            // Also install a handler that does nothing. A custom server built on Margay may already have started
+            // threads, which do not inherit the mask.
             signal_hook::flag::register(signal as i32, Arc::default()).map_err(signal_error)?;
             ignored.add(signal);
         }
@@ -54,11 +55,11 @@ impl Signals {
         Ok(signals)
     }
 
-    /// The same with SIGHUP, for a program that should end with its terminal. If it was started with `nohup`, SIGHUP
-    /// stays ignored.
+    /// Blocks and receives SIGHUP in addition to SIGTERM and SIGINT, for a program that should end when its terminal
+    /// closes. If the program was started with `nohup`, SIGHUP stays ignored.
     ///
     /// # Errors
-    /// As [`Self::block`].
+    /// Fails in the same cases as [`Self::block`].
     pub fn block_with_hangup() -> Result<Self, RuntimeError> {
         if is_hangup_ignored() {
             return Self::block();
@@ -66,7 +67,7 @@ impl Signals {
         Self::of(&[Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP])
     }
 
-    /// SIGHUP alone, after [`Self::block_for_node`].
+    /// Returns a receiver for SIGHUP only. Call it after [`Self::block_for_node`].
     pub(crate) fn hangup() -> Result<Self, RuntimeError> {
         Self::of(&[Signal::SIGHUP])
     }
@@ -87,13 +88,15 @@ impl Signals {
         Ok(Self { descriptor })
     }
 
-    /// The same signals, each of which arrives only after `hook` has run on another thread.
+    /// Returns a receiver for the same signals that delivers each signal only after `hook` has run. The hook runs on a
+    /// new thread.
     ///
     /// # Errors
-    /// `Kernel` when there is no descriptor or thread left.
+    /// Returns `Kernel` if a pipe or a thread cannot be created.
     pub fn with_hook(self, hook: impl Fn() + Send + 'static) -> Result<Self, RuntimeError> {
         let (reader, mut writer) = io::pipe().map_err(signal_error)?;
-        // If this ends, the closed pipe reads as a signal. So a process never becomes deaf to them.
+        // If the relay thread ends, the reader sees the closed pipe as a signal. So the process cannot end up ignoring
+        // signals.
         let relay = move || {
             let mut signal = [0; SIGNAL_BYTES];
             while retry_on_intr(|| read(&self.descriptor, &mut signal)).is_ok() {
@@ -110,16 +113,17 @@ impl Signals {
         })
     }
 
-    /// Waits for a signal, at most for this time; true when one came. It is taken: the next wait is for another one.
+    /// Waits up to `time` for a signal, and returns whether one arrived. The signal is consumed, so the next call waits
+    /// for another signal.
     ///
     /// # Errors
-    /// `Kernel`, when the descriptor cannot be read.
+    /// Returns `Kernel` if the descriptor cannot be polled or read.
     pub fn wait_timeout(&self, time: Duration) -> Result<bool, RuntimeError> {
         let time =
             Timespec::try_from(time).map_err(|_| signal_error(ErrorKind::InvalidInput.into()))?;
         let mut descriptors = [PollFd::new(&self.descriptor, PollFlags::IN)];
         match poll(&mut descriptors, Some(&time)) {
-            // A process that was stopped and goes on sees its wait interrupted.
+            // The wait is interrupted when the process is stopped and then continued.
             Ok(0) | Err(Errno::INTR) => return Ok(false),
             Ok(_) => {}
             Err(error) => return Err(signal_error(error.into())),
@@ -127,13 +131,13 @@ impl Signals {
         take(&self.descriptor).map(|_| true).map_err(signal_error)
     }
 
-    /// The descriptor, for another owner to wait on.
+    /// Returns a duplicate of the descriptor, so that other code can wait for the signals.
     pub(crate) fn descriptor(&self) -> io::Result<OwnedFd> {
         self.descriptor.try_clone()
     }
 }
 
-/// Takes the signal that waits at a descriptor, and returns its number.
+/// Reads one signal from `descriptor`, and returns its number.
 pub(crate) fn take(descriptor: impl AsFd) -> io::Result<u32> {
     let mut signal = [0; SIGNAL_BYTES];
     read(descriptor, &mut signal)?;
@@ -148,13 +152,13 @@ fn signal_error(source: io::Error) -> RuntimeError {
     }
 }
 
-/// Is SIGHUP ignored, by the set that the kernel shows of this process?
+/// Returns whether this process ignores SIGHUP, according to `/proc/self/status`.
 fn is_hangup_ignored() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mut lines = status.lines();
     let ignored = lines.find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|set| u64::from_str_radix(set.trim(), 16).ok());
-    // Signal 1 is the lowest bit.
+    // SIGHUP is signal 1, which is the lowest bit.
     ignored.is_some_and(|set| set & 1 == 1)
 }
 

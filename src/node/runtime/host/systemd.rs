@@ -1,13 +1,14 @@
-//! What a node tells systemd: that it is ready, that its shards turn, and that it stops.
+//! Notifies systemd that the node is ready, that its shards are still running, and that it is stopping.
 //!
 //! ```text
-//!   recovering ── all shards serve ──> READY ── each has turned ──> WATCHDOG, again and again ──> STOPPING
+//!   recovering ── all shards serve ──> READY ── each event loop has advanced ──> WATCHDOG (repeated) ──> STOPPING
 //! ```
 //!
-//! *Ready* speaks of this node alone. If it waited for a quorum, no cluster could be started one node after the other.
+//! `READY` refers to this node alone. If it required a quorum, a cluster could not be started one node after another.
 //!
-//! A disk that hangs does not stop the loop of a shard, so the watchdog is still fed. That is meant: the process could
-//! not end before its writes do, and while it lives it hands over what it leads, and says what is wrong.
+//! A hanging disk does not block the event loop of a shard, so the watchdog pings continue. That is intended. Even a
+//! killed process could not exit before its writes complete, whereas a running process can hand over its leaderships
+//! and report the problem.
 
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::loop_counters::LoopCounters;
@@ -25,29 +26,31 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// The pause between two looks at the shards.
+/// The maximum time between two checks of the shards' progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a message waits for room at the service manager.
+/// How long a send may block while the service manager's socket is full.
 const SEND_TIMEOUT: Duration = Duration::from_millis(500);
-/// The watchdog is fed so often within its time. One late feeding then ends nothing.
+/// The number of watchdog pings per watchdog timeout. With several pings, a single late ping does not kill the node.
 const PINGS_PER_TIMEOUT: u32 = 4;
 
-/// Does a service manager wait for this process to say that it is ready?
+/// Returns whether a service manager expects notifications from this process, that is, whether `NOTIFY_SOCKET` is set.
 pub fn is_listening() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Does standard error go to the journal? The variable alone does not say so: a terminal may have inherited it.
+/// Returns whether standard error goes to systemd's journal. `JOURNAL_STREAM` must match the device and inode of
+/// standard error, because a terminal may have merely inherited the variable.
 pub fn has_journal() -> bool {
     let named = std::env::var("JOURNAL_STREAM");
     let own = rustix::fs::fstat(io::stderr());
     own.is_ok_and(|own| named == Ok(format!("{}:{}", own.st_dev, own.st_ino)))
 }
 
-/// Returns whether this process is a service of systemd, whatever the type of its unit and wherever its log goes.
+/// Returns whether this process runs as a systemd service, regardless of its unit's type and of where its log goes.
 ///
-/// Terminals and their shells inherit the variables of systemd, so the variables count only if they name this process
-/// or its parent, which may be a start script. Before version 248, systemd sets only `INVOCATION_ID`.
+/// Terminals and their shells inherit systemd's variables. So `SYSTEMD_EXEC_PID` counts only if it names this process
+/// or its parent, which may be a start script. Before version 248, systemd sets only `INVOCATION_ID`, which counts if
+/// the parent process is systemd.
 #[must_use]
 pub fn runs_this_process() -> bool {
     let (own, parent) = (std::process::id(), std::os::unix::process::parent_id());
@@ -66,16 +69,18 @@ pub fn runs_this_process() -> bool {
 
 /// Sets the line that `systemctl status` shows.
 pub fn notify_status(text: &str) {
-    // A line end would begin another message.
+    // A newline would start another message.
     notify(&[NotifyState::Status(&text.replace('\n', " "))]);
 }
 
-/// Says that a process without shards is ready, and what it does.
+/// Notifies the service manager that this process is ready, and sets its status line. This is for processes without
+/// shards, such as the gateway.
 pub fn notify_ready(status: &str) {
     notify(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// Returns whether the message has left.
+/// Sends `states` to the service manager, if there is one. Returns `false` if sending failed. Only the first failure is
+/// logged.
 fn notify(states: &[NotifyState<'_>]) -> bool {
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let sent = std::env::var_os("NOTIFY_SOCKET").map_or(Ok(()), |name| send(&name, states));
@@ -87,7 +92,8 @@ fn notify(states: &[NotifyState<'_>]) -> bool {
     sent.is_ok()
 }
 
-/// The sender of `sd_notify` knows no abstract addresses, and waits for ever for a manager that does not read.
+/// Sends one notification to the socket `name`. The sender in the `sd_notify` crate is not used, because it does not
+/// support abstract socket addresses, and blocks forever if the manager does not read.
 fn send(name: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
     let address = match name.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,
@@ -101,14 +107,16 @@ fn send(name: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
         .map(drop)
 }
 
-/// The thread that reports on the shards. When this is dropped, the node is said to stop.
+/// A handle to the thread that reports the shards' readiness and progress to systemd. Dropping the handle ends the
+/// thread, which reports `STOPPING` if it has not done so yet.
 pub struct Notifier {
     end: Sender<()>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Notifier {
-    /// Starts to report on the shards with these counters, if a service manager listens.
+    /// Starts the reporting thread, which observes the shards through their event loop counters. Returns `None` if no
+    /// service manager listens, or if the thread cannot be created.
     pub fn start(shards: Vec<Arc<LoopCounters>>) -> Option<Self> {
         if !is_listening() {
             return None;
@@ -141,7 +149,7 @@ fn report(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
         let states = progress.poll(BootClock.now_ns());
         let has_readiness = states.iter().any(|it| matches!(it, NotifyState::Ready));
         if !states.is_empty() && !notify(&states) && has_readiness {
-            // The manager would wait for ever.
+            // Send `READY` again after the next poll, or the manager would wait for it forever.
             progress.is_ready = false;
         }
         if ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
@@ -151,14 +159,14 @@ fn report(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
     notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
-/// What the service manager knows of the shards.
+/// Tracks which state of the shards has been reported to the service manager.
 struct Progress<'a> {
     shards: &'a [Arc<LoopCounters>],
-    /// The time between two feedings, if there is a watchdog.
+    /// The time between two watchdog pings, or `None` if there is no watchdog.
     period: Option<Duration>,
     is_ready: bool,
     status: String,
-    /// The time of the last feeding, and the turns of each shard at it.
+    /// The time of the last ping in nanoseconds, and each shard's count of event loop iterations at that time.
     last_ping: (u64, Vec<u64>),
 }
 
@@ -173,7 +181,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// What is new.
+    /// Returns the notifications that are due: readiness, a watchdog ping, or a changed status line.
     fn poll(&mut self, now_ns: u64) -> Vec<NotifyState<'_>> {
         let mut states = Vec::new();
         let all = self.shards.len();

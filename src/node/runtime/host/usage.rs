@@ -1,13 +1,14 @@
-//! What the process uses of its host, and what its file system has left.
+//! Measures the memory and CPU time that this process uses, and the free space on the file system of its data.
 
 use super::memory::resident_bytes;
 use std::fs;
 use std::path::Path;
 
-/// The unit of processor time in `/proc`, which is the same on all architectures that Margay runs on.
+/// The clock ticks per second in which `/proc` reports CPU time. The value is the same on all architectures that Margay
+/// runs on.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Each number is `None` if the kernel does not tell it.
+/// A sample of the resource usage. A field is `None` if the kernel does not provide its value.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) disk_free_bytes: Option<u64>,
@@ -17,7 +18,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// Blocks for as long as the file system of `data` does not answer.
+    /// Takes a sample. This blocks for as long as the file system of `data` does not respond.
     pub(crate) fn read(data: &Path) -> Self {
         let disk = rustix::fs::statvfs(data).ok();
         let disk = disk.as_ref().filter(|it| it.f_blocks > 0);
@@ -32,7 +33,8 @@ impl Usage {
 
 fn cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program may have spaces. User and system time are the 12th and 13th word after it.
+    // The program's name, in parentheses, may contain spaces. User and system time are the 12th and 13th words after
+    // it.
     let (_, rest) = stat.rsplit_once(')')?;
     let times = rest.split_whitespace().skip(11).take(2);
     let ticks: Option<f64> = times.map(|field| field.parse::<f64>().ok()).sum();

@@ -1,12 +1,16 @@
-//! Decides which connections get a place when there are too many.
+//! Limits the number of connections of a shard, and decides which connection is refused or closed at the limit.
+//!
+//! A connection identifies itself with its first message, the *hello*, as a client, an operator or a peer (a shard of
+//! another node). The shard has `clients_max + PEERS_RESERVED` connection slots:
 //!
 //! ```text
-//!   clients_max          clients                 refused with a code when these are taken
-//!   OPERATORS_RESERVED   operators beyond them   so that somebody can look why
-//!   PEERS_RESERVED       greetings, and peers    a newcomer takes the place of whoever has been silent longest
+//!   clients_max          for clients. Further clients are refused with an error code.
+//!   PEERS_RESERVED       for peers, and for connections whose hello has not arrived yet.
+//!   OPERATORS_RESERVED   a part of PEERS_RESERVED that operators may use, so that they can diagnose a full node.
 //! ```
 //!
-//! Without the last rule, strangers that connect and send nothing could keep peers out.
+//! If all slots are taken, a new connection evicts the oldest connection that has sent no hello or is already closing.
+//! Otherwise, unknown hosts that connect and send nothing could lock peers out.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -19,8 +23,8 @@ use crate::runtime::slots::Key;
 use margay_wire::HelloKind;
 
 impl Network {
-    /// Makes room for a new connection. If necessary, closes and logs the one that has been without a hello for
-    /// longest. Returns `false` if there is no room.
+    /// Returns whether there is a slot for a new connection. If all slots are taken, logs that and tries to free a
+    /// slot, by closing the oldest connection that has sent no hello or is already closing.
     pub(crate) fn make_slot<C: Core>(&mut self, context: &mut CoreContext<'_, C>) -> bool {
         let taken = self.connections.len() + self.handovers.len();
         let slots_max = self.limits.clients_max + PEERS_RESERVED;
@@ -47,17 +51,19 @@ impl Network {
         is_made
     }
 
-    /// The descriptors that each core has for sockets.
+    /// Returns the number of file descriptors that this shard may use for sockets. It includes an allowance for evicted
+    /// connections on which the kernel still has operations in flight.
     pub(crate) fn sockets_max(&self) -> usize {
         self.limits.clients_max + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX
     }
 
-    /// May another connection wait for the shard to start, beside this many?
+    /// Returns whether another socket may be queued until the shard has started, if `waiting` sockets are queued
+    /// already.
     pub(crate) fn can_queue_early_socket(&self, waiting: usize) -> bool {
         waiting < EARLY_SOCKETS_MAX.min(self.limits.clients_max + PEERS_RESERVED)
     }
 
-    /// Is there a place for one that has said what it is?
+    /// Returns whether the limit on clients allows another connection whose hello is of this kind.
     pub(crate) fn has_slot_for(&self, kind: HelloKind) -> bool {
         match kind {
             HelloKind::Client => self.clients < self.limits.clients_max,
@@ -66,7 +72,8 @@ impl Network {
         }
     }
 
-    /// The stranger that has been silent longest, or whose end has taken longest.
+    /// Returns the connection to evict. The candidates are accepted connections without a hello and closing
+    /// connections, and the one with the earliest deadline is chosen.
     fn oldest_silent_connection(&self) -> Option<Key> {
         let is_silent = |key: &Key| {
             let phase = self.connections.find(*key).map(|found| &found.phase);

@@ -1,4 +1,8 @@
-//! How connections end: at once, or when their last bytes have left.
+//! Closes connections, either immediately or gracefully.
+//!
+//! A graceful close sends the queued bytes, shuts down the sending direction, and waits for the other side to close or
+//! for a deadline. In both cases, the connection's slot is freed only when the kernel has completed all operations on
+//! its socket.
 
 use super::connection::{Connection, PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -11,7 +15,8 @@ use crate::runtime::limits::HALF_CLOSE_TIMEOUT;
 use crate::runtime::slots::Key;
 
 impl Network {
-    /// The other side says no more. It may still read: what is queued for it leaves.
+    /// Handles the end of a connection's input. The other side may still be reading, so a client or a closing
+    /// connection gets time to receive the bytes that are queued for it. Any other connection is closed immediately.
     pub(crate) fn on_half_close<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
         let Some(connection) = self.connections.find_mut(key) else {
             return;
@@ -28,7 +33,7 @@ impl Network {
         self.add_deadline(key, context.now_ns);
     }
 
-    /// The core stops: every connection ends when its last bytes have left.
+    /// Stops dialing, and closes each connection once its queued bytes have been sent. Called when the shard stops.
     pub(crate) fn close_all_gracefully<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         self.links = PeerLinks::new(1);
         self.probes.stop();
@@ -41,14 +46,15 @@ impl Network {
         }
     }
 
-    /// The core stops now.
+    /// Closes all connections immediately.
     pub(crate) fn close_all<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         for key in self.keys() {
             self.close(key, context);
         }
     }
 
-    /// The last bytes have left: waits for the other side to close, so that a reset cannot overtake them.
+    /// Continues a graceful close after the last queued bytes have been sent. Shuts down only the sending direction and
+    /// waits for the other side to close, so that a TCP reset cannot overtake those bytes.
     pub(crate) fn shut_down_sending<C: Core>(
         &mut self,
         key: Key,
@@ -62,7 +68,7 @@ impl Network {
             return;
         }
         if connection.half_close_deadline_ns.is_some() {
-            // The other side has closed already.
+            // The other side has already shut down its sending direction, so there is nothing to wait for.
             self.close(key, context);
             return;
         }
@@ -71,7 +77,7 @@ impl Network {
         self.add_deadline(key, context.now_ns);
     }
 
-    /// Ends a connection at once.
+    /// Closes a connection immediately, and discards the bytes that are queued for it.
     pub(crate) fn close<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
         self.notify_closed(key, context);
         if let Some(connection) = self.connections.find_mut(key) {
@@ -82,7 +88,8 @@ impl Network {
         }
     }
 
-    /// Tells the shard, and the links, that a connection is over.
+    /// Reports the end of a connection to the shard and to the code that redials other nodes, as far as they know the
+    /// connection. Moves it to `Closing` unless it is `Closed`, so a repeated call reports nothing.
     pub(crate) fn notify_closed<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
         let Some(connection) = self.connections.find_mut(key) else {
             return;
@@ -111,7 +118,7 @@ impl Network {
         }
     }
 
-    /// Frees the place of a dead connection when the kernel is done with it.
+    /// Frees the slot of a connection if it is closed and the kernel has no operation in flight on its socket.
     pub(crate) fn free_if_closed(&mut self, key: Key) {
         let connection = self.connections.find(key);
         let is_over = |connection: &Connection| {

@@ -1,20 +1,25 @@
-//! The states of a connection.
+//! The state of one TCP connection.
+//!
+//! Each side first sends a *hello*, a message of 96 bytes that identifies it. The hello decides whether the connection
+//! belongs to a client or to a peer (a shard of another node). After the hellos, both sides send frames.
 //!
 //! ```text
-//!     accepted ───────────────┐              ┌─> Client ─┐
-//!                             ├─> Greeting ──┤           ├─> Leaving ──> Dead
-//!     Dialing ── connected ───┘     │        └─> Peer ───┘     ^          ^
-//!        │                          └── refused ───────────────┘          │
-//!        └── failed ──────────────────────────────────────────────────────┘
+//!     accepted ───────────────┐                   ┌─> Client ─┐
+//!                             ├─> AwaitingHello ──┤           ├─> Closing ──> Closed
+//!     Dialing ── connected ───┘     │   │         └─> Peer ───┘     ^           ^
+//!        │                          │   └── refused ────────────────┘           │
+//!        │                          └─> HandingOver                             │
+//!        └── failed ────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! * `Greeting`: the core waits for a hello of 96 bytes, and accepts nothing else but a handshake of TLS before it.
-//! * `HandingOver`: the hello named another core. When the receive has ended, the socket goes there with the bytes that
-//!   followed the hello.
-//! * `Closing`: the last bytes are being sent. Received bytes are dropped until the other side closes the connection or
-//!   the deadline passes. If the other side has ended only its sending direction, it has more time to read. Only
-//!   the table of a node of this cluster is still read.
-//! * `Closed`: the socket is shut down. Its place becomes free when the kernel has completed all operations on it.
+//! * `AwaitingHello`: only a TLS handshake may precede the hello.
+//! * `HandingOver`: the hello asked for another shard of this node. When the receive operation has ended, the socket
+//!   moves to that shard, together with the bytes that followed the hello.
+//! * `Closing`: the last queued bytes are being sent. Received bytes are dropped until the other side closes the
+//!   connection or a deadline passes. If the other side has shut down only its sending direction, it gets more time to
+//!   read. As an exception, the table of nodes (the cluster's list of members) is still read from a node of this
+//!   cluster.
+//! * `Closed`: the socket is shut down. Its slot is freed when the kernel has completed all operations on it.
 
 use super::handed_socket::Handover;
 use super::tls::TlsConnection;
@@ -30,33 +35,33 @@ use std::net::SocketAddr;
 /// The state of a connection.
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// We connect to a peer.
+    /// This node is connecting to the given peer.
     Dialing(PeerId),
-    /// The other side's hello is awaited.
+    /// The other side's hello has not arrived in full.
     AwaitingHello(PartialHello),
-    /// Another core of this node is to have it.
+    /// The connection is about to move to another shard of this node.
     HandingOver(Box<Handover>),
-    /// A client or an operator.
+    /// The connection belongs to a client or an operator.
     Client,
-    /// A peer that is up.
+    /// The connection to the given peer is established.
     Peer(PeerId),
-    /// The last bytes leave.
+    /// The last queued bytes are being sent, or the other side has yet to close.
     Closing,
-    /// Shut down.
+    /// The socket is shut down.
     Closed,
 }
 
-/// The bytes of a hello, as far as they have arrived.
+/// A buffer for the bytes of a hello that have arrived so far.
 #[derive(Debug)]
 pub(crate) struct PartialHello {
-    /// The peer, if this node made the connection.
+    /// The peer that this node dialed, or `None` if this node accepted the connection.
     pub(crate) dialed: Option<PeerId>,
     bytes: [u8; HELLO_BYTES],
     count: usize,
 }
 
 impl PartialHello {
-    /// Nothing has arrived.
+    /// Creates an empty buffer.
     pub(crate) fn new(dialed: Option<PeerId>) -> Self {
         Self {
             dialed,
@@ -65,12 +70,13 @@ impl PartialHello {
         }
     }
 
-    /// Whether the other side has made the connection, and said nothing yet.
+    /// Returns whether this node accepted the connection, and no byte of the hello has arrived yet.
     pub(crate) fn is_silent_inbound(&self) -> bool {
         self.count == 0 && self.dialed.is_none()
     }
 
-    /// Takes what belongs to the hello from the front of `bytes`; gives the hello when it is whole.
+    /// Moves the missing bytes of the hello from the front of `bytes` into this buffer. Returns the hello once it is
+    /// complete.
     pub(crate) fn take(&mut self, bytes: &mut &[u8]) -> Option<[u8; HELLO_BYTES]> {
         let missing = HELLO_BYTES - self.count;
         let (taken, remainder) = bytes.split_at(missing.min(bytes.len()));
@@ -81,51 +87,54 @@ impl PartialHello {
     }
 }
 
-/// The progress of an unfinished frame.
+/// The timing of a frame that has been received only in part.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PartialFrame {
-    /// When its first bytes arrived, in nanoseconds.
+    /// The time at which the frame's first bytes arrived, in nanoseconds.
     pub(crate) since_ns: u64,
-    /// When its latest bytes arrived, in nanoseconds.
+    /// The time at which the frame's latest bytes arrived, in nanoseconds.
     pub(crate) last_bytes_ns: u64,
-    /// There is a time at which it will be looked at.
+    /// Whether a deadline is queued at which the connection will be checked.
     pub(crate) has_deadline: bool,
 }
 
-/// A socket and what is known of it.
+/// A socket and the state of its connection.
 pub(crate) struct Connection {
     pub(crate) socket: Descriptor,
-    /// The address of the other side, kept for the time when the kernel has forgotten it. `None` if this node made the
-    /// connection.
+    /// The address of the other side. It is saved because the kernel no longer reports it after a disconnect. It is
+    /// `None` if this node dialed.
     pub(crate) remote: Option<SocketAddr>,
     pub(crate) phase: Phase,
     pub(crate) splitter: Splitter,
-    /// The frame of a client that has begun and not ended.
+    /// The timing of a client's incomplete frame.
     pub(crate) partial: PartialFrame,
-    /// The receive that is armed.
+    /// The key of the receive operation that is in flight, if any.
     pub(crate) receive: Option<Key>,
-    /// A send or a connect is under way.
+    /// Whether a send or a connect operation is in flight.
     pub(crate) is_sending: bool,
-    /// The other side has said all, and may take what is queued for it until then.
+    /// The time until which the other side may read the queued bytes. It is set only after the other side has shut down
+    /// its sending direction.
     pub(crate) half_close_deadline_ns: Option<u64>,
-    /// It was refused, but the other side is a node of this cluster, and may send its table of nodes.
+    /// Whether the other side's table of nodes is still read while the connection closes. This applies to a node of
+    /// this cluster with which no peer connection came about.
     pub(crate) accepts_introduction: bool,
-    /// Its hello says that the other side takes frames with checksums.
+    /// Whether the other side's hello shows that it supports frames with checksums.
     pub(crate) knows_checksums: bool,
     pub(crate) tls: Option<Box<TlsConnection>>,
-    /// It has no TLS, although the node does.
+    /// Counts the connection as unencrypted while it exists. It is set if the node has TLS but this connection does
+    /// not.
     pub(crate) plaintext_guard: Option<Box<PlaintextGuard>>,
 }
 
 impl Connection {
-    /// A connection that starts in `phase`.
+    /// Creates a connection that starts in `phase`.
     pub(crate) fn new(socket: Descriptor, phase: Phase) -> Self {
         Self {
             remote: listener::remote_address(&socket),
             socket,
             phase,
             splitter: Splitter::default(),
-            // Each connection is looked at when the time for its hello has passed.
+            // Every new connection already has a deadline: the timeout for its hello.
             partial: PartialFrame {
                 has_deadline: true,
                 ..PartialFrame::default()
@@ -140,7 +149,7 @@ impl Connection {
         }
     }
 
-    /// Is the kernel done with it?
+    /// Returns whether the kernel has no operation in flight on the socket.
     pub(crate) fn is_idle(&self) -> bool {
         self.receive.is_none() && !self.is_sending
     }

@@ -1,4 +1,7 @@
-//! Whether the certificate of a connection, or the lack of one, allows what its hello claims.
+//! Checks the TLS certificate of a connection, or the lack of one, against the role that the connection claims.
+//!
+//! The claim is made in the *hello*, the first message of a connection. It says whether the sender is a client, an
+//! operator or a peer (a shard of another node).
 
 use super::network::{CoreContext, Network};
 use crate::config::SecurityMode;
@@ -20,7 +23,8 @@ impl Network {
         self.connections.find(key)?.tls.as_ref()?.remote.as_ref()
     }
 
-    /// Checks that a connection may be of this kind at all.
+    /// Checks that the connection's credentials allow a hello of this kind. Fails if TLS is required and the connection
+    /// has no certificate, or if a peer has a certificate that is not a node certificate of this cluster.
     pub(crate) fn check_kind(&self, key: Key, kind: HelloKind) -> Result<(), AnyCode> {
         let Some(security) = self.security() else {
             return Ok(());
@@ -34,7 +38,8 @@ impl Network {
         }
     }
 
-    /// Whether the certificate of a node is for another host than the one that the cluster has for this peer.
+    /// Returns whether the connection has a certificate that is not valid for the host in the cluster's address for
+    /// `peer`.
     pub(crate) fn is_of_other_host(&self, key: Key, peer: PeerId) -> bool {
         let both = self.certificate(key).zip(self.links.address_of(peer));
         both.is_some_and(|(certificate, wanted)| !certificate.is_for(&wanted.address))
@@ -44,7 +49,7 @@ impl Network {
         Some(self.security()?.principal(self.certificate(key)?))
     }
 
-    /// Logs why a connection is refused, with the name in its certificate.
+    /// Logs why a connection's credentials are refused, together with the name in its certificate.
     pub(crate) fn log_credentials_refusal(&mut self, key: Key, code: AnyCode, now_ns: u64) {
         let name = self.certificate(key).and_then(Certificate::name);
         let whose = name
@@ -57,7 +62,7 @@ impl Network {
         );
     }
 
-    /// Refuses a connection with an answer that says nothing about this node.
+    /// Refuses a connection with a hello that contains the error code, but reveals nothing about this node's identity.
     pub(crate) fn refuse_anonymously<C: Core>(
         &mut self,
         key: Key,
@@ -69,7 +74,8 @@ impl Network {
         self.send_and_close(key, &answer.encode_with(Some(code)));
     }
 
-    /// Counts a connection that was let in, if it has no TLS although the node does.
+    /// Records an admitted connection in the statistics of unencrypted connections, if the node has TLS but the
+    /// connection does not.
     pub(crate) fn count_if_plaintext(&mut self, key: Key, kind: HelloKind) {
         let Some(security) = self.security().filter(|_| self.certificate(key).is_none()) else {
             return;

@@ -1,6 +1,7 @@
-//! Connecting to the peers that it is our turn to dial: look the name up, connect, say hello.
+//! Opens connections to peers (shards of other nodes): resolves the host name, connects, and sends the *hello*, the
+//! first message, which identifies this shard. `peer_link` decides which peers are due.
 //!
-//! Why a peer is not reached is told once for each reason while it is away, and not at every try.
+//! While a peer stays unreachable, each distinct reason is logged only once, and not at every attempt.
 
 use super::connection::{PartialHello, Phase};
 use super::hello_validation;
@@ -23,7 +24,7 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
 impl Network {
-    /// Dials the peers that are due, and those whose name was found meanwhile.
+    /// Dials the peers whose next attempt is due, starts name lookups, and handles the lookups that have completed.
     pub(crate) fn dial_due(
         &mut self,
         ring: &mut Ring,
@@ -31,7 +32,7 @@ impl Network {
         me: &Identity,
         now_ns: u64,
     ) {
-        // A blank node has no number yet, so its peers would refuse it.
+        // A node that has not joined a cluster has no node id yet, so its peers would refuse it.
         let due = if me.cluster.is_zero() {
             Vec::new()
         } else if self.probes.can_dial_peers(now_ns) {
@@ -139,21 +140,22 @@ impl Network {
         );
     }
 
-    /// Tells why a peer is not reached.
+    /// Logs why a peer is unreachable, unless that reason was already logged during this outage.
     pub(crate) fn log_unreachable(&mut self, peer: PeerId, error: &io::Error, now_ns: u64) {
         let address = self.links.address_of(peer).map(|wanted| &wanted.address);
         let text = format!("{}: {error}", address.map_or("", String::as_str));
         self.log_once(NoticeKind::PeerUnreachable, peer, text, now_ns);
     }
 
-    /// Tells something of a peer that is away, if it is news.
+    /// Logs `text` about an unreachable peer, unless it was already logged during this outage.
     fn log_once(&mut self, notice: NoticeKind, peer: PeerId, text: String, now_ns: u64) {
         if self.links.is_new_reason(peer, &text) && self.notices.log(notice, now_ns, &text) {
             self.links.on_reason_logged(peer, text);
         }
     }
 
-    /// Greets a peer that this node has dialed, if its certificate is that of a node.
+    /// Sends the hello on a connection that this node has dialed. Closes the connection instead if the peer is no
+    /// longer wanted, or if its credentials are not acceptable for a node.
     pub(crate) fn send_hello<C: Core>(
         &mut self,
         key: Key,
@@ -166,7 +168,8 @@ impl Network {
         ) {
             (Ok(()), Some(wanted)) => {
                 let mut hello = hello_validation::dialing_hello(&context.core.identity(), wanted);
-                // Only the first shard of a given-up node takes the table of nodes.
+                // This connection goes to a node that a forced recovery has excluded from the cluster, to send it the
+                // table of nodes. Only that node's first shard accepts the table.
                 if self.probes.should_send_table(wanted) {
                     hello.to_shard = ShardId::FIRST;
                 }
@@ -181,7 +184,7 @@ impl Network {
         }
     }
 
-    /// An attempt to connect to a peer has succeeded or failed.
+    /// Handles the completion of a connect operation. On success, starts the TLS handshake or sends the hello.
     pub(crate) fn on_connected<C: Core>(
         &mut self,
         ring: &mut Ring,

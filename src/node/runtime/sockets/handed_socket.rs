@@ -1,4 +1,6 @@
-//! A connection on its way from one core to another, with the bytes received so far.
+//! The data that accompanies a socket when one shard hands it over to another shard of the same node.
+//!
+//! That happens when the connection's first message, the *hello*, asks for another shard than the one that accepted it.
 
 use super::tls::TlsConnection;
 use crate::runtime::limits::HANDOVER_BYTES_MAX;
@@ -7,26 +9,27 @@ use margay_wire::Hello;
 use margay_wire::hello::Counts;
 use std::os::fd::OwnedFd;
 
-/// The target of a connection, and the bytes received so far.
+/// A pending handover: the target shard, and the data received so far.
 #[derive(Debug)]
 pub(crate) struct Handover {
     pub(crate) to: ShardId,
     pub(crate) hello: Hello,
     pub(crate) counts: Counts,
-    /// Bytes after the hello. One more than the limit means that there were too many.
+    /// The bytes received after the hello. A length above `HANDOVER_BYTES_MAX` means that too many have arrived.
     pub(crate) early_bytes: Vec<u8>,
     pub(crate) is_cancelled: bool,
 }
 
 impl Handover {
-    /// Adds bytes after the hello, up to one more than the limit.
+    /// Buffers bytes that follow the hello. Keeps at most one byte more than the limit, which is enough to show the
+    /// overflow.
     pub(crate) fn buffer_early_bytes(&mut self, bytes: &[u8]) {
         let capacity = HANDOVER_BYTES_MAX + 1 - self.early_bytes.len();
         self.early_bytes.extend(bytes.iter().take(capacity));
     }
 }
 
-/// A socket on its way to another core.
+/// A socket in transit to another shard, with the data received so far and its TLS state.
 #[derive(Debug)]
 pub(crate) struct HandedSocket {
     pub(crate) socket: OwnedFd,

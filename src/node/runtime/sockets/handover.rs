@@ -1,11 +1,15 @@
-//! Moves a socket from the core that accepted it to the core that its hello names, so that its frames never hop.
+//! Moves a socket from the shard that accepted it to the shard that it is meant for.
+//!
+//! Any shard of a node may accept a connection, and only the first message, the *hello*, says which shard the sender
+//! wants. Moving the socket once avoids forwarding each of its frames between threads.
 //!
 //! ```text
-//!   Greeting ── hello for another core ──> HandingOver ── the receive has ended ──> mailbox ──> Greeting there
+//!   AwaitingHello ── hello for another shard ──> HandingOver ── the receive operation has ended ──┐
+//!   the target shard answers the hello <── the target shard's mailbox <───────────────────────────┘
 //! ```
 //!
-//! Bytes that arrive before the receive has ended are moved along, in order. A correct client sends none
-//! before it has received the answer to its hello.
+//! Bytes that arrive before the receive operation has ended move with the socket, in order. A correct client sends no
+//! such bytes, because it waits for the answer to its hello.
 
 use super::connection::{PartialHello, Phase};
 use super::handed_socket::{HandedSocket, Handover};
@@ -22,7 +26,7 @@ use margay_wire::hello::Counts;
 use std::rc::Rc;
 
 impl Network {
-    /// The hello asks for another core of this node.
+    /// Marks a connection for handover to the shard `to`, which its hello has asked for.
     pub(crate) fn begin_handover(&mut self, key: Key, to: ShardId, hello: &Hello, counts: Counts) {
         let handover = Handover {
             to,
@@ -34,7 +38,8 @@ impl Network {
         self.set_phase(key, Phase::HandingOver(Box::new(handover)));
     }
 
-    /// Ends the receive of a connection that goes elsewhere: once, and the rest follows when it has ended.
+    /// Cancels the receive operation of a connection that is being handed over, unless it was cancelled before. The
+    /// handover continues when that operation has ended. Does nothing for other connections.
     pub(crate) fn stop_receiving_for_handover(&mut self, ring: &mut Ring, key: Key) {
         if let Some(connection) = self.connections.find_mut(key)
             && let Phase::HandingOver(handover) = &mut connection.phase
@@ -45,7 +50,8 @@ impl Network {
         }
     }
 
-    /// Nothing of the kernel's is under way on the socket any more: it may go.
+    /// Removes a connection from this shard, and queues its socket for the target shard. The kernel must have no
+    /// operation in flight on the socket.
     pub(crate) fn hand_over(&mut self, key: Key) {
         let connection = self.connections.remove(key);
         self.outgoing.borrow_mut().remove(key);
@@ -57,7 +63,7 @@ impl Network {
             unreachable!("no operation holds the socket of an idle connection");
         };
         if handover.early_bytes.len() > HANDOVER_BYTES_MAX {
-            // A client of Margay does not send that much before it gets an answer to its hello.
+            // A correct client does not send this much before its hello is answered.
             listener::shut_down(&socket);
             return;
         }
@@ -71,7 +77,8 @@ impl Network {
         self.handovers.push_back((handover.to, handed));
     }
 
-    /// The core that should have it takes none: it hangs, still recovers, or stops.
+    /// Closes and logs a socket that its target shard cannot take, because that shard hangs, is still recovering, or is
+    /// stopping.
     pub(crate) fn on_handover_refused(&mut self, handed: &HandedSocket, now_ns: u64) {
         let remote = listener::remote_address(&handed.socket);
         let remote = remote.map_or_else(|| "gone".to_owned(), |address| address.to_string());
@@ -81,7 +88,7 @@ impl Network {
             .log(NoticeKind::ShardNotAccepting, now_ns, &text);
     }
 
-    /// Another core accepted a socket that is for this one.
+    /// Takes over a socket that another shard has accepted, and answers its hello.
     pub(crate) fn on_handed_socket<C: Core>(
         &mut self,
         ring: &mut Ring,

@@ -1,4 +1,12 @@
-//! The hellos of a connection: it becomes that of a client or a peer, or is refused.
+//! Handles the exchange of hellos, after which a connection belongs to a client or a peer, or is refused.
+//!
+//! The *hello* is the first message that each side sends. It names the sender's cluster, data directory
+//! (`incarnation`), process (boot id) and protocol versions, and the answering hello may carry a refusal code. A *peer*
+//! is a shard of another node. A *probe* is a connection that only checks which process answers at an address.
+//!
+//! Two nodes of the same cluster may refuse each other because one has an outdated *table of nodes*, the cluster's list
+//! of members and addresses. They then exchange their tables before the connection closes, which is called an
+//! *introduction*.
 
 use super::connection::Phase;
 use super::hello_validation::{self, RemoteKind};
@@ -69,7 +77,8 @@ impl Network {
         }
     }
 
-    /// Handles the hello of a peer that this shard has dialled. Some refusals need more than closing the connection.
+    /// Handles the answering hello of a peer that this shard has dialed. Some refusals need more than closing the
+    /// connection.
     fn on_hello_of_dialed_peer<C: Core>(
         &mut self,
         key: Key,
@@ -103,7 +112,8 @@ impl Network {
                 self.close(key, context);
             }
             Some(code @ AnyCode::TwinConnected) => {
-                // After a restart, the link to the earlier life falls silent before long.
+                // After this node restarts, the peer may still be connected to the previous process. That connection
+                // soon falls silent, so the refusal is logged only if it persists.
                 if self.links.on_refused(peer, context.now_ns) {
                     let by = self.remote_label(key);
                     self.notices.log_per_host(
@@ -119,7 +129,8 @@ impl Network {
         }
     }
 
-    /// Checks the hello of a new connection, and answers it.
+    /// Validates and answers the hello of an accepted connection. If the hello asks for another shard, hands the
+    /// connection over to that shard instead.
     pub(crate) fn answer_hello<C: Core>(
         &mut self,
         key: Key,
@@ -158,7 +169,7 @@ impl Network {
             Ok(RemoteKind::Peer(peer, _)) if self.is_of_other_host(key, peer) => {
                 self.log_credentials_refusal(key, AnyCode::WrongHost, context.now_ns);
                 let answer = answer.encode_with(Some(AnyCode::WrongHost));
-                // The node may have moved, which its table of nodes would tell.
+                // The other node may have moved to a new address, which its table of nodes would show.
                 self.refuse_hello(
                     key,
                     &answer,
@@ -171,7 +182,7 @@ impl Network {
                     .core
                     .admit_peer(peer, peer_hello.boot_id, counts)
                     .err();
-                // An older node would take a code that it does not know for a refusal of its version.
+                // An older node would mistake an unknown code for a refusal of its protocol version.
                 let refusal = refusal.map(|it| {
                     if peer_hello.newest < Rules::TRUST {
                         AnyCode::UnknownPeer
@@ -180,7 +191,8 @@ impl Network {
                     }
                 });
                 if refusal.is_some() {
-                    // With the count that was refused: the sender may have a greater one by now.
+                    // Echo the sender's counts of moves and recoveries. If the sender's count of moves has grown in the
+                    // meantime, it can then see that the refusal is outdated.
                     return self.send_and_close(key, &answer.encode_counted(refusal, counts));
                 }
                 let answer = answer.encode_counted(None, context.core.node_locations().counts);
@@ -210,9 +222,10 @@ impl Network {
         let me = context.core.identity();
         let reason = hello_validation::describe_refusal(code, hello, &me);
         let from = self.remote_label(key);
-        // The others tell it of its cluster next, or say themselves that it does not belong to theirs.
+        // This node has not joined a cluster yet. The other nodes will either send it their cluster's data next, or log
+        // themselves that it does not belong to their cluster.
         let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
-        // A shard that has just started learns its peers from the first one.
+        // A shard that has just started has yet to learn its peers from the node's first shard.
         let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
         if !is_blank && !is_early {
             self.notices
@@ -220,7 +233,8 @@ impl Network {
         }
     }
 
-    /// Tells a probe who answers here. Mostly it comes from this very process.
+    /// Answers a probe with the identity of this process, and closes the connection. Most probes come from this process
+    /// itself. A probe from another process with the same data directory is logged.
     fn answer_probe<C: Core>(&mut self, key: Key, hello: &Hello, context: &mut CoreContext<'_, C>) {
         let me = context.core.identity();
         if hello.sender == me.incarnation && hello.life != me.boot_id {
@@ -244,7 +258,8 @@ impl Network {
         }
     }
 
-    /// The hellos are over. TLS has checksums of its own.
+    /// Enables checksums on outgoing frames after the hellos, if the other side supports them. A TLS connection needs
+    /// none, because TLS has its own integrity check.
     fn begin_frames(&self, key: Key) {
         let connection = self.connections.find(key);
         if connection.is_some_and(|it| it.knows_checksums && it.tls.is_none()) {
@@ -284,7 +299,8 @@ impl Network {
         self.introduce_and_close(key, context);
     }
 
-    /// Ends a connection to a node of this cluster that is no peer, once both have sent their tables of nodes.
+    /// Sends this node's table of nodes, if there is one to send, and closes the connection gracefully. Until it is
+    /// closed, the other node's table is still accepted.
     pub(super) fn introduce_and_close<C: Core>(
         &mut self,
         key: Key,
@@ -303,7 +319,7 @@ impl Network {
         outgoing.close_after(key);
     }
 
-    /// Ends a connection that was refused, once the answer has left.
+    /// Sends `answer`, which refuses the connection, and closes the connection once the answer has been sent.
     pub(crate) fn send_and_close(&mut self, key: Key, answer: &[u8]) {
         self.set_phase(key, Phase::Closing);
         let mut outgoing = self.outgoing.borrow_mut();
@@ -311,7 +327,8 @@ impl Network {
         outgoing.close_after(key);
     }
 
-    /// Takes the answer of a peer that we dialed.
+    /// Validates the answering hello of a peer that this shard has dialed, and either establishes or closes the
+    /// connection.
     fn on_hello_answer<C: Core>(
         &mut self,
         key: Key,

@@ -1,6 +1,11 @@
-//! Checks hellos: accepts a connection, or gives the reason for a refusal.
+//! Builds and validates hellos, and explains refusals.
 //!
-//! The functions are pure. They depend on the hello, the identity of this core and the peers that the shard wants.
+//! The *hello* is the first message that each side of a connection sends. It names the protocol versions, the cluster,
+//! the shards, and the *incarnations* (the ids of the data directories) of sender and receiver. A *peer* is a shard of
+//! another node.
+//!
+//! The functions are pure. They depend only on the hello, this shard's identity (`me`), and the list of peers that this
+//! shard expects.
 
 use crate::runtime::core_trait::{Identity, PeerHello};
 use margay_engine::shard::{PeerAddress, PeerId};
@@ -11,13 +16,13 @@ use margay_wire::{Code, FRAME_BYTES_MAX, Hello, HelloKind};
 /// The kind of an accepted connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RemoteKind {
-    /// A client or an operator.
+    /// The other side is a client or an operator.
     Client,
-    /// A core of another node.
+    /// The other side is a shard of another node.
     Peer(PeerId, PeerHello),
 }
 
-/// Our side of a hello.
+/// Returns a hello of the given kind with this shard's identity and protocol versions.
 pub(crate) fn own_hello(me: &Identity, kind: HelloKind) -> Hello {
     Hello {
         protocol_min: oldest_protocol_for(me, kind),
@@ -31,7 +36,8 @@ pub(crate) fn own_hello(me: &Identity, kind: HelloKind) -> Hello {
     }
 }
 
-/// The oldest protocol that we speak with such a one. Clients of all versions are welcome; a node must know the rules.
+/// Returns the oldest protocol version that this node accepts for a connection of this kind. Clients of all versions
+/// are accepted, but a peer must support the cluster version (`rules`) that is in force.
 fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
     match kind {
         HelloKind::Client | HelloKind::Admin => PROTOCOL_MIN,
@@ -39,7 +45,7 @@ fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
     }
 }
 
-/// The facts about a peer in its hello.
+/// Extracts a peer's boot id and its newest supported cluster version from its hello.
 fn peer_hello(hello: &Hello) -> PeerHello {
     PeerHello {
         boot_id: hello.life,
@@ -47,7 +53,7 @@ fn peer_hello(hello: &Hello) -> PeerHello {
     }
 }
 
-/// The hello by which we dial `wanted`.
+/// Returns the hello that this shard sends when it dials the peer `wanted`.
 pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
     Hello {
         receiver: wanted.incarnation,
@@ -56,21 +62,23 @@ pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
     }
 }
 
-/// Does a hello only ask who answers here? It comes from this node, from a copy of it, or from a peer that two
-/// processes dial in its name.
+/// Returns whether a hello is a probe, which only checks which process answers at this address.
+///
+/// A probe comes from this node, from a copy of its data directory, or from another node of the cluster. For example,
+/// another node probes when two processes connect to it under this node's identity.
 pub(crate) fn is_probe_hello(hello: &Hello, me: &Identity) -> bool {
     let is_of_peer = (hello.cluster, hello.receiver, hello.to_shard)
         == (me.cluster, me.incarnation, ShardId::ANY);
     hello.kind == HelloKind::Peer && (hello.sender == me.incarnation || is_of_peer)
 }
 
-/// The other core of this node that a hello asks for.
+/// Returns the shard that a hello asks for, if that is another shard of this node.
 pub(crate) fn handover_target(hello: &Hello, me: &Identity) -> Option<ShardId> {
     let is_other = hello.to_shard != me.shard && hello.to_shard.number() < me.shard_count;
     is_other.then_some(hello.to_shard)
 }
 
-/// Checks the hello of a new connection.
+/// Validates the hello of an accepted connection. Returns who the other side is, or the code with which to refuse it.
 pub(crate) fn validate_inbound(
     hello: &Hello,
     me: &Identity,
@@ -101,7 +109,7 @@ pub(crate) fn validate_inbound(
     }
 }
 
-/// Judges the answer to a hello by which we dialed `wanted`.
+/// Validates the answering hello on a connection that this shard has dialed to the peer `wanted`.
 pub(crate) fn validate_answer(
     hello: &Hello,
     me: &Identity,
@@ -123,7 +131,7 @@ pub(crate) fn validate_answer(
     Ok(peer_hello(hello))
 }
 
-/// Why a hello was refused, by this node or by the other side, with the details that identify both.
+/// Describes why a hello was refused, by this node or by the other side, with details that identify both sides.
 pub(crate) fn describe_refusal(code: Code, hello: &Hello, me: &Identity) -> String {
     let text = code.text();
     if code == Code::VersionRefused {
@@ -140,7 +148,7 @@ pub(crate) fn describe_refusal(code: Code, hello: &Hello, me: &Identity) -> Stri
     }
 }
 
-/// Says which side has a data directory that the other does not expect.
+/// Describes which side has a data directory that the other side does not expect.
 fn describe_incarnation_mismatch(code: Code, hello: &Hello, me: &Identity) -> String {
     const REMEDY: &str =
         "if `node replace` has replaced this data directory, it cannot return: stop this process";
@@ -168,7 +176,7 @@ fn cluster(id: ClusterId) -> String {
     }
 }
 
-/// Our answer to a hello of a version that we cannot read.
+/// Returns the refusal for a hello whose format version this node cannot decode.
 pub(crate) fn version_refusal(me: &Identity) -> Hello {
     Hello {
         refusal: Some(Code::VersionRefused),

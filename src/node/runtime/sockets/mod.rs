@@ -1,13 +1,15 @@
-//! All sockets of a core.
+//! Manages all TCP connections of one shard: those of clients, and those of peers (shards of other nodes).
+//!
+//! After an optional TLS handshake, each side sends a *hello*, a fixed-size message that identifies it. Frames follow.
 //!
 //! ```text
-//!     accepted, or dialing ──> TLS ──> hello ──> frames to the shard ──> farewell
-//!                                        │
-//!                                        └─> handover to the core that the hello names
+//!     accepted or dialed ──> TLS ──> hello ──> frames to and from the shard ──> close
+//!                                      │
+//!                                      └─> handover to the shard that the hello asks for
 //! ```
 //!
-//! `network` has the connections, and its parts are `impl Network` blocks in files of their own. `outbox` has the bytes
-//! that wait to be sent.
+//! `network` defines `Network`, which owns the connections. Most other files add an `impl Network` block for one
+//! concern. `outbox` holds the bytes that wait to be sent.
 
 pub(crate) mod admission;
 pub(crate) mod closing;

@@ -1,14 +1,17 @@
-//! All sockets of a core: accepts, greets, receives, sends, dials and closes them.
+//! Defines `Network`, which owns all sockets of one shard and handles their I/O completions.
 //!
-//! Bytes go from the shared receive buffers straight into frames and from there into the shard; what the shard
-//! answers is in the outbox and leaves when the turn ends.
+//! A connection begins with a *hello*, a message that identifies the sender as a client or as a peer (a shard of
+//! another node). After that, received bytes are split into frames and passed to the shard. Without TLS, complete
+//! frames are read directly from the shared receive buffers. The shard queues its output in the outbox, which is
+//! flushed at the end of each *turn* (one iteration of the event loop).
 //!
 //! Invariants:
-//! * A connection's key is the same in `connections` and in the outbox: both tables see the same opens and closes
-//!   in the same order.
-//! * `on_client_open` and `on_client_closed`, `on_peer_up` and `on_peer_down` come in pairs.
-//! * The place of a connection is freed when the kernel has completed everything on its socket.
-//! * A connection without an armed receive is over, or waits in `awaiting_buffer` for a buffer.
+//! * A connection has the same key in `connections` and in the outbox, because both tables see the same insertions and
+//!   removals in the same order.
+//! * The shard gets one `on_client_closed` for each `on_client_open`, and one `on_peer_down` for each `on_peer_up`.
+//! * The slot of a connection is freed only when the kernel has completed all operations on its socket.
+//! * A connected socket has a receive operation in flight, unless it is closed, its input has ended, or it waits in
+//!   `awaiting_buffer`.
 
 use super::connection::{Connection, PartialHello, Phase};
 use super::handed_socket::HandedSocket;
@@ -32,63 +35,64 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
-/// Numbers that tests make small.
+/// The limits and timeouts of a `Network`. They are parameters so that tests can lower them.
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(test, derive(Default))]
 pub(crate) struct NetworkLimits {
-    /// Clients and operators.
+    /// The maximum number of clients, including operators.
     pub(crate) clients_max: usize,
-    /// Time for a hello, and for last bytes.
+    /// The time allowed for connecting and exchanging hellos, and for a graceful close.
     pub(crate) handshake_timeout_ns: u64,
-    /// Bytes of clients' frames that have begun and not ended.
+    /// The maximum total size of the incomplete frames of all clients.
     pub(crate) partial_bytes_max: usize,
-    /// The longest pause within an unfinished frame.
+    /// The longest allowed pause between two pieces of a client's frame.
     pub(crate) frame_pause_ns: u64,
 }
 
-/// A name that was looked up, or not.
+/// A peer, and the result of resolving its host name.
 type LookupResult = (PeerAddress, io::Result<SocketAddr>);
 
-/// The sockets of a core.
+/// The sockets of one shard.
 pub(crate) struct Network {
-    /// The core that they belong to.
+    /// The shard that owns these sockets.
     pub(crate) shard: ShardId,
-    /// Sockets that other cores are to have.
+    /// The sockets that wait to be handed over to other shards, each with its target.
     pub(crate) handovers: VecDeque<(ShardId, HandedSocket)>,
     pub(crate) connections: Slots<Connection>,
     pub(crate) outgoing: Rc<RefCell<SendQueues>>,
     pub(crate) links: PeerLinks,
     pub(crate) resolved: Rc<RefCell<VecDeque<LookupResult>>>,
-    /// Connections whose hello or whose end is awaited, by deadline.
+    /// The times at which connections are checked, in ascending order. A check times out a hello, a graceful close, or
+    /// a client's incomplete frame.
     pub(crate) deadlines: VecDeque<(u64, Key)>,
     pub(crate) clients: usize,
-    /// Bytes of clients' frames that have begun and not ended.
+    /// The total size of the incomplete frames of all clients.
     pub(crate) partial_bytes: usize,
-    /// Connections that have something to say, and for which there was no receive buffer.
+    /// The connections that have data to read, but whose receive operation found no free buffer.
     pub(crate) awaiting_buffer: VecDeque<Key>,
-    /// Those whose other side says no more.
+    /// The connections whose input ended in this turn. `flush` handles them.
     half_closed: Vec<Key>,
-    /// Receives that were armed so far.
+    /// The number of receive operations started so far.
     pub(crate) receives: u64,
     pub(crate) limits: NetworkLimits,
     pub(crate) notices: NoticeLog,
-    /// `None` if the node has no TLS.
+    /// The shard's TLS state, or `None` if the node has no TLS.
     pub(crate) tls_context: Option<TlsContext>,
-    /// Connections that failed because of TLS, or for the lack of it.
+    /// The number of connections that failed because of TLS, or for the lack of it.
     pub(crate) tls_refusals: u64,
-    /// Connections that ended because of a damaged or invalid frame.
+    /// The number of connections that were closed because of a damaged or invalid frame, or a damaged hello.
     pub(crate) broken_frames: u64,
     pub(super) probes: Probes,
 }
 
-/// The shard and the time, which most calls need.
+/// The shard and the current time, which most methods of `Network` need.
 pub(crate) struct CoreContext<'a, C> {
     pub(crate) core: &'a mut C,
     pub(crate) now_ns: u64,
 }
 
 impl Network {
-    /// No sockets yet.
+    /// Creates a network without sockets. `seed` determines the jitter of redials.
     pub(crate) fn new(
         shard: ShardId,
         outgoing: Rc<RefCell<SendQueues>>,
@@ -117,17 +121,17 @@ impl Network {
         }
     }
 
-    /// Sockets that are open.
+    /// Returns the number of connections, in any phase.
     pub(crate) fn connection_count(&self) -> usize {
         self.connections.len()
     }
 
-    /// Clients and operators that are connected.
+    /// Returns the number of connected clients, including operators.
     pub(crate) fn client_count(&self) -> usize {
         self.clients
     }
 
-    /// A new connection was accepted.
+    /// Registers a newly accepted socket and starts to receive its hello. Drops the socket if there is no slot for it.
     pub(crate) fn on_accepted<C: Core>(
         &mut self,
         ring: &mut Ring,
@@ -138,7 +142,7 @@ impl Network {
             return;
         }
         if let Err(error) = listener::set_connection_options(&socket) {
-            // It was closed before we could greet it.
+            // The other side has already closed the connection.
             tracing::debug!(%error, "accepted socket is gone");
             return;
         }
@@ -147,7 +151,7 @@ impl Network {
         self.arm_receive(ring, key);
     }
 
-    /// The kernel does not accept connections for us.
+    /// Logs that accepting a connection has failed.
     pub(crate) fn on_accept_failed(&mut self, error: &io::Error, now_ns: u64) {
         self.notices.log_unless_repeated(
             NoticeKind::AcceptFailed,
@@ -157,7 +161,7 @@ impl Network {
         );
     }
 
-    /// Something was received, or the other side is done.
+    /// Handles a completion of a receive operation, which brings data, the end of the input, or an error.
     pub(crate) fn on_received<C: Core>(
         &mut self,
         ring: &mut Ring,
@@ -184,9 +188,10 @@ impl Network {
             return;
         }
         if matches!(connection.phase, Phase::HandingOver(_)) {
-            // Its receive was cancelled, or ended by itself; the other core arms its own.
+            // The receive was cancelled or has ended by itself. The target shard starts its own.
             drop(completion.operation);
-            // A handshake may still be sending, if the other side has hurried.
+            // A socket cannot move while a send is in flight. That can be the end of the TLS handshake, if the other
+            // side sent its hello early.
             if matches!(completion.result, Ok(0)) || connection.is_sending {
                 self.close(key, context);
             } else {
@@ -195,13 +200,13 @@ impl Network {
             return;
         }
         match completion.result {
-            // What it asked last is answered when the turn ends.
+            // The input has ended. Defer the close to `flush`, so that this turn can still answer the last requests.
             Ok(0) => {
                 self.try_fall_back(key, false);
                 self.half_closed.push(key);
             }
             Ok(_) => self.arm_receive(ring, key),
-            // All shared buffers were full; they are empty again when this turn ends.
+            // All shared receive buffers were in use. They are free again at the end of this turn.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
                 self.awaiting_buffer.push_back(key);
             }
@@ -213,7 +218,7 @@ impl Network {
         }
     }
 
-    /// A send is over.
+    /// Handles the completion of a send operation. After a partial send, sends the remainder.
     pub(crate) fn on_sent<C: Core>(
         &mut self,
         ring: &mut Ring,
@@ -259,7 +264,8 @@ impl Network {
         }
     }
 
-    /// Lets everything leave that the turn has appended, and does what the shard wishes.
+    /// Called at the end of each turn. Starts to send the queued bytes, applies the shard's new list of peers if there
+    /// is one, and closes the connections that are due to close.
     pub(crate) fn flush<C: Core>(&mut self, ring: &mut Ring, context: &mut CoreContext<'_, C>) {
         self.rearm_starved_receives(ring);
         let wanted = self.outgoing.borrow_mut().take_wanted_peers();
@@ -282,7 +288,7 @@ impl Network {
         }
     }
 
-    /// Ends connections until what waits for all clients is within its limit.
+    /// Disconnects slow clients until the unsent bytes of all clients are within their limit.
     fn enforce_backlog_limit<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         loop {
             let victim = self.outgoing.borrow_mut().client_to_evict(context.now_ns);
@@ -297,7 +303,7 @@ impl Network {
         }
     }
 
-    /// Time passes: deadlines, and peers to dial.
+    /// Does the periodic work: handles expired deadlines, rechecks certificates, and dials the peers that are due.
     pub(crate) fn on_tick<C: Core>(
         &mut self,
         ring: &mut Ring,
@@ -317,12 +323,12 @@ impl Network {
         self.dial_due(ring, io, &context.core.identity(), context.now_ns);
     }
 
-    /// Do bytes wait that should leave?
+    /// Returns whether any connection has bytes that are queued or being sent.
     pub(crate) fn has_unsent_bytes(&self) -> bool {
         self.outgoing.borrow().has_unsent_bytes()
     }
 
-    /// The id by which shards know a connection.
+    /// Returns the id by which shards refer to a connection.
     pub(crate) fn connection_id(&self, key: Key) -> ConnectionId {
         ConnectionId {
             shard: self.shard,
@@ -344,7 +350,7 @@ impl Network {
         key
     }
 
-    /// Looks at the connection when the time for a hello has passed.
+    /// Schedules a check of the connection for one handshake timeout from now.
     pub(crate) fn add_deadline(&mut self, key: Key, now_ns: u64) {
         self.deadlines
             .push_back((now_ns + self.limits.handshake_timeout_ns, key));
@@ -425,7 +431,7 @@ impl Network {
 
 #[cfg(test)]
 impl Network {
-    /// For tests in which nothing is sent.
+    /// Creates a network for tests in which nothing is sent.
     pub(crate) fn idle(clients_max: usize) -> Self {
         let limits = NetworkLimits {
             clients_max,

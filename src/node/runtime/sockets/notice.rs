@@ -1,57 +1,61 @@
-//! Log lines about connections. Each kind is logged at most once a second, so that strangers cannot fill the log. What
-//! only says again what was said, such as the refusal of a node that keeps dialing, comes ever more rarely.
+//! Logs warnings about connections, with rate limits so that remote hosts cannot flood the log.
+//!
+//! Each kind of warning is logged at most once a second, except through `log_always`. A warning that keeps recurring,
+//! such as the refusal of a node that keeps dialing, can also be logged at exponentially growing intervals.
 
 use crate::runtime::clock::NS_PER_SECOND;
 use margay_engine::codes::Code;
 use std::collections::VecDeque;
 use std::fmt::Display;
 
-/// The pause after a line that may repeat. It doubles with each repetition, up to the longest.
+/// The initial time for which repetitions of a line are suppressed. It doubles each time the line is logged again, up
+/// to `PAUSE_NS_MAX`.
 const PAUSE_NS_MIN: u64 = 30 * NS_PER_SECOND;
 const PAUSE_NS_MAX: u64 = 900 * NS_PER_SECOND;
-/// Most such lines that are remembered. The oldest is forgotten, and then counts as new.
+/// The maximum number of lines that are remembered to detect repetitions. Beyond that, the oldest line is forgotten,
+/// and counts as new when it recurs.
 const RECENT_LINES_MAX: usize = 64;
 
-/// A kind of log line.
+/// A kind of warning. Each kind has its own rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(usize)]
 pub(crate) enum NoticeKind {
     /// The other side does not speak Margay's protocol.
     ForeignProtocol,
-    /// A hello was refused, by this node or by the other side.
+    /// A hello (the first message of a connection) was refused, by this node or by the other side.
     HelloRefused,
-    /// One side has refused the TLS of the other, or the lack of it.
+    /// One side has refused the other's TLS, or its lack of TLS.
     TlsRefused,
     /// No hello came in time.
     SlowHello,
-    /// A frame is invalid or too long.
+    /// A frame is damaged, invalid or too long.
     BrokenFrames,
-    /// The kernel of a client acknowledges data, but the client does not read it.
+    /// The kernel of a client still sends acknowledgements, but the client does not read its data.
     ClientDoesNotRead,
-    /// The same for a peer.
+    /// The kernel of another node still sends acknowledgements, but that node does not read its data.
     PeerDoesNotRead,
-    /// Too many answers wait for all clients, and this client reads slowest.
+    /// The unsent responses of all clients exceed their limit, and this client reads slowest.
     TooMuchUnread,
-    /// A frame is not finished in time, or unfinished frames take too much memory.
+    /// A client did not complete a frame in time, or incomplete frames take too much memory.
     FrameUnfinished,
-    /// There is no place for another connection.
+    /// All connection slots are taken.
     TooManyConnections,
-    /// A peer could not be reached.
+    /// Another node could not be reached.
     PeerUnreachable,
-    /// The kernel accepts no connections for this process.
+    /// Accepting a connection has failed.
     AcceptFailed,
     /// The other side of a connection no longer acknowledges anything.
     Vanished,
-    /// The host name of a peer does not resolve.
+    /// The host name of another node does not resolve.
     NameUnresolved,
-    /// A connection is for a shard that accepts none at the moment.
+    /// A connection is meant for a shard that currently accepts no connections.
     ShardNotAccepting,
 }
 
 impl NoticeKind {
     const COUNT: usize = Self::ShardNotAccepting as usize + 1;
 
-    /// The code and the text.
+    /// Returns the message code and the fixed text of this kind of warning.
     const fn text(self) -> (Code, &'static str) {
         match self {
             Self::ForeignProtocol => (
@@ -100,38 +104,39 @@ impl NoticeKind {
     }
 }
 
-/// When a kind may be logged again, and how many lines were left out.
+/// The earliest time at which a kind of warning may be logged again, and the number of lines suppressed since it was
+/// last logged.
 #[derive(Clone, Copy, Default)]
 struct RateLimit {
     next_ns: u64,
     suppressed: u64,
 }
 
-/// A line that may repeat.
+/// A line that was logged recently, and the time for which its repetitions are suppressed.
 struct RecentLine {
     key: String,
     logged_ns: u64,
     pause_ns: u64,
 }
 
-/// When each kind was last logged, and the lines that may repeat.
+/// The rate limit of each kind of warning, and the recently logged lines, newest first.
 pub(crate) struct NoticeLog([RateLimit; NoticeKind::COUNT], VecDeque<RecentLine>);
 
 impl NoticeLog {
-    /// Nothing was logged yet.
     pub(crate) fn new() -> Self {
         Self([RateLimit::default(); NoticeKind::COUNT], VecDeque::new())
     }
 
-    /// Logs a line regardless of earlier ones: for events that strangers cannot cause and that do not repeat quickly.
+    /// Logs a line regardless of the rate limit. This is for events that unknown hosts cannot cause, and that do not
+    /// repeat quickly.
     pub(crate) fn log_always(&mut self, kind: NoticeKind, now_ns: u64, detail: &dyn Display) {
         self.0[kind as usize].next_ns = now_ns;
         let is_logged = self.log(kind, now_ns, detail);
         assert!(is_logged, "what is due is told");
     }
 
-    /// Logs why a connection from or to `remote` failed, unless that was said lately of the same host. Returns whether
-    /// it did.
+    /// Logs why a connection from or to `remote` failed, unless the same reason was logged recently for the same host,
+    /// or the rate limit applies. Returns whether the line was logged.
     pub(crate) fn log_per_host(
         &mut self,
         kind: NoticeKind,
@@ -139,7 +144,7 @@ impl NoticeLog {
         remote: &str,
         reason: &dyn Display,
     ) -> bool {
-        // Each attempt comes from another port.
+        // Ignore the port, because each attempt comes from a different one.
         let host = remote.rsplit_once(':').map_or(remote, |(host, _)| host);
         self.log_unless_repeated(
             kind,
@@ -149,7 +154,8 @@ impl NoticeLog {
         )
     }
 
-    /// The same for a line that counts as a repetition if it has the same `key`.
+    /// Logs a line, unless a line with the same `key` was logged recently, or the rate limit applies. Returns whether
+    /// the line was logged.
     pub(crate) fn log_unless_repeated(
         &mut self,
         kind: NoticeKind,
@@ -179,7 +185,7 @@ impl NoticeLog {
         true
     }
 
-    /// Logs a line, unless the same kind was logged less than a second ago. Returns whether it did.
+    /// Logs a line, unless the same kind was logged less than a second ago. Returns whether the line was logged.
     pub(crate) fn log(&mut self, kind: NoticeKind, now_ns: u64, detail: &dyn Display) -> bool {
         let limit = &mut self.0[kind as usize];
         if now_ns < limit.next_ns {

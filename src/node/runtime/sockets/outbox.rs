@@ -1,17 +1,21 @@
-//! `shard::Outbox` over the sockets of a core: what a turn appends for one connection leaves in one send.
+//! Implements the shard's `Outbox` trait with a send queue for each connection.
+//!
+//! The output of a *turn* (one iteration of the shard's event loop) is collected in the queues and flushed at the end
+//! of the turn, so that many frames share one send operation. The receivers are clients and peers (shards of other
+//! nodes).
 //!
 //! ```text
-//!     send_client, send_peer      copied behind what is queued
-//!     send_peer_records           small: copied; large: the slice itself, pinned until it has left
+//!     send_client, send_peer      copy the bytes to the end of the queue
+//!     send_peer_records           copies small log records; for large ones, holds the slice until it is sent
 //!
-//!     queue   [ bytes | records | bytes ] ── flush ──> one send under way ──> next flush
+//!     queue   [ bytes | records | bytes ] ── flush ──> one send in flight ── completion ──> next flush
 //! ```
 //!
 //! Invariants:
-//! * A connection has at most one send under way, so its bytes leave in order.
-//! * The bytes that wait for all clients are limited. Beyond the limit, the slowest reader is disconnected. Before
-//!   that, the shard is told that there is no room, and holds large answers back. The backlog of a peer is reported to
-//!   the shard, which limits it.
+//! * A connection has at most one send in flight, so its bytes are sent in order.
+//! * The total *backlog* (bytes queued or being sent) of all clients is limited. Beyond the limit, the slowest reader
+//!   is disconnected. Before that, `has_capacity` applies backpressure, and the shard holds large responses back.
+//! * The backlog of a peer is not limited here. It is reported to the shard, which limits it.
 
 use crate::runtime::kernel::operation::SendPart;
 use crate::runtime::kernel::ring::SEND_PARTS_MAX;
@@ -30,40 +34,40 @@ use std::rc::Rc;
 /// The receiver of the bytes in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Recipient {
-    /// A client, an operator, or a connection whose hello has not arrived. They are counted together.
+    /// A client, an operator, or a connection that is not established yet. Their backlogs share one limit.
     #[default]
     Client,
-    /// Of a peer: the shard bounds them.
+    /// A peer. The shard limits its backlog.
     Peer,
-    /// None: the connection has ended.
+    /// No receiver, because the connection is closed.
     Nobody,
 }
 
-/// Bytes for one connection.
+/// The outgoing bytes of one connection.
 #[derive(Default)]
 pub(crate) struct Queue {
     recipient: Recipient,
     parts: Vec<SendPart>,
     queued_bytes: u64,
     sending_bytes: u64,
-    /// Since when bytes wait, and none have left.
+    /// The time since which the backlog has made no progress: when it became non-empty, or when a send last completed.
     since_ns: u64,
-    /// An empty buffer of an earlier send.
+    /// An empty buffer from an earlier send, kept for reuse.
     spare: Vec<u8>,
     is_dirty: bool,
     wants_close: bool,
-    /// `None` while frames leave without checksums.
+    /// The state for adding checksums to frames, or `None` while frames are sent without checksums.
     checksums: Option<Checksums>,
 }
 
-/// What to do with a queue after a turn.
+/// The action that a queue needs at the end of a turn.
 #[derive(Debug)]
 pub(crate) enum QueueAction {
-    /// Nothing to do now.
+    /// The queue is empty, or a send is still in flight.
     Nothing,
     /// Send these parts.
     Send(Vec<SendPart>),
-    /// Everything has left, and the connection shall end.
+    /// Close the connection. The close was requested, and all bytes have been sent.
     Close,
 }
 
@@ -93,7 +97,7 @@ impl Queue {
         self.queued_bytes + self.sending_bytes
     }
 
-    /// Bytes are about to wait; the first of them begin the time.
+    /// Starts timing the backlog if it is empty. Called before bytes are appended.
     fn start_backlog_timer(&mut self, now_ns: u64) {
         if self.backlog_bytes() == 0 {
             self.since_ns = now_ns;
@@ -132,14 +136,14 @@ impl Queue {
     }
 }
 
-/// If many bytes wait for all clients, the limit of each client is divided by this, so that slow readers do not hold up
-/// the others.
+/// The limit of each client is divided by this value while the total backlog of all clients exceeds half of its limit.
+/// This keeps slow readers from holding up the other clients.
 const CROWDED_DIVISOR: u64 = 8;
 
-/// Bounds of what waits for clients.
+/// The limits on the unsent bytes of clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BacklogLimits {
-    /// For one of them: past it large answers wait in the shard.
+    /// The limit for one client. Beyond it, the shard holds large responses back.
     pub(crate) client_bytes_max: u64,
     /// The limit for all clients. Beyond it, the slowest reader is disconnected.
     pub(crate) clients_bytes_max: u64,
@@ -147,32 +151,33 @@ pub(crate) struct BacklogLimits {
 
 #[cfg(test)]
 impl BacklogLimits {
-    /// For tests in which nothing is sent.
+    /// The limits for tests in which nothing is sent.
     pub(crate) const NONE: Self = Self {
         client_bytes_max: 0,
         clients_bytes_max: 0,
     };
 }
 
-/// All queues of a core, and what the shard wishes of its connections.
+/// The send queues of all connections of a shard, and the shard's other output: its list of peers, and its messages to
+/// other shards.
 pub(crate) struct SendQueues {
     queues: Slots<Queue>,
     dirty: DirtyQueues,
     peers: BTreeMap<PeerId, Key>,
     wanted_peers: Option<Vec<PeerAddress>>,
-    /// Messages that wait for the mailboxes of other cores, in order.
+    /// The messages that wait to be put into the mailboxes of this node's other shards, in order.
     siblings: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
-    /// Bytes that wait for all clients.
+    /// The total backlog of all clients.
     clients_bytes: u64,
-    /// Bytes in spare buffers.
+    /// The total capacity of the queues' spare buffers.
     spares_bytes: usize,
     limits: BacklogLimits,
-    /// When the last turn ended, in nanoseconds.
+    /// The time of the latest flush, in nanoseconds.
     now_ns: u64,
 }
 
 impl SendQueues {
-    /// No connections yet.
+    /// Creates a shared, empty set of queues.
     pub(crate) fn new(limits: BacklogLimits) -> Rc<RefCell<Self>> {
         Rc::new(RefCell::new(Self {
             queues: Slots::new(),
@@ -187,12 +192,12 @@ impl SendQueues {
         }))
     }
 
-    /// A queue for a new connection.
+    /// Creates the queue for a new connection, and returns its key.
     pub(crate) fn open(&mut self) -> Key {
         self.queues.insert(Queue::default())
     }
 
-    /// The kernel is done with the connection.
+    /// Removes the queue of a connection on which the kernel has completed all operations.
     pub(crate) fn remove(&mut self, key: Key) {
         self.discard_queued(key);
         if let Some(queue) = self.queues.remove(key) {
@@ -200,7 +205,7 @@ impl SendQueues {
         }
     }
 
-    /// The connection is over: nothing more leaves on it.
+    /// Discards the queued bytes of a closed connection. Bytes that are appended for it later are dropped too.
     pub(crate) fn discard_queued(&mut self, key: Key) {
         self.set_recipient(key, Recipient::Nobody);
         if let Some(queue) = self.queues.find_mut(key) {
@@ -218,7 +223,7 @@ impl SendQueues {
         }
     }
 
-    /// The frames that are appended from now on leave with checksums.
+    /// Enables checksums for the frames that are appended to this connection from now on.
     pub(crate) fn begin_checksums(&mut self, key: Key) {
         if let Some(queue) = self.queues.find_mut(key) {
             let waiting = queue.parts.iter().map(|part| part.bytes().len());
@@ -226,18 +231,19 @@ impl SendQueues {
         }
     }
 
-    /// Frames for `peer` go to connection `key` from now on.
+    /// Routes the frames for `peer` to the connection `key` from now on.
     pub(crate) fn bind_peer(&mut self, peer: PeerId, key: Key) {
         self.set_recipient(key, Recipient::Peer);
         self.peers.insert(peer, key);
     }
 
-    /// Frames for `peer` go nowhere from now on.
+    /// Removes the route to `peer`, so that further frames for it are dropped.
     pub(crate) fn unbind_peer(&mut self, peer: PeerId) {
         self.peers.remove(&peer);
     }
 
-    /// Appends bytes for a connection whatever it is: a hello.
+    /// Appends bytes to the queue of a connection of any kind, even before it is established. Does nothing if the
+    /// connection is closed.
     pub(crate) fn append(&mut self, key: Key, bytes: &[u8]) {
         let Some(queue) = self.queues.find_mut(key) else {
             return;
@@ -252,7 +258,7 @@ impl SendQueues {
         mark_dirty(&mut self.dirty, queue, key);
     }
 
-    /// Ends a connection when what was appended has left.
+    /// Requests that a connection be closed once its queued bytes have been sent.
     pub(crate) fn close_after(&mut self, key: Key) {
         if let Some(queue) = self.queues.find_mut(key) {
             queue.wants_close = true;
@@ -260,14 +266,14 @@ impl SendQueues {
         }
     }
 
-    /// Bytes wait, or are on their way, for this connection.
+    /// Returns whether this connection has bytes that are queued or being sent.
     pub(crate) fn has_backlog(&self, key: Key) -> bool {
         let queue = self.queues.find(key);
         queue.is_some_and(|queue| queue.backlog_bytes() > 0)
     }
 
-    /// Is there room for more bytes for a client? Always if nothing waits for it. If much waits for all clients, each
-    /// of them may have less.
+    /// Returns whether `bytes` more bytes fit into a client's backlog. An empty backlog accepts any size. The client's
+    /// limit is lower while the total backlog of all clients is large.
     fn has_capacity(&self, key: Key, bytes: usize) -> bool {
         let queue = self.queues.find(key);
         let waiting = queue.map_or(0, Queue::backlog_bytes);
@@ -278,7 +284,8 @@ impl SendQueues {
         waiting == 0 || waiting + bytes as u64 <= bytes_max
     }
 
-    /// The client that must go because too much waits for all of them: the one that has held most for longest.
+    /// Returns the client to disconnect if the total backlog of all clients exceeds its limit. That is the client with
+    /// the greatest product of backlog size and time without progress. Also records `now_ns` as the current time.
     pub(crate) fn client_to_evict(&mut self, now_ns: u64) -> Option<Key> {
         self.now_ns = now_ns;
         if self.clients_bytes <= self.limits.clients_bytes_max {
@@ -294,14 +301,14 @@ impl SendQueues {
         heaviest.map(|(key, _)| key)
     }
 
-    /// Bytes wait, or are on their way, for any connection.
+    /// Returns whether any connection has bytes that are queued or being sent.
     pub(crate) fn has_unsent_bytes(&self) -> bool {
         self.queues
             .iter()
             .any(|(_, queue)| queue.backlog_bytes() > 0)
     }
 
-    /// A connection that something changed for, and what it wants.
+    /// Takes the next connection whose queue has changed, and returns it with the action that it needs.
     pub(crate) fn take_action(&mut self) -> Option<(Key, QueueAction)> {
         loop {
             let key = self.dirty.take()?;
@@ -311,7 +318,7 @@ impl SendQueues {
         }
     }
 
-    /// A send is over, and all of it has left.
+    /// Records that a send has completed, and keeps its buffer for reuse.
     pub(crate) fn on_sent(&mut self, key: Key, parts: Vec<SendPart>) {
         if let Some(queue) = self.queues.find_mut(key) {
             if queue.recipient == Recipient::Client {
@@ -328,8 +335,10 @@ impl SendQueues {
         }
     }
 
-    /// Keeps a buffer for the next send of its connection. If all connections together keep too much, most of the
-    /// buffers belong to idle ones. Then all are freed, and busy connections soon have one again.
+    /// Keeps a buffer for the next send of its connection, unless the buffer is too large.
+    ///
+    /// If the spare buffers of all connections would exceed their limit, most of them belong to idle connections. All
+    /// are then freed, and busy connections soon have a spare buffer again.
     fn keep_spare_buffer(&mut self, key: Key, mut buffer: Vec<u8>) {
         if buffer.capacity() > KEPT_SEND_BUFFER_BYTES_MAX {
             return;
@@ -348,8 +357,8 @@ impl SendQueues {
         }
     }
 
-    /// Passes the messages for other cores to `deliver`, which returns a message if the mailbox is full. That message
-    /// and all after it are tried again in the next turn.
+    /// Passes the messages for other shards to `deliver`, which gives a message back if the target's mailbox is full.
+    /// That message and the later ones for the same shard are retried in the next turn.
     pub(crate) fn deliver_to_siblings(
         &mut self,
         mut deliver: impl FnMut(ShardId, SiblingMessage) -> Result<(), SiblingMessage>,
@@ -364,13 +373,14 @@ impl SendQueues {
         }
     }
 
-    /// The list of peers, if the shard has given a new one.
+    /// Takes the list of peers to connect to, if the shard has set a new list since the last call.
     pub(crate) fn take_wanted_peers(&mut self) -> Option<Vec<PeerAddress>> {
         self.wanted_peers.take()
     }
 }
 
-/// Queues that something changed for. Peers come first: commands wait for what is for them.
+/// The queues that have changed since they were last flushed. Those of peers are flushed first, because commands wait
+/// for the messages between nodes.
 #[derive(Default)]
 struct DirtyQueues {
     peers: VecDeque<Key>,
@@ -394,14 +404,15 @@ fn mark_dirty(dirty: &mut DirtyQueues, queue: &mut Queue, key: Key) {
     }
 }
 
-/// The shard's handle to its sockets.
+/// The handle through which a shard sends data to clients, to other nodes, and to the other shards of its node. The
+/// data is queued, and sent after the current iteration of the event loop.
 #[derive(Clone)]
 pub struct RingOutbox {
     outgoing: Rc<RefCell<SendQueues>>,
 }
 
 impl RingOutbox {
-    /// A handle to `outgoing`.
+    /// Creates a handle that appends to the queues in `outgoing`.
     pub(crate) fn new(outgoing: Rc<RefCell<SendQueues>>) -> Self {
         Self { outgoing }
     }

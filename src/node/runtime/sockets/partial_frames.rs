@@ -1,8 +1,11 @@
-//! Unfinished frames of clients, which take memory before any request is accepted.
+//! Limits the memory and the time that clients can spend on incomplete frames.
 //!
-//! Anybody can connect as a client. So unfinished frames share a limit, and each frame must make progress and be
-//! complete in time. A large frame on a slow line is fine. The check is cheap: each received piece updates two numbers,
-//! and a connection with an unfinished frame is checked only at the interval of the hello timeout.
+//! An incomplete frame takes memory before any request has been accepted, and any host may be able to connect as a
+//! client. So all incomplete frames share a memory limit, and each frame must keep making progress and complete within
+//! a time limit. A large frame on a slow link is still fine.
+//!
+//! The checks are cheap. Each received piece only updates a byte count and timestamps, and a connection with an
+//! incomplete frame is checked only once per handshake timeout.
 
 use super::connection::Phase;
 use super::network::{CoreContext, Network};
@@ -13,8 +16,10 @@ use crate::runtime::limits::FRAME_TIME_MAX;
 use crate::runtime::slots::Key;
 
 impl Network {
-    /// A client's connection kept `before` bytes of a frame, and a piece has come: `if_same_frame` would be kept now if
-    /// it belonged to the same frame and did not end it.
+    /// Updates the accounting after a client's connection has received a piece of data, and enforces the memory limit.
+    ///
+    /// `before` is the number of bytes that were buffered before the piece arrived. `if_same_frame` is `before` plus
+    /// the size of the piece. If that many bytes are buffered now, the piece only continued the same frame.
     pub(crate) fn on_client_bytes<C: Core>(
         &mut self,
         key: Key,
@@ -44,7 +49,8 @@ impl Network {
         }
     }
 
-    /// A time to look at a client has come: does its frame go on?
+    /// Checks a client when its deadline expires. Closes the connection if its incomplete frame has stalled or has
+    /// taken too long, and otherwise schedules another check while a frame is incomplete.
     pub(crate) fn check_frame_progress<C: Core>(
         &mut self,
         key: Key,
@@ -68,8 +74,8 @@ impl Network {
         }
     }
 
-    /// Closes connections until the unfinished frames are within the limit, beginning with the one that holds the most
-    /// for the longest time.
+    /// Closes connections until the incomplete frames are within the memory limit. The client with the greatest product
+    /// of buffered bytes and frame age is closed first.
     fn enforce_partial_frames_limit<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         while self.partial_bytes > self.limits.partial_bytes_max {
             let clients = self.connections.iter();

@@ -1,23 +1,32 @@
-//! Keeps a connection to every peer that the shard wants: of two nodes the one with the smaller id dials. The other one
-//! dials once after its start: the first may have given up so often that it waits long before it tries again, and
-//! replicas ask the others what they remember before they vote. Later it dials only first shards, and slowly: the other
-//! node may not know it, or not its address.
+//! Decides when to dial each peer (a shard of another node) that this shard wants to be connected to. This file does no
+//! I/O.
+//!
+//! Of two nodes, the one with the smaller id normally dials. The node with the greater id dials in two cases:
+//!
+//! * It dials each new peer once, for example after its own start. The other node may have backed off so far that its
+//!   next attempt is late, and a restarted replica must query the other members of its group before it votes.
+//! * After that, it redials only the other node's first shard, and slowly. The other node may not know this node, or
+//!   may not know its address.
 //!
 //! ```text
-//!                     due                 address            connected
-//!     Waiting(until) ─────> Resolving ──────────────> Dialing ────────> (hello) ──> Up
-//!        ^                      │                        │                 │         │
-//!        └── back-off doubles ──┴────────────────────────┴──── refused ────┘         │
-//!        └── back-off from the start ────────────────────────────────── lost ────────┘
-//!     Listening: the other side dials                      ── its hello ──> Up
+//!                     due                 address            hellos exchanged
+//!     Waiting(until) ─────> Resolving ──────────────> Dialing ──────────────────> Up
+//!        ^                      │                        │                         │
+//!        ├── back-off doubles ──┴── failed or refused ───┘                         │
+//!        └── back-off starts at its minimum ────────────────────────── lost ───────┘
+//!
+//!     any state ── the peer dials, and this shard accepts its hello (first message) ──> Up
 //! ```
 //!
-//! The host name of a peer is looked up before every attempt, because the peer may have moved. But an attempt does not
-//! wait for the name service, which may be down as well. It uses the address found since the last attempt, or else the
-//! last address of the peer; the hello shows whether it is the right node. Only a peer that was never up waits for its
-//! name: that of a peer which has dialed first is looked up while it is connected.
+//! Each attempt starts a lookup of the peer's host name, because the peer may have moved. But the name service may be
+//! down too, so an attempt waits for the lookup only if no address is known. Otherwise it uses the address found since
+//! the previous attempt, or else the peer's last address. The peer's hello shows whether the right node has answered.
+//! If a peer connects before its address is known, its name is looked up while it is connected.
 //!
-//! The back-off has jitter, so that nodes that lost each other at the same time do not all retry at the same time.
+//! The back-off has jitter, so that nodes that lost their connections at the same time do not all retry at the same
+//! time.
+//!
+//! The list of links also contains *probes*, which only check which process answers at an address (see `probes`).
 
 use super::probes::is_probe;
 use crate::runtime::clock::nanoseconds;
@@ -30,78 +39,80 @@ use margay_types::{NodeId, ShardId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The state of a link.
+/// The state of the link to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Dial when the time has come.
+    /// There is no connection. The next attempt is not due before `until_ns`.
     Waiting { until_ns: u64 },
-    /// It is due, and an address is awaited if none is known.
+    /// An attempt is due. It waits for a name lookup if no address is known.
     Resolving,
-    /// A connection is being made, its hello included.
+    /// This shard is connecting, or waits for the peer's hello.
     Dialing(Key),
-    /// The connection is up.
+    /// The connection is established.
     Up(Key),
 }
 
-/// One peer that the shard wants.
+/// The connection state and the dialing history of one peer.
 struct Link {
     wanted: PeerAddress,
     state: State,
     back_off_ns: u64,
-    /// The address of the current or last attempt.
+    /// The address of the current or latest attempt.
     dialed: Option<SocketAddr>,
-    /// The last address at which it was reached, or else the one that its name had while it was up.
+    /// The address at which the peer was last dialed successfully, or else the address that its name resolved to while
+    /// it was connected.
     last: Option<SocketAddr>,
-    /// It came up by its own dial, and its name is still to be looked up.
+    /// Whether the peer has connected while its address was unknown, and the lookup of its name has yet to be started.
     lacks_address: bool,
-    /// The address that its name resolved to since the last attempt.
+    /// The address that the peer's name has resolved to since the latest attempt began.
     found: Option<SocketAddr>,
-    /// Its name is being looked up.
+    /// Whether a lookup of the peer's name is in progress.
     is_lookup_pending: bool,
-    /// It was neither up nor dialed yet.
+    /// Whether the peer has never been dialed or connected.
     is_new: bool,
-    /// The reasons that were logged since it was last up.
+    /// The reasons for failures that were logged since the peer was last connected.
     logged_reasons: Vec<String>,
-    /// When the peer began to refuse every attempt.
+    /// The time since which the peer has refused every attempt.
     refuses_since_ns: Option<u64>,
-    /// The peer has refused the current attempt.
+    /// Whether the peer has refused the current attempt.
     is_refused: bool,
 }
 
 /// A peer to dial now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DueDial {
-    /// The peer.
+    /// The peer's identity and its address in the cluster, which may be a host name.
     pub(crate) wanted: PeerAddress,
-    /// Its address; `None` if the name must be resolved first.
+    /// The socket address to dial, or `None` if the name must be resolved first.
     pub(crate) address: Option<SocketAddr>,
-    /// Its name is to be looked up.
+    /// Whether the caller must start a lookup of the name. It is `false` if a lookup is already in progress.
     pub(crate) needs_lookup: bool,
 }
 
-/// How the result of a look-up is used.
+/// How the result of a name lookup is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LookupUse {
-    /// The peer can be dialed now.
+    /// An attempt was waiting for the result, so the peer can be dialed now.
     Awaited,
-    /// The next dial goes there.
+    /// The result is saved for the next attempt.
     ForLater,
-    /// The peer is up, or not wanted any more.
+    /// No attempt needs the result, because the peer is connected or no longer wanted.
     Unneeded,
 }
 
-/// All of them.
+/// The links to all peers of a shard.
 pub(crate) struct PeerLinks {
     links: BTreeMap<PeerId, Link>,
     jitter: u64,
 }
 
-/// A connection that must end because the list of peers has changed.
+/// A connection that the caller must close, because the list of peers has changed or a newer connection has replaced
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StaleConnection(pub(crate) Key);
 
 impl PeerLinks {
-    /// No peers yet; `seed` makes this process's jitter differ from others'.
+    /// Creates an empty set of links. `seed` makes the jitter of this process differ from that of others.
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             links: BTreeMap::new(),
@@ -109,8 +120,8 @@ impl PeerLinks {
         }
     }
 
-    /// Replaces the list of peers. Returns the connections to peers that are no longer in it, or have another address
-    /// or data directory.
+    /// Replaces the list of peers. Returns the connections to peers that are no longer listed, or whose address or data
+    /// directory has changed.
     pub(crate) fn set(&mut self, wanted: Vec<PeerAddress>, now_ns: u64) -> Vec<StaleConnection> {
         let mut before = std::mem::take(&mut self.links);
         for wanted in wanted {
@@ -131,28 +142,28 @@ impl PeerLinks {
         keys.map(StaleConnection).collect()
     }
 
-    /// The addresses of all peers, without the probes.
+    /// Returns the addresses of all peers, excluding probes.
     pub(crate) fn wanted(&self) -> Vec<PeerAddress> {
         let wanted = self.links.values().map(|link| link.wanted.clone());
         wanted.filter(|it| !is_probe(it.peer)).collect()
     }
 
-    /// The connection to a peer, or the attempt at one.
+    /// Returns the key of the connection to a peer, whether it is established or still being dialed.
     pub(crate) fn connection(&self, peer: PeerId) -> Option<Key> {
         self.links.get(&peer)?.state.connection()
     }
 
-    /// The address of one peer.
+    /// Returns the identity and the cluster address of a peer, or `None` if the peer is not wanted.
     pub(crate) fn address_of(&self, peer: PeerId) -> Option<&PeerAddress> {
         self.links.get(&peer).map(|link| &link.wanted)
     }
 
-    /// Peers and probes to dial now.
+    /// Returns the peers and probes to dial now, and marks their attempts as begun.
     pub(crate) fn take_due(&mut self, me: NodeId, now_ns: u64) -> Vec<DueDial> {
         self.take_due_of(Some(me), now_ns)
     }
 
-    /// Probes to dial now.
+    /// Returns only the probes to dial now, and marks their attempts as begun.
     pub(crate) fn take_due_probes(&mut self, now_ns: u64) -> Vec<DueDial> {
         self.take_due_of(None, now_ns)
     }
@@ -188,8 +199,8 @@ impl PeerLinks {
         .collect()
     }
 
-    /// Peers that have dialed this node and whose address it does not know, each once. The name service may be gone by
-    /// the time that they are lost.
+    /// Returns the peers that have connected to this node while their address was unknown, each only once. The caller
+    /// looks up their names now, because the name service may be down by the time the connections are lost.
     pub(crate) fn take_unresolved(&mut self) -> Vec<PeerAddress> {
         let unknown = self.links.values_mut().filter_map(|link| {
             let is_due = std::mem::take(&mut link.lacks_address)
@@ -199,12 +210,13 @@ impl PeerLinks {
         unknown.collect()
     }
 
-    /// The last address that the peer is known to have had.
+    /// Returns the last socket address that the peer is known to have had.
     pub(crate) fn last_address(&self, peer: PeerId) -> Option<SocketAddr> {
         self.links.get(&peer)?.last
     }
 
-    /// Is this another reason than those that were told since the peer was last up?
+    /// Returns whether `reason` should be logged, because it has not been logged since the peer was last connected.
+    /// Returns `false` for probes, and after `LOGGED_REASONS_MAX` reasons.
     pub(crate) fn is_new_reason(&self, peer: PeerId, reason: &str) -> bool {
         let link = self.links.get(&peer).filter(|_| !is_probe(peer));
         link.is_some_and(|link| {
@@ -213,20 +225,20 @@ impl PeerLinks {
         })
     }
 
-    /// The address of a peer of which something was told since it was last up.
+    /// Returns the address of a peer if a failure has been logged since the peer was last connected.
     pub(crate) fn logged_outage_address(&self, peer: PeerId) -> Option<&str> {
         let link = self.links.get(&peer)?;
         (!link.logged_reasons.is_empty()).then_some(link.wanted.address.as_str())
     }
 
-    /// The reason was told.
+    /// Records that `reason` has been logged for the peer.
     pub(crate) fn on_reason_logged(&mut self, peer: PeerId, reason: String) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.logged_reasons.push(reason);
         }
     }
 
-    /// The name of a peer was looked up, and leads there or nowhere. Says what it is good for.
+    /// Records the result of a name lookup, which is `None` if the lookup failed. Returns how the result is to be used.
     pub(crate) fn on_looked_up(
         &mut self,
         wanted: &PeerAddress,
@@ -250,7 +262,7 @@ impl PeerLinks {
         }
     }
 
-    /// A connection to the peer is being made, at this address.
+    /// Records that the connection `key` is being dialed to the peer at `address`.
     pub(crate) fn on_dialing(&mut self, peer: PeerId, key: Key, address: SocketAddr) {
         if let Some(link) = self.links.get_mut(&peer) {
             assert!(
@@ -263,8 +275,11 @@ impl PeerLinks {
         }
     }
 
-    /// The peer has refused this attempt. Returns whether it keeps doing so: a node that starts may not know its
-    /// cluster or its peers yet. The time for which it was down does not count.
+    /// Records that the peer has refused the current attempt. Returns whether it has refused every attempt for at least
+    /// `REFUSAL_GRACE`.
+    ///
+    /// A short period of refusals is normal, because a starting node may not know its cluster or its peers yet. An
+    /// attempt that fails without a refusal resets the period, so the time for which the peer was down does not count.
     pub(crate) fn on_refused(&mut self, peer: PeerId, now_ns: u64) -> bool {
         self.links.get_mut(&peer).is_some_and(|link| {
             link.is_refused = true;
@@ -272,7 +287,8 @@ impl PeerLinks {
         })
     }
 
-    /// The peer could not be looked up or reached, or refused us.
+    /// Schedules the next attempt and doubles the back-off. Called when a lookup or an attempt has failed, and when a
+    /// connection is lost.
     pub(crate) fn on_failed(&mut self, peer: PeerId, now_ns: u64) {
         self.jitter = next_random(self.jitter);
         let Some(link) = self.links.get_mut(&peer) else {
@@ -289,7 +305,8 @@ impl PeerLinks {
         link.back_off_ns = (link.back_off_ns * 2).min(REDIAL_MAX_NS);
     }
 
-    /// Connection `key` to the peer is up. Returns the earlier connection to it, if there is one.
+    /// Records that the connection `key` to the peer is established. Returns the earlier connection that it replaces,
+    /// if any.
     pub(crate) fn on_up(&mut self, peer: PeerId, key: Key) -> Option<StaleConnection> {
         let link = self.links.get_mut(&peer)?;
         link.back_off_ns = REDIAL_MIN_NS;
@@ -305,7 +322,8 @@ impl PeerLinks {
         before.filter(|before| *before != key).map(StaleConnection)
     }
 
-    /// Connection `key` is over. Another one of the same peer is not touched.
+    /// Records that the connection `key` has ended, and schedules the next attempt. Does nothing if `key` is not the
+    /// peer's current connection.
     pub(crate) fn on_down(&mut self, peer: PeerId, key: Key, now_ns: u64) {
         let Some(link) = self.links.get_mut(&peer) else {
             return;
@@ -352,7 +370,7 @@ const REDIAL_MAX_NS: u64 = REDIAL_MAX.as_nanos() as u64;
 const FIRST_DIAL_DELAY_NS: u64 = FIRST_DIAL_DELAY.as_nanos() as u64;
 const _: () = assert!(REDIAL_MIN_NS < REDIAL_MAX_NS, "the back-off grows");
 
-/// Marsaglia's xorshift: enough to spread dials.
+/// Returns the next value of Marsaglia's xorshift generator, which is random enough for jitter.
 fn next_random(mut state: u64) -> u64 {
     state ^= state << 13;
     state ^= state >> 7;

@@ -1,15 +1,21 @@
-//! Addresses that a core greets although no peer is there.
+//! Decides which addresses a shard probes. A *probe* is a connection that only finds out which process answers at an
+//! address.
 //!
-//! ```text
-//!   the node's own address ─┬─ this process answers ────> no more probes
-//!                           ├─ another life of the node ─> this process ends
-//!                           └─ silence ─────────────────> again later: the port may be forwarded
-//!   a given-up node ─────────── it answers ──────────────> it gets the table of nodes, and ends
-//!   a contested node ────────── it answers ──────────────> the shard keeps that process, and refuses the other
-//! ```
+//! Probes keep processes out of the cluster that must not take part, such as one that runs on a copy of a node's data
+//! directory. The *table of nodes*, the cluster's list of members and addresses, is the authority. Three kinds of
+//! address are probed:
 //!
-//! A probe is a link whose shard is [`ShardId::ANY`]. It is dialed like any other, and never comes up. A core dials no
-//! peer before its first probe has ended, so a copy takes no part while the original can be seen.
+//! * **This node's own address.** If this process answers, the address is not probed again. If another process answers
+//!   as this node, this process exits. Otherwise the probe is repeated later, because the port may be forwarded.
+//! * **A given-up node**, which a forced recovery has excluded from the cluster. If that node answers, it is normally
+//!   sent the table of nodes, which makes it exit.
+//! * **A contested node**, in whose name two processes connect. The shard keeps the process that answers at the node's
+//!   address, and refuses the other.
+//!
+//! A probe is represented as a peer whose shard is [`ShardId::ANY`]. It is dialed like a real peer (a shard of another
+//! node), but never becomes an established connection. A shard dials no real peer until the first probe of its own
+//! address has ended, or `FIRST_PROBE_WAIT` has passed. This keeps a copy out of the cluster while the original is
+//! reachable.
 
 use crate::runtime::clock::nanoseconds;
 use crate::runtime::limits::{FIRST_PROBE_WAIT, LOCATIONS_POLL_INTERVAL};
@@ -17,45 +23,47 @@ use margay_engine::shard::{NodeLocations, PeerAddress, PeerId};
 use margay_types::ShardId;
 use margay_wire::{Checksums, Hello};
 
-/// Is this the link of a probe?
+/// Returns whether `peer` stands for a probe, and not for a real peer.
 pub(super) fn is_probe(peer: PeerId) -> bool {
     peer.shard == ShardId::ANY
 }
 
-/// The probes of a core, and the peers beside them.
+/// The probing state of a shard, and the shard's list of real peers, to which the probes are added.
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     peers: Vec<PeerAddress>,
     locations: NodeLocations,
-    /// The addresses that need no more probes: this process has answered there, or another node than the expected one.
+    /// The addresses that need no more probes. Either this process has answered at its own address, an unexpected node
+    /// has answered at another address, or `must_leave_alone` applies.
     settled: Vec<PeerAddress>,
-    /// Peers wait for the first probe until then. `None` before that probe.
+    /// The time until which dialing real peers waits for the first probe. It is `None` until that probe is scheduled.
     peers_wait_until_ns: Option<u64>,
     next_refresh_ns: u64,
 }
 
 impl Probes {
-    /// The shard wants these peers.
+    /// Replaces the list of real peers that the shard wants to be connected to.
     pub(super) fn set_peers(&mut self, peers: Vec<PeerAddress>) {
         self.peers = peers;
     }
 
-    /// Is it time to ask the shard for its places again?
+    /// Returns whether it is time to fetch the `NodeLocations` from the shard again.
     pub(super) fn is_due(&self, now_ns: u64) -> bool {
         self.next_refresh_ns <= now_ns
     }
 
-    /// The core stops, and dials no more.
+    /// Ends the periodic refresh of the links, so that nothing more is dialed. Called when the shard stops.
     pub(super) fn stop(&mut self) {
         self.next_refresh_ns = u64::MAX;
     }
 
-    /// May peers be dialed?
+    /// Returns whether real peers may be dialed, which is the case unless they wait for the first probe.
     pub(super) fn can_dial_peers(&self, now_ns: u64) -> bool {
         self.peers_wait_until_ns.is_none_or(|it| it <= now_ns)
     }
 
-    /// An attempt to reach an address has ended, in whatever way.
+    /// Called when an attempt to dial `peer` has ended without an established connection. If that was the probe of this
+    /// node's own address, real peers may be dialed from now on.
     pub(super) fn on_ended(&mut self, peer: PeerId) {
         if self
             .locations
@@ -67,26 +75,31 @@ impl Probes {
         }
     }
 
-    /// Is this the probe of a given-up node that gets the table of nodes? A moved node may be a copy that was recovered
-    /// for a rehearsal, and the real nodes would take it for their peer. So it only asks who answers.
+    /// Returns whether `probed` is a given-up node that should be sent the table of nodes.
+    ///
+    /// Returns `false` if this node was ever moved to another address. It could then be a copy on which a forced
+    /// recovery was rehearsed, and the real nodes would mistake it for their peer. Such a node only checks who answers.
     pub(super) fn should_send_table(&self, probed: &PeerAddress) -> bool {
         self.locations.given_up.contains(probed) && !self.locations.is_moved
     }
 
-    /// Must the given-up node that has sent this hello be left alone? An older binary believes any table, also that of
-    /// a copy.
+    /// Returns whether `probed` is a given-up node that must not be sent the table of nodes, given its answering
+    /// `hello`.
+    ///
+    /// That is the case if any node was ever moved, and the given-up node runs an older binary (one without frame
+    /// checksums). Such a binary believes any table, even one from a copy of a node.
     pub(super) fn must_leave_alone(&self, probed: &PeerAddress, hello: &Hello) -> bool {
         self.locations.given_up.contains(probed)
             && self.locations.has_moves
             && !Checksums::are_known_by(hello)
     }
 
-    /// An address needs no more probes.
+    /// Records that an address needs no more probes.
     pub(super) fn settle(&mut self, probed: PeerAddress) {
         self.settled.push(probed);
     }
 
-    /// All links that the core should have, now that its shard has these places.
+    /// Stores the shard's current `locations`, and returns all addresses to dial: the real peers and the probes.
     pub(super) fn links(
         &mut self,
         locations: NodeLocations,
@@ -110,7 +123,8 @@ impl Probes {
         };
         let until_ns = now_ns + nanoseconds(FIRST_PROBE_WAIT);
         let is_first = now_ns < *self.peers_wait_until_ns.get_or_insert(until_ns);
-        // Only a node that has found itself ends others. The shard has further doubts: see its `locations`.
+        // A probe can make a given-up node exit, so a process probes such nodes only after it has answered at its own
+        // address. The shard restricts the list further: see its `node_locations`.
         let probed = match self.settled.contains(own) {
             true => given_up.as_slice(),
             false if is_first || shard == ShardId::FIRST => std::slice::from_ref(own),

@@ -1,4 +1,7 @@
-//! Keeps the links of a core those that its shard wants, and takes the answers to its probes.
+//! Keeps the list of addresses to dial up to date, and handles the answers to probes.
+//!
+//! A *probe* is a connection that only finds out which process answers at an address. `probes` explains which addresses
+//! are probed, and why.
 
 use super::network::{CoreContext, Network};
 use crate::runtime::core_trait::Core;
@@ -7,7 +10,9 @@ use margay_engine::shard::PeerAddress;
 use margay_wire::Hello;
 
 impl Network {
-    /// Makes the links those that the shard wants now.
+    /// Updates the links to match the peers (shards of other nodes) and probes that the shard currently wants. Closes
+    /// the connections that are no longer wanted, and those to processes that another process of the same node has
+    /// displaced.
     pub(super) fn refresh_links<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         let locations = context.core.node_locations();
         let moved_away = locations
@@ -22,7 +27,8 @@ impl Network {
         }
     }
 
-    /// Somebody has answered a probe.
+    /// Handles the `hello` with which a process has answered the probe of the address `probed`, and closes the
+    /// connection.
     pub(super) fn on_probed<C: Core>(
         &mut self,
         key: Key,

@@ -1,8 +1,10 @@
-//! What arrives on a socket: its hello first, and then frames, straight out of the receive buffer.
+//! Processes the bytes that arrive on a socket: an optional TLS handshake, the *hello* (96 bytes that identify the
+//! sender), and then frames.
 //!
-//! Nothing of what a stranger sends is kept beyond a handshake and the 96 bytes of a hello; a frame that is not
-//! complete is kept by the connection's splitter, which for a client grows with what arrived and not with what was
-//! announced.
+//! Until the hello is complete, only the handshake and the hello itself are buffered. Complete frames are passed to the
+//! shard without being copied again. An incomplete frame is buffered by the connection's `Splitter`. For a client, that
+//! buffer grows with the bytes that have arrived and not with the announced length, so a false length cannot waste
+//! memory.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -53,7 +55,7 @@ impl Network {
         }
     }
 
-    /// Takes bytes that had no TLS, or have none any more. Their connection may have ended.
+    /// Processes bytes that arrived unencrypted or have been decrypted. The connection may already be gone.
     pub(crate) fn on_plaintext<C: Core>(
         &mut self,
         key: Key,
@@ -123,7 +125,8 @@ impl Network {
         }
     }
 
-    /// A stream that lost its frames has no meaning any more: a client is told, a peer dials again.
+    /// Closes a connection after an invalid or damaged frame, because the rest of the stream cannot be interpreted. A
+    /// client is first sent a `BadRequest` refusal. A connection between nodes is simply dialed again later.
     fn refuse_frames<C: Core>(
         &mut self,
         key: Key,
@@ -164,7 +167,8 @@ impl Network {
             .phase = phase;
     }
 
-    /// The other side, for log lines: a peer by its address in the cluster, a client by its socket address.
+    /// Returns a name for the other side, for log lines: the cluster address of another node, or else the socket
+    /// address.
     pub(crate) fn remote_label(&self, key: Key) -> String {
         let Some(connection) = self.connections.find(key) else {
             return "gone".to_owned();
@@ -182,8 +186,9 @@ impl Network {
         remote.map_or_else(|| "gone".to_owned(), |address| address.to_string())
     }
 
-    /// Tells that the other side of a connection vanished, or takes nothing, if the kernel gave it up for that. The
-    /// kernel says so only once, to the send or to the receive.
+    /// Logs that the other side has vanished or does not read, if `error` shows that the kernel gave up on the
+    /// connection. The kernel reports that error only once, to either the send or the receive, so both call this
+    /// function.
     pub(crate) fn log_vanished(&mut self, key: Key, error: &io::Error, now_ns: u64) {
         if !listener::is_vanished(error) {
             return;
@@ -215,7 +220,7 @@ impl Network {
     }
 }
 
-/// Hands frames on until they end or break.
+/// Passes each frame to `deliver`. Stops at the first invalid frame, and returns its error.
 fn deliver_frames<'a>(
     frames: Frames<'a, AnyKind>,
     mut deliver: impl FnMut(AnyFrame<'a>),

@@ -1,14 +1,16 @@
-//! Finds out why a connection timed out: is the other machine gone, or does its process not read?
+//! Reads `TCP_INFO`, mainly to find out why a connection timed out: the remote host is gone, or its process does not
+//! read.
 //!
-//! The kernel ends the connection after the same time and with ETIMEDOUT in both cases. But a machine that still runs
-//! has acknowledged something recently, at least a probe. TCP_INFO says when.
+//! In both cases, the kernel ends the connection after the same time and with `ETIMEDOUT`. But a host that still runs
+//! has recently acknowledged something, at least a TCP probe, and `TCP_INFO` has the time of the last acknowledgement.
 
 use margay_wire::vanishing::{KEEPALIVE_IDLE, UNACKNOWLEDGED_MAX};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
-/// Probes of a closed window come in pauses that double, so the last answer may be older than half of the time.
+/// The age below which an acknowledgement counts as recent. The kernel probes a zero window at intervals that double,
+/// so the last acknowledgement of a live host may be older than half of the connection's timeout.
 const RECENT_ACK_AGE_MAX: Duration = KEEPALIVE_IDLE.saturating_mul(2);
 
 const _: () = assert!(
@@ -16,10 +18,10 @@ const _: () = assert!(
     "a machine that is gone has been silent for longer"
 );
 
-/// TCP_CLOSE in the kernel's `tcp_states.h`: nothing comes or goes any more.
+/// The state `TCP_CLOSE` from the kernel's `tcp_states.h`, in which a socket neither sends nor receives.
 const TCP_CLOSE: u8 = 7;
 
-/// Has the other machine acknowledged anything recently?
+/// Returns whether the remote host has acknowledged anything recently.
 pub(crate) fn is_host_alive(socket: &OwnedFd) -> bool {
     tcp_info(socket).is_some_and(|tcp_info| {
         let silent = Duration::from_millis(u64::from(tcp_info.tcpi_last_ack_recv));
@@ -27,7 +29,8 @@ pub(crate) fn is_host_alive(socket: &OwnedFd) -> bool {
     })
 }
 
-/// Has the connection ended in both directions? If only the other side has stopped sending, it may still read.
+/// Returns whether the connection has ended in both directions, or its state cannot be read. Returns `false` if the
+/// other side has only stopped sending, because it may still read.
 pub(crate) fn has_ended(socket: &OwnedFd) -> bool {
     tcp_info(socket).is_none_or(|tcp_info| tcp_info.tcpi_state == TCP_CLOSE)
 }
@@ -36,8 +39,8 @@ fn tcp_info(socket: &OwnedFd) -> Option<libc::tcp_info> {
     let mut tcp_info = MaybeUninit::<libc::tcp_info>::zeroed();
     let size = size_of::<libc::tcp_info>();
     let mut size = libc::socklen_t::try_from(size).expect("a small structure");
-    // SAFETY: the kernel writes at most `size` bytes, and the structure has as many. It is plain numbers, for which
-    // zero is a legal value where an older kernel writes less.
+    // SAFETY: the kernel writes at most `size` bytes, which is the size of the structure. The structure holds only
+    // integers, so the initial zeros are valid where an older kernel writes fewer bytes.
     let (result, tcp_info) = unsafe {
         let result = libc::getsockopt(
             socket.as_raw_fd(),

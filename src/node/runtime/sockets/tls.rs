@@ -1,4 +1,7 @@
-//! What a core keeps of TLS between two events: of each connection, and beside them.
+//! The TLS state of each connection, and the TLS state that all connections of a shard share. `tls_io` drives both.
+//!
+//! Handshakes are expensive, so a separate thread runs them. A *step* is one batch of received handshake bytes that
+//! this thread processes.
 
 use crate::runtime::kernel::operation::SendPart;
 use crate::runtime::security::Security;
@@ -9,31 +12,34 @@ use margay_tls::{Certificate, Stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Its state goes with the socket to another core.
+/// The TLS state of one connection. It moves with the socket when that is handed over to another shard.
 #[derive(Debug, Default)]
 pub(crate) struct TlsConnection {
-    /// `None` before the socket is connected, while a step of the handshake is at its thread, and after a failure.
+    /// The TLS session. It is `None` before the socket is connected, while the handshake thread runs a step, and after
+    /// a failure.
     pub(crate) stream: Option<Stream>,
-    /// The certificate of the other side, from the end of the handshake on.
+    /// The certificate of the other side. It is `None` until the handshake is complete.
     pub(crate) remote: Option<Certificate>,
-    /// The epoch of the credentials that have last vouched for it.
+    /// The epoch of the credentials with which the connection was last verified. The epoch increases whenever a
+    /// certificate authority is removed.
     pub(crate) epoch: u64,
-    /// Received bytes that wait for the next step.
+    /// The received bytes that wait for the next handshake step.
     pub(crate) waiting: Vec<u8>,
-    /// All bytes that were received during the handshake.
+    /// The number of bytes received during the handshake.
     pub(crate) handshake_bytes: usize,
-    /// Whether this side has answered the first flight.
+    /// Whether this side has answered the other side's first handshake messages. A mere `HelloRetryRequest` does not
+    /// count.
     pub(crate) is_answered: bool,
-    /// So many bytes at the front of the outbox are records already: those of the handshake.
+    /// The number of bytes at the front of the send queue that are handshake records, and must not be encrypted again.
     pub(crate) sealed_bytes: usize,
 }
 
-/// What a record adds to the bytes in it, and the most that it holds.
+/// The bytes that a TLS record adds to its payload. `RECORD_BYTES` is the largest payload of a record.
 const RECORD_OVERHEAD_BYTES: usize = 22;
 const RECORD_BYTES: usize = 16 << 10;
 
 impl TlsConnection {
-    /// Turns what the outbox wants to send into records.
+    /// Encrypts the parts of a send into one buffer of TLS records. Handshake records are copied unchanged.
     pub(crate) fn seal(&mut self, parts: &[SendPart]) -> Vec<SendPart> {
         let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
         let overhead = (bytes / RECORD_BYTES + parts.len()) * RECORD_OVERHEAD_BYTES;
@@ -51,18 +57,19 @@ impl TlsConnection {
     }
 }
 
-/// What a core with TLS keeps beside its connections.
+/// The TLS state that all connections of a shard share.
 pub(crate) struct TlsContext {
     pub(crate) security: Arc<Security>,
     pub(super) reply: ReplyFn,
-    /// The peers that get plain text at the next attempt.
+    /// The peers (shards of other nodes) that are dialed without TLS at the next attempt.
     pub(super) plaintext_peers: BTreeSet<PeerId>,
-    /// Those that have last closed a connection with TLS without a word.
+    /// The peers that closed a TLS attempt without answering, and are therefore assumed to be too old to know TLS.
     pub(super) assumed_old_peers: BTreeSet<PeerId>,
-    /// The epoch of the credentials at the last tick, and the connections of earlier ones.
+    /// The epoch of the credentials at the last tick.
     pub(super) epoch: u64,
+    /// The connections that were verified in an earlier epoch, and have yet to be verified again.
     pub(super) pending_trust_checks: Vec<Key>,
-    /// A buffer for what records say.
+    /// A reusable buffer for decrypted bytes.
     pub(super) plain: Vec<u8>,
 }
 
@@ -79,12 +86,14 @@ impl TlsContext {
         }
     }
 
-    /// The TLS of an attempt to reach a peer, if it is to have any.
+    /// Returns the initial TLS state for an attempt to dial `peer`. Returns `None` if the peer is in `plaintext_peers`,
+    /// which applies to this one attempt only.
     pub(crate) fn for_dial(&mut self, peer: PeerId) -> Option<Box<TlsConnection>> {
         (!self.plaintext_peers.remove(&peer)).then(Box::default)
     }
 
-    /// A connection from another core may have begun before an authority was lost.
+    /// Schedules a new verification for a connection that another shard has handed over, if a certificate authority has
+    /// been removed since it was last verified.
     pub(crate) fn on_handed(&mut self, key: Key, tls: &TlsConnection) {
         self.pending_trust_checks
             .extend((tls.epoch < self.epoch).then_some(key));

@@ -1,14 +1,19 @@
-//! TLS on the sockets of a core. Its first byte says whether a connection has it.
+//! Runs TLS on the sockets of a shard. The first byte of an accepted connection shows whether it uses TLS.
+//!
+//! Handshakes are expensive, so the shard sends each batch of received handshake bytes (a *step*) to a separate thread.
+//! After the handshake, the shard decrypts the records itself. The plaintext is the same as without TLS: first the
+//! *hello*, which identifies the sender as a client or a peer (a shard of another node), and then frames.
 //!
 //! ```text
-//!   Greeting ── bytes of the handshake ──> its thread ── a letter ──> records to send; again, until it is done
-//!            ── records ──> plain bytes ──> the hello, and then frames, as without TLS
+//!   handshake bytes ──> handshake thread ── the shard's mailbox ──> records to send     (repeated until done)
+//!   later records ──> plaintext ──> hello, then frames
 //! ```
 //!
 //! Invariants:
-//! * Nothing is taken for a hello before the other side has proved its certificate.
-//! * In the mode `required`, a connection without TLS learns nothing but that.
-//! * In the mode `mixed`, a peer is dialed in plain text only after it has just turned TLS down.
+//! * On a TLS connection, no bytes are treated as a hello before the other side's certificate has been verified.
+//! * In the security mode `required`, a connection without TLS learns only that TLS is required.
+//! * In the security mode `mixed`, a peer is dialed without TLS only if it has just declined a TLS attempt, or closed
+//!   it without answering.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};
@@ -27,8 +32,11 @@ use margay_wire::hello::MAGIC;
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// A request for another first flight is shorter than this, and a flight with a certificate is longer. The first costs
-/// nothing, so it must not give a stranger the place of a handshake that is half done.
+/// The size that separates a TLS `HelloRetryRequest`, which is shorter, from an answer with a certificate, which is
+/// longer.
+///
+/// The handshake thread gives priority to handshakes that have been answered. A retry request is cheap to provoke, so
+/// it must not earn an unknown host that priority.
 const RETRY_REQUEST_BYTES_MAX: usize = 256;
 
 impl Network {
@@ -44,7 +52,8 @@ impl Network {
         dialed
     }
 
-    /// Begins the handshake of a connection: one that this node has made to `address`, or else one that it accepted.
+    /// Begins the TLS handshake of a connection. `address` is the address that this node has dialed, or `None` for an
+    /// accepted connection.
     pub(crate) fn begin_tls<C: Core>(
         &mut self,
         key: Key,
@@ -78,7 +87,8 @@ impl Network {
         }
     }
 
-    /// Takes the received bytes of a connection with TLS.
+    /// Processes the bytes received on a TLS connection. Decrypts them if the handshake is complete, and otherwise
+    /// passes them to the handshake.
     pub(crate) fn on_tls_records<C: Core>(
         &mut self,
         key: Key,
@@ -133,8 +143,11 @@ impl Network {
         self.submit_handshake_step(key, context.now_ns);
     }
 
-    /// Lets the next attempt be in plain text, if the mode allows it and the peer has answered nothing of TLS. A node
-    /// of an older version just closes the connection.
+    /// Arranges for the next attempt to dial this peer without TLS, and returns whether it did. That requires the mode
+    /// `mixed`, and a dialed TLS connection on which the peer has sent no handshake bytes.
+    ///
+    /// `has_declined_tls` is `true` if the peer answered with an unencrypted hello. It is `false` if the connection
+    /// just ended, which is how a node of an older version reacts to TLS.
     pub(crate) fn try_fall_back(&mut self, key: Key, has_declined_tls: bool) -> bool {
         let is_silent = self.tls(key).is_some_and(|it| it.handshake_bytes == 0);
         let peer = self.dialed(key).filter(|_| is_silent);
@@ -151,8 +164,12 @@ impl Network {
         true
     }
 
-    /// Was this peer dialed in plain text for no reason? One that knows of TLS would have said that it has none. A port
-    /// forwarder closes connections without a word, too, while its node is down.
+    /// Returns whether this peer was dialed without TLS because of a wrong guess, and forgets the guess. `protocol` is
+    /// the newest version in the peer's hello.
+    ///
+    /// A peer that closes a TLS attempt without answering is guessed to be too old for TLS. But a port forwarder does
+    /// the same while its node is down. The guess was wrong if the peer's version knows TLS, because such a peer would
+    /// have declined explicitly.
     pub(crate) fn resolve_fallback_guess(&mut self, key: Key, peer: PeerId, protocol: u16) -> bool {
         let is_plain = self.tls(key).is_none();
         let was_guess = self
@@ -162,7 +179,8 @@ impl Network {
         was_guess && is_plain && protocol >= Rules::ACCESS.number()
     }
 
-    /// Sends the bytes that wait to the thread of the handshakes, unless a step is there.
+    /// Sends the waiting handshake bytes to the handshake thread, unless that thread still has a step of this
+    /// connection.
     fn submit_handshake_step(&mut self, key: Key, now_ns: u64) {
         let (remote, is_dialed) = (self.remote_label(key), self.dialed(key).is_some());
         let until_ns = now_ns + self.limits.handshake_timeout_ns;
@@ -173,7 +191,8 @@ impl Network {
             return;
         };
         let records = std::mem::take(&mut tls.waiting);
-        // Otherwise a stranger would get ahead by sending the first flight in two pieces.
+        // First flights have a lower priority. A step counts as a first flight until it has been answered, or else an
+        // unknown host could gain priority by sending its first flight in two pieces.
         let is_first_flight = !is_dialed && !tls.is_answered;
         let tls_context = self.tls_context.as_ref().expect("the node has TLS");
         tls_context.security.handshakes.push(HandshakeStep {
@@ -187,7 +206,8 @@ impl Network {
         });
     }
 
-    /// A step of a handshake is done.
+    /// Handles the result of a step from the handshake thread. Sends the resulting records, and continues with the
+    /// hello if the handshake is complete.
     pub(crate) fn on_handshake_step<C: Core>(
         &mut self,
         ring: &mut Ring,
@@ -231,7 +251,7 @@ impl Network {
         self.stop_receiving_for_handover(ring, key);
     }
 
-    /// Ends a connection for a fault of its TLS.
+    /// Logs a TLS failure, and closes the connection.
     pub(crate) fn refuse_tls<C: Core>(
         &mut self,
         key: Key,
@@ -242,14 +262,15 @@ impl Network {
         self.close(key, context);
     }
 
-    /// Counts a refusal, and logs it unless that was done lately.
+    /// Counts a TLS refusal, and logs it unless the same cause was logged recently for the same host.
     pub(crate) fn log_tls_refusal(&mut self, remote: &str, cause: &dyn Display, now_ns: u64) {
         self.tls_refusals += 1;
         self.notices
             .log_per_host(NoticeKind::TlsRefused, now_ns, remote, cause);
     }
 
-    /// After an authority is gone, checks the connections from before again, and ends those that rested on it.
+    /// Verifies existing connections again after a certificate authority has been removed, and closes those that are no
+    /// longer trusted. Each call checks at most `TRUST_CHECKS_PER_TICK` connections.
     pub(crate) fn close_distrusted<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         let Some(tls_context) = &mut self.tls_context else {
             return;

@@ -1,8 +1,9 @@
 //! Reads from sysfs how each disk below a directory caches writes.
 //!
-//! The top device of a RAID or a logical volume says little about durability. For example, md reports a write-back
-//! cache and forced unit access (FUA) for every array, and the kernel then drops flushes and FUA for each member that
-//! reports a write-through cache. So each member is described separately, as the top device lets requests reach it.
+//! The top device of a RAID or a logical volume says little about durability. For example, Linux software RAID (md)
+//! reports a write-back cache and forced unit access (FUA) for every array. The kernel then drops flushes and FUA for
+//! each member disk that reports a write-through cache. So each member is described separately, taking into account
+//! which requests the top device passes on to it.
 
 use crate::runtime::host::devices::member_disks;
 use crate::runtime::host::root::HostRoot;
@@ -16,9 +17,9 @@ pub(crate) enum WriteCache {
     Flushed,
     /// The disk has a volatile cache, but the device above it reports none. The kernel therefore sends no flushes.
     NeverFlushed,
-    /// The disk reports that completed writes are on the medium.
+    /// The disk reports a write-through cache: completed writes are on the medium.
     Through,
-    /// There is no block device, as with an overlay or a network file system, or the device does not say.
+    /// There is no block device, as with an overlay or a network file system, or the device reports no cache mode.
     Unknown,
 }
 
@@ -27,12 +28,12 @@ pub(crate) enum WriteCache {
 pub(crate) struct BlockDevice {
     /// The name of the whole device, such as `vda` or `md0`. It is empty if there is no block device.
     pub(crate) name: String,
-    /// The cache of each disk that holds a part of the data. There is at least one.
+    /// The cache of each disk that holds a part of the data. The list is never empty.
     pub(crate) caches: Vec<WriteCache>,
 }
 
 impl BlockDevice {
-    /// Describes the device with this number, such as `259:1`.
+    /// Reads the description of the device with the given major and minor number, such as `259:1`.
     pub(crate) fn read(root: &HostRoot, number: &str) -> Self {
         let link = format!("/sys/dev/block/{number}");
         let Ok(top) = root.ancestor_with(&link, "queue") else {
@@ -57,7 +58,7 @@ impl BlockDevice {
     }
 }
 
-/// Returns what the device with this sysfs folder says about itself.
+/// Returns the cache mode that a device reports in its sysfs folder `device`.
 fn reported_cache(root: &HostRoot, device: &str) -> WriteCache {
     match root.text(&format!("{device}/queue/write_cache")).as_deref() {
         Ok("write back") if root.number(&format!("{device}/queue/fua")) == Ok(1) => {

@@ -1,19 +1,21 @@
-//! What the kernel says about cores: their files, their idle states, and the interrupts that they take.
+//! Reads information about CPU cores from `/sys` and `/proc`: their idle states, the network interrupts that they
+//! handle, and their NUMA nodes.
 
 use crate::runtime::host::devices::network_cards;
 use crate::runtime::host::root::HostRoot;
 
-/// A file in the folder of a core.
+/// Returns the path of the file `name` in the sysfs folder of a core.
 pub(super) fn core_file(core: usize, name: &str) -> String {
     format!("/sys/devices/system/cpu/cpu{core}/{name}")
 }
 
-/// The file with the frequency governor of a core.
+/// Returns the path of the file that holds the frequency governor of a core.
 pub(super) fn governor_file(core: usize) -> String {
     core_file(core, "cpufreq/scaling_governor")
 }
 
-/// The idle states that these cores may enter: the file that disables each, and the microseconds that waking takes.
+/// Returns the enabled idle states of `cores`. Each item has the file that disables the state, and the state's wake-up
+/// latency in microseconds.
 pub(super) fn idle_states(root: &HostRoot, cores: &[usize]) -> Result<Vec<(String, u64)>, String> {
     let mut states = Vec::new();
     for core in cores {
@@ -28,8 +30,8 @@ pub(super) fn idle_states(root: &HostRoot, cores: &[usize]) -> Result<Vec<(Strin
     Ok(states)
 }
 
-/// The folders of the network's interrupts that go to one of these cores. Those of disks do not count: NVMe has a queue
-/// for each core, whose interrupt cannot be moved.
+/// Returns the `/proc/irq` folders of the network interrupts that are routed to any of `cores`. Disk interrupts are
+/// left out, because NVMe has a queue for each core, whose interrupt cannot be moved.
 pub(super) fn network_interrupts(root: &HostRoot, cores: &[usize]) -> Result<Vec<String>, String> {
     let mut found = Vec::new();
     for card in network_cards(root)? {
@@ -49,7 +51,7 @@ pub(super) fn network_interrupts(root: &HostRoot, cores: &[usize]) -> Result<Vec
     Ok(found)
 }
 
-/// Are all these cores on the NUMA node of a device?
+/// Returns whether all `cores` are on the same NUMA node as `device`.
 pub(super) fn is_numa_local(
     root: &HostRoot,
     cores: &[usize],

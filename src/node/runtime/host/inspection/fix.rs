@@ -1,23 +1,23 @@
-//! Says what would make a host pass a check. Nothing is changed here.
+//! Describes how to make a host pass a failed check. This module changes nothing itself.
 //!
-//! Only switches of the kernel that a reboot sets back become writes. Whatever can lose data, end a process or open
-//! what an administrator closed is left to a person.
+//! Each fix has advice for a person. Some fixes also list writes to kernel files, but only for settings that a reboot
+//! resets. Changes that could lose data, kill a process or undo an administrator's restriction are left to a person.
 
 use super::cores::{governor_file, idle_states, network_interrupts};
 use super::host::InspectedHost;
 use crate::config::{Condition, Expectation, Fact};
 
-/// How to meet an expectation.
+/// The remedy for a host check that failed.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Fix {
-    /// What to do, in words.
+    /// The advice for the operator, as text.
     pub remedy: String,
-    /// Files of the kernel, each with the value to write to it. Empty if a person must act.
+    /// The writes that apply the fix, as pairs of a kernel file and its new value. Empty if a person must act.
     pub writes: Vec<(String, String)>,
 }
 
 impl Fix {
-    /// The fix for an expectation that this host does not meet.
+    /// Returns the fix for an expectation that `host` does not meet.
     pub fn new(host: &InspectedHost, expectation: &Expectation) -> Self {
         let remedy = remedy(expectation.fact);
         let buffered = host
@@ -102,7 +102,7 @@ const fn remedy(fact: Fact) -> &'static str {
         Fact::Lazytime => "add lazytime to the options of the file system in /etc/fstab",
         Fact::Persistent => "put the data directory on a disk, mounted without nobarrier",
         Fact::Nvme | Fact::Fua => "use another disk, or another profile",
-        // A write to that file only stops the kernel from flushing, and the cache stays volatile.
+        // Writing to `queue/write_cache` only stops the kernel from flushing. The disk's cache stays volatile.
         Fact::WriteCache => "use another profile; never write to queue/write_cache: it risks data",
         Fact::Scheduler => "set the I/O scheduler of the disk",
         Fact::Durable => "make sure that the disk, and a hypervisor above it, honour flushes",

@@ -1,4 +1,7 @@
-//! A host as one node would use it, and the value of each fact about it.
+//! Reads the current value of each `Fact`, for the parts of the host that a node would use.
+//!
+//! A fact is a property of the host, such as the kernel version or a disk's I/O scheduler. A tuning profile lists the
+//! values that it expects.
 
 use super::cores::{self, governor_file, idle_states, is_numa_local, network_interrupts};
 use crate::config::Fact;
@@ -9,7 +12,7 @@ use crate::runtime::host::resource_limits::{ProcessLimits, descriptor_shares_res
 use crate::runtime::host::root::{HostRoot, Reading, format_error};
 use std::path::PathBuf;
 
-/// The parts of a host that a node would use, and the results of the probes, which no file can replace.
+/// The parts of a host that a node would use, and the results of the probes for facts that cannot be read from a file.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct InspectedHost {
@@ -19,24 +22,25 @@ pub struct InspectedHost {
     pub shard_count: usize,
     /// The port that the node would listen on.
     pub port: u16,
-    /// The data directory, absolute and without links.
+    /// The data directory, as an absolute path without symbolic links.
     pub directory: Option<PathBuf>,
-    /// Whether a ring could be made, or why not; `None` if it was not tried.
+    /// The result of trying to create an io_uring instance, or `None` if that was not tried.
     pub ring: Option<Result<(), String>>,
-    /// What the probe of the disk found; `None` if it was not tried.
+    /// The results of the disk probe, or `None` if the probe was not run.
     pub disk_probe: Option<DiskFacts>,
-    /// Whether the disk has room for the empty logs, or why not; `None` without a directory.
+    /// Whether the disk has enough free space for the empty logs, or else the reason. `None` without a data directory.
     pub log_space: Option<Result<(), String>>,
-    /// Descriptors that the shards cannot have.
+    /// The number of file descriptors that are reserved for threads other than the shards.
     pub reserved_descriptors: usize,
-    /// What the settings demand for a start, however little the profile minds it.
+    /// The facts without which the node would not start with its settings. Their checks are critical, whatever severity
+    /// the profile gives them.
     pub required: Vec<Fact>,
 }
 
 const NOT_TRIED: &str = "it was not tried";
 
 impl InspectedHost {
-    /// The different values that a fact has on this host; at least one.
+    /// Returns the distinct values that `fact` has on this host (at least one), or the reason why they are unknown.
     pub fn read(&self, fact: Fact) -> Reading {
         let mut values = self.values(fact)?;
         if values.is_empty() || values.iter().any(String::is_empty) {
@@ -109,7 +113,8 @@ impl InspectedHost {
         }
     }
 
-    /// What the probe of the disk found, if it could write.
+    /// Returns the results of the disk probe. Fails if the probe was not run, or could not write because the disk is
+    /// full.
     pub fn timed_probe(&self) -> Result<&DiskFacts, &'static str> {
         match &self.disk_probe {
             None => Err(NOT_TRIED),
@@ -143,7 +148,7 @@ impl InspectedHost {
         })
     }
 
-    /// The hard limit: a node raises the soft one to it.
+    /// Returns the hard limit on locked memory, because a node raises its soft limit to that value.
     fn locked_memory(&self) -> Result<String, String> {
         Ok(
             match self.read_column("/proc/self/limits", "Max locked memory", 1)? {
@@ -153,12 +158,13 @@ impl InspectedHost {
         )
     }
 
-    /// The hard limit: a node raises the soft one to it.
+    /// Returns the hard limit on open files, because a node raises its soft limit to that value.
     fn open_files(&self) -> Result<u64, String> {
         self.read_column("/proc/self/limits", "Max open files", 1)
     }
 
-    /// Zero if a node would refuse to start.
+    /// Returns how many clients each shard could accept. Returns zero if a node would refuse to start for lack of file
+    /// descriptors.
     fn clients_per_shard(&self) -> Result<usize, String> {
         let limits = ProcessLimits {
             locked_memory_bytes: None,
@@ -178,7 +184,8 @@ impl InspectedHost {
         }
     }
 
-    /// Looks into the kernel's tables, because binding the port could keep a node from starting.
+    /// Returns whether no socket listens on the node's port. Reads the kernel's socket tables, because binding the port
+    /// as a test could keep a node from starting.
     fn is_port_free(&self) -> Result<bool, String> {
         const LISTENING: &str = "0A";
         let mut tables = vec![self.root.text("/proc/net/tcp")?];
@@ -193,7 +200,8 @@ impl InspectedHost {
     }
 }
 
-/// Only XFS hands a write to a worker of the kernel because the time of its file changes.
+/// Returns whether the mount has the option `lazytime`, or `unneeded` if it lacks the option and is not XFS. Only XFS
+/// hands a write to a kernel worker thread because the file's timestamp changes.
 fn lazytime(mount: &Mount) -> String {
     match mount.has_option("lazytime") {
         false if mount.file_system != "xfs" => "unneeded".to_owned(),

@@ -1,7 +1,8 @@
-//! Finds out the facts about a host that profiles expect, and how to change them. It only reads.
+//! Reads the properties of a host that tuning profiles have expectations about, and suggests fixes. It changes nothing.
 //!
-//! All files are read below a root, so that tests can make up a machine. What cannot be read is unknown, with the
-//! reason. No default takes its place: a container that hides `/sys` must not look like a host that is well tuned.
+//! All kernel files are read relative to a root folder, so that tests can supply a fake host. A value that cannot be
+//! read is reported as unknown, with the reason. No default is substituted, because a container that hides `/sys` must
+//! not look like a well-tuned host.
 
 mod cores;
 mod fix;

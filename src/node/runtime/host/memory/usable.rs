@@ -13,10 +13,11 @@ use std::path::Path;
 const MEMINFO: &str = "/proc/meminfo";
 const NUMA_NODES: &str = "/sys/devices/system/node";
 
-/// Returns the least of the host's ordinary memory, that of the allowed NUMA nodes, and the control groups' limits.
+/// Returns the least of three amounts: the host's memory without huge pages, the memory of the allowed NUMA nodes, and
+/// the limit of the control groups.
 ///
 /// # Errors
-/// None of the three can be read.
+/// Fails if none of the three can be determined.
 pub(crate) fn bytes(root: &HostRoot) -> Result<u64, String> {
     let of_host = host_kib(root).map(|kib| kib.saturating_mul(1 << 10));
     let limits = [
@@ -42,8 +43,8 @@ fn host_kib(root: &HostRoot) -> Result<u64, String> {
     )
 }
 
-/// Returns the ordinary memory of the NUMA nodes that this process may use. Returns `None` if it may use all of them,
-/// or if the kernel does not say.
+/// Returns the total memory, without huge pages, of the NUMA nodes that this process may use. Returns `None` if the
+/// process may use all nodes, or if the kernel does not provide the information.
 fn allowed_numa_kib(root: &HostRoot) -> Option<u64> {
     let online = root.list(&format!("{NUMA_NODES}/online")).ok()?;
     if online.len() < 2 {
@@ -69,7 +70,8 @@ fn cpuset_nodes(root: &HostRoot) -> Option<Vec<usize>> {
     parse_core_list(row.first()?)
 }
 
-/// Returns the NUMA nodes of the memory policy `bind`. All other policies fall back to further nodes.
+/// Returns the NUMA nodes to which the memory policy `bind` restricts this process. Returns `None` for all other
+/// policies, because they fall back to further nodes.
 fn bound_nodes(root: &HostRoot) -> Option<Vec<usize>> {
     // Each line has an address and a policy, such as `bind:0-1` or `bind=static:0`. The kernel walks the page tables of
     // each mapping that it prints, so only the first line is read. That mapping has the policy of the process.

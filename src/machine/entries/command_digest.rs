@@ -1,20 +1,22 @@
-//! Tells a repeated command from another one under the same number.
+//! Distinguishes a retry of a command from a different command that has the same sequence number.
 //!
-//! A client that goes back to a snapshot of its memory uses numbers again, and would take the first outputs for its
-//! own. The digest stays beside the output, because a checkpoint may replace the entry at any time.
+//! A client that is restored from a snapshot of its memory reuses sequence numbers. Its new commands would look like
+//! retries, and it would receive the cached outputs of the old commands. To detect this, a digest of each command is
+//! stored with its cached output. The command's log entry cannot serve this purpose, because a checkpoint may replace
+//! the entry at any time.
 
 use crate::entries::command_header::{CommandView, SKIP};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A hash of the operation of a command and of its bytes.
+/// A hash of a command's operation id and of its encoded arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandDigest(pub(crate) u32);
 
 impl CommandDigest {
-    /// Agrees with every command.
+    /// The digest of an unknown command. It matches every other digest.
     pub const UNKNOWN: Self = Self(0);
 
-    /// A skip stands for any command, so its digest is unknown.
+    /// Returns the digest of `command`. A `SKIP` command can take the place of any command, so its digest is `UNKNOWN`.
     #[must_use]
     #[inline]
     pub fn of(command: &CommandView<'_>) -> Self {
@@ -24,6 +26,7 @@ impl CommandDigest {
         Self((xxh3_64(command.bytes) >> 32) as u32 ^ u32::from(command.operation.number()))
     }
 
+    /// Returns whether both digests are known and differ, which proves that the commands differ.
     pub(crate) fn contradicts(self, other: Self) -> bool {
         self != other && self != Self::UNKNOWN && other != Self::UNKNOWN
     }

@@ -1,4 +1,7 @@
-//! The first 24 bytes of every command's payload, written by the client and stored as they are.
+//! Defines the 24-byte header at the start of every command's payload.
+//!
+//! The header names the command's session and its sequence number there, so that a retried command is applied only
+//! once. The client writes the header, and the log stores it unchanged.
 //!
 //! ```text
 //!  0         8          16                   18      20          22      24
@@ -8,38 +11,43 @@
 //!  ... the operation's own bytes
 //! ```
 //!
-//! * `acknowledged_below` = sequence - distance: outputs below it are asked for no more.
-//! * Flags: bit 0, `events received` follows; bits 1-2, the level; all others are zero.
+//! * `acknowledged_below` is stored as its distance below `sequence`. The client will not ask again for the outputs of
+//!   commands with lower sequence numbers.
+//! * `parts` must be zero.
+//! * Bit 0 of `flags` is set if `events received` follows. Bits 1-2 hold the consistency level. All other bits are
+//!   zero.
 //! * A command of level `None` has session 0, sequence 0 and distance 0.
 
 use margay_types::{OperationId, SequenceNumber, SessionId};
 use zerocopy::little_endian::{U16, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Gives a command up under its sequence number: where it is applied first, the command of that
-/// number never is.
+/// The operation id with which a client abandons a command. The client sends it under the command's sequence number. If
+/// this skip is applied first, it uses up the number, and the original command is never applied.
 pub const SKIP: OperationId = OperationId::new(0xFFFF);
 
-/// Size of the header.
+/// The size of a `CommandHeader`, in bytes.
 pub const COMMAND_HEADER_BYTES: usize = 24;
 
 const EVENTS_RECEIVED: u16 = 1;
 const LEVEL_SHIFT: u32 = 1;
 const LEVEL_MASK: u16 = 0b110;
 
-/// When a command is answered, relative to the events that it publishes.
+/// The consistency level of a command. It determines whether the command belongs to a session, and whether its answer
+/// waits for the events that the command publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
-    /// With apply; events follow.
+    /// The command is answered as soon as it is applied. Its events follow.
     #[default]
     Sequential,
-    /// When every session has received its events.
+    /// The command is answered when its events have been received by all sessions to which they were published.
     Linearizable,
-    /// No session, no order, no duplicate detection.
+    /// The command has no session. It is not ordered with the client's other commands, and retries are not detected.
     None,
 }
 
-/// The layout of the header.
+/// The encoded header at the start of a command's payload: session, sequence number, acknowledgement, operation id and
+/// flags.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 pub struct CommandHeader {
@@ -56,47 +64,49 @@ const _: () = assert!(
     "decided layout"
 );
 
-/// A header that no client of ours writes.
+/// The reason why a command's header is invalid. Margay's own clients never write such a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
-    /// Fewer bytes than a header has.
+    /// The payload ends within the header.
     #[error("the command is shorter than its header")]
     Short,
-    /// A flag or level that means nothing.
+    /// The header has an unknown flag or consistency level.
     #[error("the command has flags of another version")]
     Flags,
-    /// A session without a number, a number without a session, or an acknowledgement below 1.
+    /// The numbers contradict each other. For example, there is a session but no sequence number, a sequence number but
+    /// no session, or `acknowledged_below` would be less than 1.
     #[error("session, number and acknowledgement of the command contradict each other")]
     Numbers,
-    /// Parts on a command that does not keep its entry.
+    /// The reserved field `parts` is not zero.
     #[error("a plain command has parts")]
     Parts,
 }
 
-/// A command's payload, taken apart.
+/// A command's decoded header, and the encoded arguments that follow it in the payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandView<'a> {
     /// The session of the command; `None` at level `None`.
     pub session: Option<SessionId>,
-    /// Its number in the session, from 1; 0 at level `None`.
+    /// The command's sequence number in its session, starting at 1. It is 0 at level `None`.
     pub sequence: SequenceNumber,
-    /// The client will not ask again for outputs below this.
+    /// The client will not ask again for the outputs of commands with a sequence number below this one.
     pub acknowledged_below: SequenceNumber,
     /// The id of the operation.
     pub operation: OperationId,
-    /// When the command is answered.
+    /// The consistency level, which determines when the command is answered.
     pub level: Level,
-    /// The last event that the client received, if it says.
+    /// The number of the last event that the client has received, if the command reports it.
     pub events_received: Option<u64>,
-    /// The operation's own bytes.
+    /// The encoded arguments of the operation.
     pub bytes: &'a [u8],
 }
 
 impl CommandHeader {
-    /// The header of a session's command.
+    /// Creates the header of a command that belongs to a session, at level `Sequential`.
     ///
     /// # Panics
-    /// If `acknowledged_below` is not in `1..=sequence`, or is further below it than the largest window.
+    /// Panics if `session` is 0, if `acknowledged_below` is not in `1..=sequence`, or if it is more than 65,535 below
+    /// `sequence`.
     #[must_use]
     pub fn new(
         session: SessionId,
@@ -128,7 +138,7 @@ impl CommandHeader {
         }
     }
 
-    /// The header of a command of level `None`.
+    /// Creates the header of a command of level `None`, which has no session.
     #[must_use]
     pub fn without_session(operation: OperationId) -> Self {
         Self {
@@ -141,7 +151,7 @@ impl CommandHeader {
         }
     }
 
-    /// The same command at level `Linearizable`.
+    /// Returns this header with the level set to `Linearizable`. The command must have a session.
     #[must_use]
     pub fn linearizable(mut self) -> Self {
         assert!(
@@ -152,18 +162,20 @@ impl CommandHeader {
         self
     }
 
-    /// The same command with the flag that says `events received` follows the header.
+    /// Returns this header with the flag which indicates that the number of the last received event follows the header.
     #[must_use]
     pub fn with_events_received(mut self) -> Self {
         self.flags = (self.flags.get() | EVENTS_RECEIVED).into();
         self
     }
 
-    /// Writes into a payload that was made before, and is sent again, what its client has received meanwhile. Bytes
-    /// that are no command's of a session stay as they are.
+    /// Updates `acknowledged_below` in an encoded command. A client calls this before it sends or resends the command,
+    /// to acknowledge the outputs that it has received in the meantime. Does nothing if `payload` is not a command with
+    /// a session.
     ///
     /// # Panics
-    /// As [`Self::new`] does.
+    /// Panics if `acknowledged_below` is above the command's sequence number or more than 65,535 below it, as
+    /// [`Self::new`] does.
     pub fn acknowledge(payload: &mut [u8], acknowledged_below: SequenceNumber) {
         let Ok((header, _)) = Self::mut_from_prefix(payload) else {
             return;
@@ -180,11 +192,11 @@ impl CommandHeader {
         header.acknowledged_distance = distance.into();
     }
 
-    /// Changes a payload that is nothing but a session's header so far: it gets this level, and says what its client
-    /// has received.
+    /// Completes the header of a session's command before the arguments are appended to `payload`. Sets the level if
+    /// `level` is `Linearizable`, and appends `events_received` if it is given.
     ///
     /// # Panics
-    /// If the payload is anything else.
+    /// Panics if `payload` is not exactly one header, or if a header without a session is made `Linearizable`.
     pub fn amend(payload: &mut alloc::vec::Vec<u8>, level: Level, events_received: Option<u64>) {
         let header = Self::mut_from_bytes(payload).expect("only the header is written");
         if level == Level::Linearizable {
@@ -196,7 +208,7 @@ impl CommandHeader {
         }
     }
 
-    /// The bytes that go before the operation's.
+    /// Returns the encoded header, which precedes the operation's arguments in the payload.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         self.as_bytes()
@@ -213,10 +225,10 @@ impl CommandHeader {
 }
 
 impl<'a> CommandView<'a> {
-    /// Decodes a payload, with all checks that need neither the session nor the machine.
+    /// Decodes a command's payload, and performs all checks that need neither the session nor the state machine.
     ///
     /// # Errors
-    /// See [`HeaderError`]. Such a command is refused before it is appended.
+    /// Returns a [`HeaderError`] if the header is invalid. The leader refuses such a command without appending it.
     #[inline(always)]
     pub fn decode(payload: &'a [u8]) -> Result<Self, HeaderError> {
         let (header, rest) =

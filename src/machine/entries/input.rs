@@ -1,4 +1,5 @@
-//! One committed entry, as the host takes it: the kind's number and the payload, checked.
+//! Decodes and validates the payload of a committed entry according to its kind. The result is the input of `Host`,
+//! which runs a group's state machine.
 
 use crate::entries::command_header::{CommandView, HeaderError};
 use crate::entries::limits::{Limits, LimitsLayout};
@@ -9,7 +10,7 @@ use crate::entries::settings::Settings;
 use margay_types::{Index, SessionId};
 use zerocopy::FromBytes;
 
-/// The numbers of the record header's kinds.
+/// The numbers by which the header of a log record identifies the kind of its entry.
 mod kind {
     pub(super) const NO_OP: u8 = 1;
     pub(super) const CONFIGURATION: u8 = 2;
@@ -24,60 +25,64 @@ mod kind {
     pub(super) const SETTINGS: u8 = 12;
 }
 
-/// A committed entry, decoded for the host.
+/// A committed log entry, decoded so that a `Host` (the runner of a state machine) can apply it.
 ///
-/// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new kind of entry goes
-/// into a `non_exhaustive` enum beside this one, with a method of the host that applies it. [`Self::decode`] goes on
-/// refusing that kind with [`InputError::Kind`].
+/// Other programs match on this enum without a `_` arm, so it must get neither a new variant nor `non_exhaustive`. A
+/// new kind of entry belongs in a separate `non_exhaustive` enum, with its own method of `Host` to apply it.
+/// [`Self::decode`] must continue to refuse that kind with [`InputError::Kind`].
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
-    /// First entry of a term: every session gets more time.
+    /// The first entry of a term. It postpones the expiry of sessions, because clients need time to find the new
+    /// leader.
     NoOp,
-    /// The members changed; nothing to apply.
+    /// A membership change, which has no effect on the state machine.
     Configuration,
-    /// An operation of the machine.
+    /// A command for the state machine.
     Command(CommandView<'a>),
-    /// A session begins.
+    /// Opens a session.
     Open(&'a Open),
-    /// A session's client ends it.
+    /// Closes a session at its client's request.
     Close(SessionId),
-    /// Sessions end that were not heard from, as far as that is still true.
+    /// Expires the listed sessions, except those whose timeout has not elapsed when the entry is applied.
     Expire(&'a [SessionNumber]),
-    /// Idle sessions were heard from.
+    /// Records the keep-alives of idle sessions, which restarts their timeouts.
     Refresh(&'a [Refresh]),
-    /// Log time moves on.
+    /// Advances log time (the group's replicated clock), so that due timers fire.
     Tick,
-    /// An earlier entry was put out of the way.
+    /// Declares that the earlier entry at this index is skipped, because it could not be applied.
     Skip(Index),
-    /// One call of the machine at an earlier entry was put out of the way.
+    /// Declares that one call into the state machine, at an earlier entry, is skipped.
     SkipCallback(Callback),
-    /// The state here becomes a checkpoint.
+    /// Marks the index at which the state is saved as a checkpoint (a snapshot).
     Checkpoint,
-    /// New limits, from here on.
+    /// Changes the group's limits, from this entry on.
     Settings(Limits),
-    /// Rules, a version of the machine and all that goes with them, from here on.
+    /// Replaces all settings of the group from this entry on, including the rules (the cluster version) and the version
+    /// of the state machine.
     Raise(Settings<'a>),
 }
 
-/// An entry that no leader of ours appends.
+/// The reason why an entry cannot be decoded. A leader of this version of Margay never appends such an entry, except
+/// for a command that the state machine may keep in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InputError {
-    /// A kind of a newer version, or none at all. Commands that may keep their entry are a `KeepingEntry`.
+    /// The entry's kind is invalid, or belongs to a newer version. This error is also returned for a command whose
+    /// entry the state machine may keep in the log. Decode such a command as a `KeepingEntry`.
     #[error("entries of kind {0} are not known to this version")]
     Kind(u8),
-    /// A command whose header is wrong.
+    /// The entry is a command with an invalid header.
     #[error(transparent)]
     Header(#[from] HeaderError),
-    /// A payload of another length, or with values out of range.
+    /// The payload has the wrong length for its kind, or contains a value that is out of range.
     #[error("the entry's payload is not one of its kind")]
     Payload,
 }
 
 impl<'a> Input<'a> {
-    /// Reads an entry's payload by its kind.
+    /// Decodes the payload of an entry of the given kind.
     ///
     /// # Errors
-    /// The entry is none that can be applied; see [`InputError`].
+    /// Returns an [`InputError`] if the kind is unknown or the payload is invalid.
     #[inline(always)]
     pub fn decode(kind: u8, payload: &'a [u8]) -> Result<Self, InputError> {
         match kind {

@@ -1,88 +1,109 @@
-//! What a group allows its sessions. These change what apply does, so they are replicated: chosen
-//! when the group is created, changed by a settings entry, and part of every checkpoint.
+//! Defines the limits on a group's sessions, cached outputs, events and timers.
+//!
+//! A limit changes the result of applying an entry, so all replicas must use the same values. The values in `Limits`
+//! are therefore replicated: they are chosen when the group is created, changed by a settings entry, and stored in
+//! every checkpoint (snapshot). The limits on events and timers are constants.
+//!
+//! A *cached output* is the result of a command, stored until the client acknowledges it so that a retry gets the same
+//! result. A *pending event* is a notification from the state machine to a session, stored until the log records its
+//! receipt.
 
 use margay_types::SequenceNumber;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The memory that a cached output needs in addition to its bytes.
+/// The memory, in bytes, that is counted for each cached output in addition to the output itself.
 pub const OUTPUT_OVERHEAD_BYTES: u64 = 72;
-/// The number of ended sessions that are remembered, so that a late client learns how its session ended. Beyond that,
-/// the one that ended first is forgotten. Test: `the_longest_ended_session_is_forgotten_first`.
+/// The maximum number of ended sessions that a group remembers, so that a late client learns how its session ended.
+/// Beyond this number, the session that ended first is forgotten.
+/// Test: `the_longest_ended_session_is_forgotten_first`.
 pub const ENDED_SESSIONS_MAX: usize = 4_096;
 
-/// The largest encoded event. A larger one is not published: `PublishError::TooLarge`.
+/// The maximum size of an encoded event, in bytes. Publishing a larger event fails with `PublishError::TooLarge`.
 /// Test: `an_event_that_is_too_large_or_for_nobody_is_an_error`.
 pub const EVENT_BYTES_MAX: usize = 64 << 10;
 
-/// The memory that a pending event needs in addition to its bytes.
+/// The memory, in bytes, that is counted for each pending event in addition to its payload.
 pub(crate) const EVENT_OVERHEAD_BYTES: u64 = 64;
 
-/// Events that are kept for a session until the log says that it has received them. Beyond that, the oldest
-/// are dropped. Test: `no_bound_on_events_ends_a_session`.
+/// The maximum number of events that are stored for one session until the log records their receipt. Beyond this
+/// number, the oldest events are dropped. Test: `no_bound_on_events_ends_a_session`.
 pub const PENDING_EVENTS_MAX: usize = 1_024;
 
-/// The same limit, in bytes. Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
+/// The maximum total size of one session's pending (unacknowledged) events, in bytes. Beyond this size, the oldest
+/// events are dropped. Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
 pub const PENDING_EVENT_BYTES_MAX: u64 = 1 << 20;
 
-/// Bytes of the pending events of all sessions. Beyond that, each session may only have an equal share of them.
-/// A session is cut back only by an entry that concerns it, and keeps its newest event. So the sum can be higher.
+/// The limit on the total size of the pending (unacknowledged) events of all sessions of a group, in bytes. While the
+/// total is higher, each session is limited to an equal share of this size.
+///
+/// The total can stay above the limit, because a session's events are trimmed only by an entry that concerns that
+/// session, and its newest event is never trimmed.
 /// Test: `pending_events_are_bounded_in_bytes_for_a_session_and_for_all`.
 pub const GROUP_EVENT_BYTES_MAX: u64 = 256 << 20;
 
-/// Sessions that one entry ends because of their events. Others that overflow get no events behind their loss, and end
-/// at their next event, command or refresh. Test: `sessions_that_overflow_together_end_over_several_entries`.
+/// The maximum number of sessions that one entry ends because their pending events have overflowed. Any further
+/// sessions that overflow receive no events after the lost ones, and end at their next event, command or keep-alive.
+/// This applies only before cluster version `Rules::READERS`.
+/// Test: `sessions_that_overflow_together_end_over_several_entries`.
 pub(crate) const OVERFLOWS_PER_ENTRY_MAX: usize = 64;
 
-/// Timers of a group. Further ones are not set: `TimerError::TooMany`. Test: `a_million_timers_are_too_many`.
+/// The maximum number of timers in a group. Scheduling another one fails with `TimerError::TooMany`.
+/// Test: `a_million_timers_are_too_many`.
 pub const TIMERS_MAX: usize = 250_000;
 
-/// Timers that fire at one entry. The others fire at the next entries, which the leader appends at once.
-/// They are few, because the commands of other groups wait for one such entry in each round trip.
-/// Test: `a_backlog_of_timers_keeps_its_order_through_a_checkpoint`.
+/// The maximum number of timers that fire at one entry. The remaining due timers fire at the following entries, which
+/// the leader appends immediately.
+///
+/// The number is small because the commands of other groups on the same thread wait for one such entry in each round
+/// trip. Test: `a_backlog_of_timers_keeps_its_order_through_a_checkpoint`.
 pub const TIMERS_PER_ENTRY_MAX: usize = 32;
 
-/// The longest delay and period of a timer: 100 years. A longer one is not set: `TimerError::TooFar`.
-/// Test: `a_timer_a_thousand_years_ahead_is_an_error`.
+/// The maximum delay and period of a timer, in nanoseconds (100 years). Scheduling a longer one fails with
+/// `TimerError::TooFar`. Test: `a_timer_a_thousand_years_ahead_is_an_error`.
 pub const TIMER_NS_MAX: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
 
-/// The shortest period, and the shortest delay of a timer that another timer sets. Shorter ones are raised to it, so
-/// that timers cannot keep a group busy without time passing. Test: `a_timer_that_sets_itself_waits_ten_milliseconds`.
+/// The minimum period of a timer, and the minimum delay of a timer that is set by another timer, in nanoseconds.
+/// Shorter values are raised to this one, so that timers cannot keep a group busy without time passing.
+/// Test: `a_timer_that_sets_itself_waits_ten_milliseconds`.
 pub const TIMER_NS_MIN: u64 = 10_000_000;
 
-/// Commands of a session that were issued and not acknowledged, at first; as wide as the distance in a command.
+/// The default of `Limits::window`. It is a `u16` like the field of the command header that holds the distance between
+/// a command's sequence number and its acknowledgement.
 const SESSION_WINDOW: u16 = 1_024;
-/// Sessions of a group, at first.
+/// The default of `Limits::sessions_max`.
 const SESSIONS_MAX: u32 = 200_000;
-/// Bytes of outputs kept for one session, at first.
+/// The default of `Limits::session_cache_bytes_max`.
 const SESSION_CACHE_BYTES_MAX: u64 = 4 << 20;
-/// Bytes of outputs kept for all sessions of a group, at first.
+/// The default of `Limits::group_cache_bytes_max`.
 const GROUP_CACHE_BYTES_MAX: u64 = 256 << 20;
-/// Largest output, at first.
+/// The default of `Limits::output_bytes_max`.
 const OUTPUT_BYTES_MAX: u32 = 64 << 10;
 
-/// The limits of one group.
+/// The limits on one group's sessions, and on the command outputs that are cached to answer retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The most commands of a session that are sent but not acknowledged. Further ones are refused: `WindowFull`.
-    /// Test: `a_full_window_refuses_and_an_acknowledgement_opens_it`.
+    /// The maximum number of commands that a session has sent and whose outputs it has not acknowledged. Further
+    /// commands are refused with `WindowFull`. Test: `a_full_window_refuses_and_an_acknowledgement_opens_it`.
     pub window: u16,
-    /// The most sessions. Further ones are refused before anything is written: `TooManySessions`.
+    /// The maximum number of open sessions. The leader refuses further sessions with `TooManySessions`, without
+    /// appending an entry.
     /// Tests: `a_full_group_opens_no_more_sessions_but_lets_one_be_replaced`,
     /// `a_full_group_refuses_sessions_without_an_entry`.
     pub sessions_max: u32,
-    /// The most bytes of outputs kept for a session. Commands whose outputs may not fit are refused before anything is
-    /// written: `WindowFull`.
-    /// Tests: `outputs_under_way_count_against_the_cache_before_anything_is_written`,
-    /// `a_command_that_lets_go_of_outputs_has_their_room`.
+    /// The maximum total size of one session's cached outputs, in bytes. If a command's output might not fit, the
+    /// leader refuses the command with `WindowFull`, without appending it.
+    /// Tests:
+    /// `outputs_under_way_count_against_the_cache_before_anything_is_written`, `a_command_that_lets_go_of_outputs_has_their_room`.
     pub session_cache_bytes_max: u64,
-    /// The most bytes of outputs kept for all sessions. Commands whose outputs may not fit are refused before anything
-    /// is written: `Overloaded`. If a command is refused while it is applied, its sequence number can be used again.
-    /// Tests: `outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group`,
-    /// `a_full_group_cache_refuses_and_leaves_the_number_free`.
+    /// The maximum total size of the cached outputs of all sessions, in bytes. If a command's output might not fit, the
+    /// leader refuses the command with `Overloaded`, without appending it. A command can also be refused when its entry
+    /// is applied, and its sequence number can then be used again.
+    /// Tests:
+    /// `outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group`, `a_full_group_cache_refuses_and_leaves_the_number_free`.
     pub group_cache_bytes_max: u64,
-    /// The largest output, whatever an operation declares. An error replaces a larger one.
-    /// Test: `an_output_above_the_limit_is_replaced_by_an_error_that_is_kept`.
+    /// The maximum size of one output, in bytes, even if its operation declares a higher limit. A larger output is
+    /// replaced by an error. Test: `an_output_above_the_limit_is_replaced_by_an_error_that_is_kept`.
     pub output_bytes_max: u32,
 }
 
@@ -99,7 +120,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// May a command with this number run, when outputs below `acknowledged_below` are not needed?
+    /// Returns whether `sequence` lies within the window of a session whose client has acknowledged all outputs below
+    /// `acknowledged_below`.
     #[must_use]
     pub fn is_in_window(
         &self,
@@ -112,7 +134,8 @@ impl Limits {
                 .saturating_add(u64::from(self.window))
     }
 
-    /// Can a group live with these?
+    /// Returns whether these limits are valid. They must allow at least one session and one command, a session's cache
+    /// must fit the largest output, and the group's cache must be at least as large as a session's.
     #[must_use]
     pub fn is_legal(&self) -> bool {
         let largest = u64::from(self.output_bytes_max) + OUTPUT_OVERHEAD_BYTES;
@@ -123,7 +146,7 @@ impl Limits {
     }
 }
 
-/// Limits as a settings entry and a checkpoint carry them.
+/// The encoding of `Limits` in a settings entry and in a checkpoint.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 pub struct LimitsLayout {
@@ -149,7 +172,7 @@ impl From<Limits> for LimitsLayout {
 }
 
 impl LimitsLayout {
-    /// The limits, if a group can live with them.
+    /// Decodes the limits. Returns `None` if they are not valid.
     #[must_use]
     pub fn limits(&self) -> Option<Limits> {
         let limits = Limits {

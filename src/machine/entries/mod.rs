@@ -1,4 +1,5 @@
-//! What the entries of a group's log contain, with their fixed layouts. The host gets each entry as an `Input`.
+//! Defines the contents and the fixed byte layouts of the entries in a group's log. An entry is decoded into an
+//! `Input`, and then applied by `Host`, which runs the group's state machine.
 
 pub(crate) mod command_digest;
 pub(crate) mod command_header;

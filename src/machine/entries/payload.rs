@@ -1,13 +1,14 @@
-//! The payloads of a group's own entries, in fixed layouts.
+//! Defines the fixed payload layouts of the log entries that Margay itself appends, such as those that manage client
+//! sessions. The layout of commands is in `command_header.rs`.
 //!
 //! ```text
-//!  open      client id 16 | attempt u64 | timeout ms u32 | overflow u32
+//!  open      client id (16 bytes) | attempt u64 | timeout ms u32 | overflow policy u32
 //!  close     session u64
-//!  expire    session u64, again and again
-//!  refresh   session u64 | acknowledged below u64 | events received u64, again and again
+//!  expire    a list of: session u64
+//!  refresh   a list of: session u64 | acknowledged below u64 | events received u64
 //!  skip      index u64, or: index u64 | number of the callback u64
-//!  settings  the limits, see `limits.rs`, or all settings, see `settings.rs`
-//!  no-op, configuration, tick, checkpoint: nothing that a machine's host reads
+//!  settings  only the limits (see `limits.rs`), or all settings (see `settings.rs`)
+//!  no-op, configuration, tick, checkpoint: this crate does not read their payloads
 //! ```
 
 use margay_types::Overflow;
@@ -15,15 +16,17 @@ use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Most sessions that one entry expires. The others are due again. A longer list is no entry.
+/// The maximum number of sessions that one entry expires. Further sessions are left for a later entry. An entry with a
+/// longer list is invalid.
 pub const EXPIRIES_PER_ENTRY_MAX: usize = 256;
-/// Most sessions that one entry refreshes. The others are due again. A longer list is no entry.
+/// The maximum number of sessions whose keep-alives one entry records. Further sessions are left for a later entry. An
+/// entry with a longer list is invalid.
 pub const REFRESHES_PER_ENTRY_MAX: usize = 16_384;
-/// Shortest session timeout.
+/// The shortest allowed session timeout, in milliseconds.
 pub const SESSION_TIMEOUT_MS_MIN: u32 = 1_000;
-/// Longest session timeout.
+/// The longest allowed session timeout, in milliseconds.
 pub const SESSION_TIMEOUT_MS_MAX: u32 = 600_000;
-/// The timeout of a client that names none.
+/// The session timeout of a client that does not choose one, in milliseconds.
 pub const SESSION_TIMEOUT_MS_DEFAULT: u32 = 5_000;
 
 const _: () = assert!(size_of::<Open>() == 32, "decided layout");
@@ -31,7 +34,7 @@ const _: () = assert!(size_of::<Refresh>() == 24, "decided layout");
 const _: () = assert!(size_of::<SessionNumber>() == 8, "decided layout");
 const _: () = assert!(size_of::<Skip>() == 8, "decided layout");
 
-/// Opens a session.
+/// The payload of an entry that opens a session.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 pub struct Open {
@@ -42,11 +45,13 @@ pub struct Open {
 }
 
 impl Open {
-    /// The opening of a client's session. The same attempt opens the same session; a higher one
-    /// replaces the session before.
+    /// Creates the payload that opens a session for `client`.
+    ///
+    /// The client numbers its attempts to open a session. Repeating an attempt returns the same session, and a higher
+    /// attempt replaces the client's previous session.
     ///
     /// # Panics
-    /// If the timeout is out of range.
+    /// Panics if the timeout is out of range.
     #[must_use]
     pub fn new(client: ClientId, attempt: u64, timeout_ms: u32) -> Self {
         assert!(
@@ -61,53 +66,57 @@ impl Open {
         }
     }
 
-    /// The same opening, with this policy. Only groups with [`Rules::EVENTS`](margay_types::Rules::EVENTS) know another
-    /// one than the default.
+    /// Returns this payload with the given policy for a session that has too many unacknowledged events. Only groups at
+    /// cluster version [`Rules::EVENTS`](margay_types::Rules::EVENTS) or later support a policy other than the default.
     #[must_use]
     pub fn with_overflow(self, overflow: Overflow) -> Self {
         let overflow = U32::new(overflow as u32);
         Self { overflow, ..self }
     }
 
-    /// The attempt that opens the session of an idempotency key, for the request with this fingerprint. Of that, 56
-    /// bits count. No client that counts its attempts comes near the mark in the other eight.
+    /// Returns the attempt number that opens the session of an idempotency key, given the fingerprint (a hash) of the
+    /// request.
+    ///
+    /// The number contains the upper 56 bits of the fingerprint. Its top eight bits are a marker, which makes it far
+    /// larger than any number that a client reaches by counting its attempts.
     #[must_use]
     pub const fn keyed_attempt(fingerprint: u64) -> u64 {
         0xA5 << 56 | fingerprint >> 8
     }
 
-    /// Whether an attempt comes from [`Self::keyed_attempt`]. It has that meaning since
-    /// [`Rules::TRUST`](margay_types::Rules::TRUST).
+    /// Returns whether `attempt` has the marker of [`Self::keyed_attempt`]. The marker denotes an idempotency key only
+    /// since cluster version [`Rules::TRUST`](margay_types::Rules::TRUST).
     #[must_use]
     pub const fn is_keyed(attempt: u64) -> bool {
         attempt >> 56 == 0xA5
     }
 
-    /// What happens when the session has too many pending events.
+    /// Returns the policy that applies when the session has too many unacknowledged events.
     #[must_use]
     pub fn overflow(&self) -> Overflow {
         Overflow::from_number(self.overflow.get()).unwrap_or_default()
     }
 
-    /// The client that opens the session.
+    /// Returns the id of the client that opens the session.
     #[must_use]
     pub fn client(&self) -> ClientId {
         ClientId::new(self.client)
     }
 
-    /// The client's count of its attempts.
+    /// Returns the number of this attempt of the client to open a session.
     #[must_use]
     pub fn attempt(&self) -> u64 {
         self.attempt.get()
     }
 
-    /// How long the session lives without a sign of its client, in log time.
+    /// Returns how long the session stays open while its client is silent, in nanoseconds of log time (the group's
+    /// replicated clock).
     #[must_use]
     pub fn timeout_ns(&self) -> u64 {
         u64::from(self.timeout_ms.get()) * 1_000_000
     }
 
-    /// Is every value one that `new` could have written?
+    /// Returns whether the timeout is in range and the overflow policy is known.
     #[must_use]
     pub fn is_legal(&self) -> bool {
         let timeout_ms = self.timeout_ms.get();
@@ -116,7 +125,7 @@ impl Open {
     }
 }
 
-/// One session in a refresh entry: it was heard from, and this is what it said.
+/// One session's keep-alive in a refresh entry, with the client's acknowledgements of outputs and events.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned,
 )]
@@ -128,7 +137,7 @@ pub struct Refresh {
 }
 
 impl Refresh {
-    /// The facts about a session from a keep-alive.
+    /// Creates the record of a keep-alive of `session`.
     #[must_use]
     pub fn new(
         session: SessionId,
@@ -142,26 +151,26 @@ impl Refresh {
         }
     }
 
-    /// The session.
+    /// Returns the session that sent the keep-alive.
     #[must_use]
     pub fn session(&self) -> SessionId {
         SessionId::new(self.session.get())
     }
 
-    /// Outputs below this are asked for no more.
+    /// Returns the sequence number below which the client no longer needs the outputs of its commands.
     #[must_use]
     pub fn acknowledged_below(&self) -> SequenceNumber {
         SequenceNumber::new(self.acknowledged_below.get())
     }
 
-    /// The last event that the client received.
+    /// Returns the number of the last event that the client has received.
     #[must_use]
     pub fn events_received(&self) -> u64 {
         self.events_received.get()
     }
 }
 
-/// A session in a close or expire entry.
+/// The encoding of a session id in a close or expire entry.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned,
 )]
@@ -169,27 +178,28 @@ impl Refresh {
 pub struct SessionNumber(U64);
 
 impl SessionNumber {
-    /// A session in a payload.
+    /// Encodes a session id.
     #[must_use]
     pub fn new(session: SessionId) -> Self {
         Self(session.number().into())
     }
 
-    /// The session.
+    /// Returns the session id.
     #[must_use]
     pub fn session(&self) -> SessionId {
         SessionId::new(self.0.get())
     }
 }
 
-/// Puts an entry that no machine can apply out of the way.
+/// The payload of an entry that skips an earlier entry, which the state machine could not apply.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned,
 )]
 #[repr(C)]
 pub struct Skip(U64);
 
-/// One call of the machine: a timer, a command, or the news about a session. As a payload, it skips this call alone.
+/// Identifies one call into the state machine, for a command, a timer, or the start or end of a session. As the payload
+/// of a skip entry, it skips only this call and not the rest of the call's entry.
 #[derive(
     Clone,
     Copy,
@@ -211,7 +221,8 @@ pub struct Callback {
 }
 
 impl Callback {
-    /// The call with this number at the entry at `index`. Each entry counts its calls from 1.
+    /// Identifies the call with the given number among those of the entry at `index`. Each entry numbers its calls from
+    /// 1.
     #[must_use]
     pub fn new(index: Index, number: u64) -> Self {
         Self {
@@ -220,13 +231,13 @@ impl Callback {
         }
     }
 
-    /// The index of its entry.
+    /// Returns the index of the entry at which the call is made.
     #[must_use]
     pub fn index(&self) -> Index {
         Index::new(self.index.get())
     }
 
-    /// Its number among the calls of that entry.
+    /// Returns the number of the call among the calls of its entry, starting at 1.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number.get()
@@ -234,13 +245,13 @@ impl Callback {
 }
 
 impl Skip {
-    /// The skip of the entry at `index`.
+    /// Creates the payload that skips the entry at `index`.
     #[must_use]
     pub fn new(index: Index) -> Self {
         Self(index.number().into())
     }
 
-    /// The index of the entry to skip.
+    /// Returns the index of the entry to skip.
     #[must_use]
     pub fn index(&self) -> Index {
         Index::new(self.0.get())

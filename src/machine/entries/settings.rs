@@ -1,20 +1,28 @@
-//! The settings in force in a group: everything other than the entries that affects the result of applying them.
+//! Encodes a group's settings: all values, other than the entries themselves, that affect the result of applying an
+//! entry.
+//!
+//! A binary has these values as constants, but another binary may have different ones, and all replicas must compute
+//! the same results. So each group stores its settings: in the record of its creation, in every entry that changes
+//! them, and in every checkpoint (snapshot). The *rules* are the cluster version, which is the version of Margay's own
+//! behaviour. Groups at `Rules::FIRST` were created without stored settings. They use the limits in their checkpoints,
+//! and the binary's constants for everything else.
 //!
 //! ```text
-//!  0        32       34        36                 40
-//!  | limits | rules | outputs | machine version | per output: operation u16 | zero u16 | most bytes u32 | options ...
-//!  |        | u16    | u16     | u32              |
+//!  0        32          34                 36                    40
+//!  | limits | rules u16 | output count u16 | machine version u32 | output limits ... | options ...
+//!
+//!  each output limit:  operation u16 | zero u16 | maximum bytes u32
 //! ```
 //!
-//! A binary has these values as constants, which another binary may change. So each group stores them: in the record of
-//! its creation, in every entry that changes them, and in every checkpoint. Groups with the first rules were created
-//! without them. They use the limits in their checkpoints, and the constants of the binary for the rest.
+//! The list of output limits has one element for each command. It can also carry two more values, under reserved
+//! operation ids:
 //!
-//! A group whose keyspace had earlier ones of its name begins in a later *era* of serial numbers. The record of its
-//! creation then has one more output, under the first id of the host, with the era in the place of the size.
-//!
-//! Since [`Rules::TRUST`], the outputs may end with the *shape* of the machine's types: one output under the second id
-//! of the host, with the size of the shape, and then its bytes in the place of further outputs, filled up with zeros.
+//! * The *era* selects the range of the group's serial numbers, such as versions and fencing tokens. A group begins in
+//!   a later era if an earlier keyspace had the same name. The record of its creation then has an extra element with
+//!   the id `ERA`, whose size field holds the era.
+//! * The *shape* describes how the state machine's types are encoded. Since [`Rules::TRUST`], the list may end with an
+//!   element with the id `SHAPE`, whose size field holds the length of the shape. The bytes of the shape follow, padded
+//!   with zeros to a whole number of elements.
 
 use crate::entries::limits::{Limits, LimitsLayout};
 use alloc::vec::Vec;
@@ -22,31 +30,33 @@ use margay_types::{OperationId, Rules};
 use zerocopy::little_endian::{U16, U32};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The most commands that a machine can have, because one entry lists them all. Registering a machine with more panics
-/// and names the limit.
+/// The maximum number of commands that a state machine can have. The limit exists because one settings entry lists all
+/// commands. Encoding the settings of a machine with more commands panics.
 pub const OUTPUTS_MAX: usize = 4_096;
 
-/// The id of the output that holds the era. No command has it.
+/// The reserved operation id of the list element that holds the era.
 const ERA: OperationId = OperationId::new(0xFF00);
-/// The id of the output after which the shape begins.
+/// The reserved operation id of the list element that precedes the bytes of the shape.
 const SHAPE: OperationId = OperationId::new(0xFF01);
 
-/// The settings of a group, lent from where they are written.
+/// The replicated settings of a group, which affect the result of applying its entries. The slices borrow from the
+/// encoded form.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings<'a> {
-    /// The rules of the host.
+    /// The cluster version, which determines Margay's own behaviour when it applies entries.
     pub rules: Rules,
     /// The limits for the sessions of the group.
     pub limits: Limits,
-    /// The version of the machine.
+    /// The version of the state machine.
     pub machine_version: u32,
-    /// The largest output of each command, by id.
+    /// The maximum output size of each command, sorted by operation id. Elements with reserved ids may follow, which
+    /// encode further settings.
     pub outputs: &'a [OutputLimit],
-    /// The machine's options, defaults included.
+    /// The state machine's encoded options, including those that have their default values.
     pub options: &'a [u8],
 }
 
-/// The largest output of a command.
+/// The maximum output size of one command.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned,
 )]
@@ -76,7 +86,7 @@ impl OutputLimit {
     }
 }
 
-/// The layout of the fields before the outputs.
+/// The layout of the fields that precede the output limits.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct SettingsHeader {
@@ -90,7 +100,7 @@ const _: () = assert!(size_of::<SettingsHeader>() == 40, "decided layout");
 const _: () = assert!(size_of::<OutputLimit>() == 8, "decided layout");
 
 impl<'a> Settings<'a> {
-    /// Reads settings; `None` when the bytes are none, or make no sense.
+    /// Decodes settings. Returns `None` if the bytes are truncated or invalid.
     #[must_use]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
         let (head, rest) = SettingsHeader::ref_from_prefix(bytes).ok()?;
@@ -112,10 +122,10 @@ impl<'a> Settings<'a> {
         })
     }
 
-    /// The bytes, as drawn above.
+    /// Encodes the settings.
     ///
     /// # Panics
-    /// If there are more than [`OUTPUTS_MAX`] outputs.
+    /// Panics if there are more than [`OUTPUTS_MAX`] output limits.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let commands = split_off_shape(self.outputs).0.len();
@@ -126,7 +136,8 @@ impl<'a> Settings<'a> {
         self.write()
     }
 
-    /// The era of serial numbers in which a group with these settings begins.
+    /// Returns the era in which a group with these settings begins, or 0 if they name none. The era selects the range
+    /// of the group's serial numbers, such as versions and fencing tokens.
     #[must_use]
     pub fn era(&self) -> u32 {
         let last = split_off_shape(self.outputs).0.last();
@@ -134,7 +145,8 @@ impl<'a> Settings<'a> {
         era.map_or(0, |era| era.bytes_max.get())
     }
 
-    /// The bytes of the same settings for a group that begins in this era, and so with rules that have eras.
+    /// Encodes these settings for a group that begins in `era`, which selects the range of its serial numbers. Raises
+    /// the rules to at least `Rules::READERS`, the first that support eras.
     #[must_use]
     pub fn encode_in_era(&self, era: u32) -> Vec<u8> {
         let era = OutputLimit {
@@ -155,19 +167,19 @@ impl<'a> Settings<'a> {
         later.write()
     }
 
-    /// The outputs without the era and the shape.
+    /// Returns the output limits of the commands, without the elements that hold the era and the shape.
     pub(crate) fn outputs_of_commands(&self) -> &'a [OutputLimit] {
         let (listed, _) = split_off_shape(self.outputs);
         &listed[..listed.partition_point(|it| it.operation() < ERA)]
     }
 
-    /// The shape of the machine's types, if these settings have one.
+    /// Returns the shape of the state machine's types, if these settings contain one.
     pub(crate) fn shape(&self) -> Option<&'a [u8]> {
         let (size, chunks) = split_off_shape(self.outputs).1.split_first()?;
         chunks.as_bytes().get(..size.bytes_max())
     }
 
-    /// The bytes of the same settings with this shape, or with none.
+    /// Encodes these settings with `shape` in place of their own shape. `None` removes the shape.
     pub(crate) fn encode_with_shape(&self, shape: Option<&[u8]>) -> Vec<u8> {
         let mut outputs = split_off_shape(self.outputs).0.to_vec();
         outputs.extend(shape.map(|it| OutputLimit::new(SHAPE, it.len())));

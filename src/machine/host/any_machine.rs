@@ -1,4 +1,5 @@
-//! The interface behind which the type of a machine is erased.
+//! Erases the type of a state machine behind a trait object, so that `Host`, which runs state machines, does not need
+//! to be generic.
 
 use crate::encoding::codec::Decode;
 use crate::encoding::digest::Digest;
@@ -17,7 +18,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{OperationId, SessionId};
 
-/// A machine of whichever type.
+/// The object-safe interface of a state machine. It is implemented for every type that implements `Operations`.
 pub(crate) trait AnyMachine: core::any::Any {
     fn apply(
         &mut self,
@@ -148,10 +149,11 @@ impl<M: Operations> AnyMachine for M {
     }
 }
 
-/// A machine made from bytes.
+/// The result of building a state machine from encoded options or state.
 pub(crate) type MachineResult = Result<Box<dyn AnyMachine>, DecodeError>;
 
-/// No bytes mean the default. New groups write it down, where its type can be written.
+/// Decodes options that were written by the given version of the state machine. Empty bytes stand for the default
+/// options. New groups store the defaults explicitly, if the type of the options can be serialised.
 pub(super) fn options<M: Machine>(version: u32, bytes: &[u8]) -> Result<M::Options, DecodeError> {
     if bytes.is_empty() {
         Ok(M::Options::default())

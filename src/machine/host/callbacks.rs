@@ -1,5 +1,9 @@
-//! Calls the machine. All callbacks pass here: they are numbered, guarded, perhaps skipped, and their events reach the
-//! sessions when they have returned.
+//! Makes the calls into the state machine for commands, timers, and the start and end of sessions.
+//!
+//! Such a call is a *callback*. A callback may panic, which stops the host (the runner of the state machine) until the
+//! machine is corrected or an operator skips that callback. So all callbacks go through `Host::call`, which numbers
+//! them within their entry, omits the skipped ones, and catches panics. The events that a callback publishes are added
+//! to their sessions after it has returned.
 
 use crate::entries::limits::TIMERS_PER_ENTRY_MAX;
 use crate::entries::payload::Callback;
@@ -19,17 +23,18 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::Rules;
 
-/// An event for one session is copied into the session's buffer up to this size. A larger one is worth an allocation.
+/// The maximum size of an event that is copied into the buffer of its only receiver. A larger event gets its own
+/// allocation.
 const COPIED_BYTES_MAX: usize = 1 << 10;
 
 impl Host {
-    /// The callback that has stopped this host, if one has.
+    /// Returns the call into the state machine that has stopped this host, if a call has.
     #[must_use]
     pub fn failed_callback(&self) -> Option<Callback> {
         self.skips.as_ref()?.failed
     }
 
-    /// Whether this callback was passed over.
+    /// Returns whether this host has omitted the given call into the state machine, because a skip entry names it.
     #[must_use]
     pub fn has_skipped(&self, callback: Callback) -> bool {
         self.skips
@@ -37,9 +42,11 @@ impl Host {
             .is_some_and(|it| it.skipped.contains(&callback))
     }
 
-    /// A committed entry skips this callback. The host must know that before it applies the entry of the callback.
+    /// Informs the host that a committed entry skips the given call into the state machine. This must happen before the
+    /// host applies the entry that would make the call.
     pub fn announce_skip(&mut self, callback: Callback) {
-        // A callback that has begun here cannot be passed over. The skip then comes late.
+        // A paused callback has already begun, so it cannot be omitted. The host will stop with `SkipCameLate` when it
+        // applies the skip entry.
         if self.pause.as_ref().is_none_or(|it| it.callback != callback) {
             self.skips
                 .get_or_insert_default()
@@ -48,8 +55,8 @@ impl Host {
         }
     }
 
-    /// Runs `work`, which gets the machine, its surroundings and the buffer for an output. Returns `None` if the
-    /// callback is skipped.
+    /// Runs one callback. `work` gets the state machine, the data behind its `Context`, and the buffer for the output.
+    /// Returns `None` if the callback is skipped.
     #[inline(always)]
     pub(crate) fn call<T>(
         &mut self,
@@ -104,7 +111,7 @@ impl Host {
         Ok(result)
     }
 
-    /// Stops the host, and names the callback.
+    /// Stops the host because `callback` has failed, and records the callback so that an operator can skip it.
     #[cold]
     pub(crate) fn fail(
         &mut self,
@@ -124,7 +131,7 @@ impl Host {
         self.stop(callback.index(), operation, StopReason::Panicked, message)
     }
 
-    /// Hands the events of a callback to their sessions.
+    /// Adds the events that a callback has published to the queues of their sessions.
     fn deliver_events(&mut self, entry: Entry, effects: &mut SideEffects) {
         let mut waiting = core::mem::take(&mut effects.publications.waiting);
         for receivers in waiting.chunk_by(|one, next| one.ordinal == next.ordinal) {
@@ -151,13 +158,18 @@ impl Host {
         effects.publications.waiting = waiting;
     }
 
-    /// Does the host itself carry out `Overflow::EndSession`? It cannot know what a client has received since its last
-    /// logged receipt. So later rules leave that to those who see a gap.
+    /// Returns whether the host itself ends a session with the policy `Overflow::EndSession` when the session's event
+    /// queue overflows.
+    ///
+    /// The host knows only the acknowledgements in the log, so it may drop events that the client has in fact received.
+    /// Since cluster version `Rules::READERS`, the decision is therefore left to the code that sees an actual gap in
+    /// the client's events.
     pub(crate) fn ends_overflowed_sessions(&self) -> bool {
         self.rules < Rules::READERS
     }
 
-    /// Brings the pending events of a session within their bounds.
+    /// Trims a session's unacknowledged events to their limits. If the host must end the session because of the
+    /// overflow, notes that for the end of the entry.
     pub(crate) fn bound_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
         if !self.sessions.try_bound_events(slot, entry.time) && self.ends_overflowed_sessions() {
             let session = self.sessions.id_at(slot);
@@ -166,14 +178,15 @@ impl Host {
         }
     }
 
-    /// Fires the timers that are due at this entry, as many as one entry may. A skipped timer is cancelled.
+    /// Fires the timers that are due at this entry, at most `TIMERS_PER_ENTRY_MAX`. A timer whose callback is skipped
+    /// is cancelled.
     #[inline(never)]
     pub(crate) fn fire_timers(
         &mut self,
         entry: Entry,
         effects: &mut Effects,
     ) -> Result<(), Stopped> {
-        // Timers are the first callbacks of an entry.
+        // Timers are the first callbacks of an entry, so `effects.callbacks` is the number of timers fired so far.
         while effects.callbacks < TIMERS_PER_ENTRY_MAX as u64 && self.pause.is_none() {
             let due = self.timers.as_mut().and_then(|it| it.take_due(entry.time));
             let Some((timer, periods)) = due else { break };
@@ -191,15 +204,18 @@ impl Host {
         Ok(())
     }
 
-    /// A skip refreshes all sessions, because a stopped group hears none. A host that has carried out the callback is
-    /// wrong from there on.
+    /// Applies an entry that skips `callback`. This restarts the timeouts of all sessions, because a stopped group
+    /// cannot record keep-alives.
+    ///
+    /// If this host has already run the callback, its state is wrong from that point on, and it stops with
+    /// `SkipCameLate`.
     pub(crate) fn apply_callback_skip(
         &mut self,
         entry: Entry,
         callback: Callback,
     ) -> Result<Code, Stopped> {
         let skips = self.skips.get_or_insert_default();
-        // If it is still announced, its entry had no such callback.
+        // If the skip is still announced, its entry made no callback with that number, so there was nothing to omit.
         if skips.announced.remove(&callback) || skips.skipped.contains(&callback) {
             skips.skipped.insert(callback);
             self.sessions.floors_mut().refresh_all(entry.time);

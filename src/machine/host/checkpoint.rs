@@ -1,21 +1,28 @@
-//! A group's state at one index, as bytes: the host's part and the machine's residual.
+//! Writes a checkpoint, which is a snapshot of a group's state at one index. `thawed.rs` reads it back.
+//!
+//! A checkpoint holds the state of the host (the runner of the state machine), such as the sessions and timers. The
+//! *residual* follows: the part of the state that the machine serialises itself. Every replica writes the same bytes
+//! for the same index.
+//!
+//! The state may be large, so there are two steps. `Host::freeze` copies only counters and pointers.
+//! `FrozenHost::encode_to` can then run on another thread, and writes the bytes piece by piece.
+//!
+//! The group's *rules* (its cluster version) determine the format. So a node can go back to an older binary, which
+//! knows no newer format, until the rules are raised.
 //!
 //! ```text
-//!  magic "MGCP" | format u16 | machine: name
-//!  | format 1: machine version, options | limits            later: settings, see `settings.rs`
-//!  | index u64, term u32, log time u64 | format 5: the kept entries, see `live_set.rs`
-//!  | chain 16 | history: count u32, (index u64, 16)*
-//!  | skipped: count u32, u64* | refresh floor u64
-//!  | ended: count u32, (session, client, attempt, how)*            the longest ended first
-//!  | open:  count u32, (session, client, .., outputs: count u32, ..)*   by ascending id
-//!  | since format 3: timers and more, see `supplement.rs`
-//!  | since format 4: floor of extensions u64, base of serial numbers u64
+//!  magic "MGCP" | format u16 | name of the machine
+//!  | format 1: machine version, options, limits             later formats: settings, see `settings.rs`
+//!  | index u64, term u32, log time u64
+//!  | format 5: the log entries that the machine keeps as part of its state, see `live_set.rs`
+//!  | effect chain, a hash of all results (16 bytes) | its earlier values: count u32, (index u64, 16 bytes)*
+//!  | indexes of skipped entries: count u32, u64* | time of the last refresh of all sessions u64
+//!  | ended sessions: count u32, (session, client, attempt, reason)*             in the order of their ends
+//!  | open sessions:  count u32, (session, client, .., outputs: count u32, ..)*  by ascending id
+//!  | since format 3: timers and skipped callbacks, see `supplement.rs`
+//!  | since format 4: time of the last extension of all sessions u64, base of serial numbers u64
 //!  | format 1: length of the residual u64 | residual, up to the end
 //! ```
-//!
-//! The rules in force say which format is written, so that a binary can be put back that knows no others. Freezing
-//! copies counts and pointers; encoding is for another thread, and goes piece by piece, because the state may be large.
-//! What is written here is the same on every replica, byte for byte.
 
 use crate::encoding::pieces::{CountingSink, Sink};
 use crate::entries::limits::{Limits, LimitsLayout};
@@ -35,19 +42,20 @@ use margay_types::{Index, LogTime, Rules, Term};
 use zerocopy::IntoBytes;
 
 pub(super) const MAGIC: [u8; 4] = *b"MGCP";
-/// The format of the first rules.
+/// The format that groups at `Rules::FIRST` write.
 pub(super) const FORMAT_1: u16 = 1;
-/// Contains all settings. The residual has no length, so its size need not be known before it is written.
+/// Adds all settings, and omits the length of the residual, so that its size need not be known before it is written.
 pub(super) const FORMAT_2: u16 = 2;
-/// Has events and timers.
+/// Adds events and timers.
 pub(super) const FORMAT_3: u16 = 3;
-/// Has the extension of sessions, and the base of serial numbers.
+/// Adds the time at which a new leader last extended the sessions, and the base of serial numbers.
 pub(super) const FORMAT_4: u16 = 4;
-/// Has the set of kept entries. It is written from the first one on: until then, a binary whose machine has no kept
-/// command yet may run beside this one, and must write the same bytes.
+/// Adds the set of kept entries. This format is written only once the machine has kept an entry. Until then, another
+/// replica may run a binary whose machine has no command that keeps entries, and both must write the same bytes.
 pub(super) const FORMAT_5: u16 = 5;
 
-/// A host as it was at one index, to be encoded wherever there is time for it.
+/// A copy of a host's state at one index, which can be encoded as a checkpoint (a snapshot) later and on another
+/// thread.
 pub struct FrozenHost {
     name: Arc<str>,
     in_force: StoredSettings,
@@ -56,16 +64,16 @@ pub struct FrozenHost {
     history: VecDeque<(Index, [u8; 16])>,
     skipped: shared::Map<u64, ()>,
     sessions: SessionTable,
-    /// `None` under rules without events and timers.
+    /// The timers and skipped callbacks. `None` before `Rules::EVENTS`.
     supplement: Option<Supplement>,
-    /// `None` under rules without eras.
+    /// The base of serial numbers. `None` before `Rules::READERS`.
     serial_base: Option<u64>,
-    /// `None` unless an entry has been kept.
+    /// The entries that the machine keeps. `None` if it has never kept an entry.
     live: Option<LiveSet>,
     residual: Box<dyn Frozen>,
 }
 
-/// The settings in force, as each format stores them.
+/// The group's settings, either as the separate fields of format 1 or as the encoded `Settings` of later formats.
 pub(super) enum StoredSettings {
     First {
         version: u32,
@@ -75,7 +83,7 @@ pub(super) enum StoredSettings {
     Settings(Vec<u8>),
 }
 
-/// The position of a host: index and log time.
+/// The index, term and log time (replicated clock) of the last applied entry.
 #[derive(Clone, Copy)]
 pub(super) struct Position {
     pub(super) index: Index,
@@ -90,10 +98,12 @@ const _: () = {
 };
 
 impl Host {
-    /// Takes the state as it is, in well under a millisecond.
+    /// Takes a copy of the current state for a checkpoint (a snapshot), in well under a millisecond.
     ///
     /// # Errors
-    /// The host has stopped, or the machine panicked over it; nothing was taken.
+    /// Fails if the host has stopped, if an entry is only partly applied, or if the state machine panics. Also fails if
+    /// the machine has not yet got back all its kept entries after a restore, or has released one while it was only
+    /// being read.
     pub fn freeze(&self) -> Result<FrozenHost, Stopped> {
         if let Some(stopped) = self.stopped() {
             return Err(stopped.clone());
@@ -157,20 +167,20 @@ impl Host {
 }
 
 impl FrozenHost {
-    /// The index of the state.
+    /// Returns the index of the last entry that was applied to this state.
     #[must_use]
     pub fn index(&self) -> Index {
         self.position.index
     }
 
-    /// Appends the checkpoint's bytes to `out`. Panics of the machine's encoder are the caller's to
-    /// catch: this runs wherever it likes.
+    /// Appends the encoded checkpoint to `out`. This may run on any thread. The caller must catch panics of the state
+    /// machine's encoder.
     pub fn encode(&self, out: &mut Vec<u8>) {
         self.encode_to(out);
     }
 
-    /// Writes the same bytes piece by piece. The first format encodes the residual twice, because its length comes
-    /// first.
+    /// Writes the encoded checkpoint to `sink`, piece by piece. Format 1 encodes the state machine's own state twice,
+    /// because its length precedes it.
     pub fn encode_to(&self, sink: &mut dyn Sink) {
         sink.put(&MAGIC);
         match &self.in_force {
@@ -237,7 +247,7 @@ fn put_count(sink: &mut dyn Sink, count: usize) {
     sink.put(&count.to_le_bytes());
 }
 
-/// Bytes with their length, as `Stream::bytes` reads them.
+/// Writes `bytes` with a length prefix, as `Stream::bytes` expects.
 pub(super) fn put_bytes(sink: &mut dyn Sink, bytes: &[u8]) {
     put_u64(sink, bytes.len() as u64);
     sink.put(bytes);

@@ -1,9 +1,13 @@
-//! Applying a command: exactly once, in the session's order, whatever is repeated.
+//! Applies commands exactly once and in the order of their session.
+//!
+//! Clients retry commands, so the log can contain a command several times, or out of order. Each session therefore
+//! records the highest sequence number that it has applied, and caches each output until the client acknowledges it.
+//! The sequence number of a command decides what happens:
 //!
 //! ```text
-//!   number <= applied       the first output again, or `OutputGone`; never a second execution
-//!   number == applied + 1   executed, if window and cache allow; its output is kept
-//!   number >  applied + 1   `NotNext`; never executed, and the number stays free
+//!   sequence <= applied       not executed again; answered with the cached output, or with `OutputGone`
+//!   sequence == applied + 1   executed, if the limits on unacknowledged outputs allow; the output is cached
+//!   sequence >  applied + 1   not executed; refused with `NotNext`, and the number can be used again
 //! ```
 
 use crate::entries::command_digest::CommandDigest;
@@ -81,7 +85,7 @@ impl Host {
         }
     }
 
-    /// Executes the session's next command and keeps what comes of it.
+    /// Executes the session's next command, and caches its result.
     fn apply_next(
         &mut self,
         entry: Entry,
@@ -135,7 +139,7 @@ impl Host {
         Ok(code)
     }
 
-    /// Runs the command in the machine, which appends its output to the effects.
+    /// Runs the command in the state machine, which appends its output to `effects`.
     #[inline(always)]
     fn execute(
         &mut self,
@@ -184,8 +188,9 @@ impl Host {
         Ok(Code::Output)
     }
 
-    /// Whether window and caches have room for the session's next command. A leader asks the same
-    /// before it appends; this is what makes the bounds hold whatever leaders do.
+    /// Checks that the session's next command is within the window of unacknowledged commands, and that its largest
+    /// possible output fits into the caches. The leader makes the same check before it appends a command. Repeating it
+    /// here enforces the limits whatever a leader appends.
     fn admit(
         &self,
         slot: Slot,
@@ -208,8 +213,10 @@ impl Host {
         Ok(())
     }
 
-    /// Is it proven that another command was applied under this number? Under an idempotency key, the first output
-    /// answers any command.
+    /// Returns whether the session has provably applied a different command under this sequence number. `digest` is the
+    /// hash of the command in question.
+    ///
+    /// Returns `false` for the session of an idempotency key, because its first output is the answer to any command.
     #[must_use]
     pub fn has_applied_another(
         &self,
@@ -224,7 +231,8 @@ impl Host {
             .is_some_and(|it| it.digest.contradicts(digest))
     }
 
-    /// A number that was applied already: what came of it then.
+    /// Answers a command whose sequence number was already applied, with the cached result. Answers `OutputGone` if the
+    /// client has already acknowledged that result.
     #[cold]
     #[inline(never)]
     fn answer_duplicate(
@@ -272,7 +280,8 @@ impl Host {
     }
 }
 
-/// Answers a command that was not applied, with the output so far. Its sequence number stays free.
+/// Answers a command that was not applied, with `code` and the bytes that are in the output buffer. The command's
+/// sequence number can be used again.
 #[cold]
 fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers) {
     assert!(
@@ -282,7 +291,8 @@ fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers)
     answers.push_applied(recipient, entry.index, 0, code);
 }
 
-/// What a command waits for that has published these events: the last one of each session.
+/// Returns the events for which the answer to a linearizable command must wait: the last of `events` for each receiving
+/// session.
 #[inline(never)]
 fn awaited(entry: Entry, events: &[(SessionId, u64)]) -> Awaited {
     let mut last = BTreeMap::new();

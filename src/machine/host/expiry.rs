@@ -1,23 +1,30 @@
-//! Tells a leader which sessions to end because their clients are silent, and when timers need an entry.
+//! Provides the deadlines on which a leader must act: when to expire the sessions of silent clients, and when to append
+//! an entry so that timers fire.
+//!
+//! Sessions and timers use *log time*, a replicated clock that advances only with the timestamps of entries. So nothing
+//! expires or fires unless the leader appends an entry.
 
 use crate::host::host::Host;
 use crate::host::keep_alives::KeepAlives;
 use alloc::vec::Vec;
 use margay_types::{LogTime, SessionId};
 
-/// While timers wait, log time is written down at least this often, so that a change of leaders loses no more of it.
+/// The longest interval between entries while a timer is set. A change of leader can lose the log time since the last
+/// entry, and this interval bounds that loss.
 const TICK_PAUSE_NS_MAX: u64 = 60_000_000_000;
 
 impl Host {
-    /// When a leader must append a tick, unless another entry comes first. `None` if no timer is set.
+    /// Returns the log time at which the leader must append a tick entry for the timers, unless it appends another
+    /// entry first. Returns `None` if no timer is set.
     #[must_use]
     pub fn tick_due(&self) -> Option<LogTime> {
         let next = self.timers.as_ref()?.next_at()?;
         Some(next.min(self.log_time.plus_ns(TICK_PAUSE_NS_MAX)))
     }
 
-    /// Puts the sessions that a leader should propose to expire now into `due`, at most `count_max`. Sessions in
-    /// `heard` are left out, because a keep-alive that has arrived counts before the expiry.
+    /// Replaces the contents of `due` with at most `count_max` sessions whose expiry the leader should propose now.
+    /// Sessions in `heard` are left out, because a keep-alive that has reached the leader counts even before it is
+    /// logged.
     ///
     /// If a reported session does not expire, it is reported again after a quarter of its timeout.
     pub fn due_for_expiry(
@@ -38,7 +45,8 @@ impl Host {
         }
     }
 
-    /// When to call [`Host::due_for_expiry`] next. Unless an entry is applied, no session is due before that.
+    /// Returns the log time at which to call [`Host::due_for_expiry`] next. No session is due earlier, unless another
+    /// entry is applied.
     #[must_use]
     pub fn next_due(&self) -> Option<LogTime> {
         self.expiry.next_at()

@@ -1,7 +1,12 @@
-//! What a host knows of the handles that its machine owns. `kept_state.rs` drives it.
+//! Tracks the handles by which a state machine keeps log entries. `keeping.rs` calls this code.
 //!
-//! Invariant: between two entries, the live set has exactly the parts for which the machine has a handle. While it is
-//! rebuilt, that holds below `next`.
+//! A machine can leave part of its state in the log entries that produced it. Such a *kept entry* consists of one or
+//! more parts. The machine owns a handle for each part that it needs, and releases the part by dropping the handle. The
+//! *live set* lists the kept parts. After a restore from a checkpoint, each live entry is *reinstated*: it is passed to
+//! the machine again, which creates new handles.
+//!
+//! Invariant: between two entries, the live set contains exactly the parts for which the machine has a handle. While
+//! entries are being reinstated, this holds only for those before `KeptState::next`.
 
 use crate::guard::Guard;
 use crate::host::any_machine::AnyMachine;
@@ -16,25 +21,26 @@ use alloc::vec::Vec;
 use core::cell::Cell;
 use margay_types::Index;
 
-/// The state of a host whose machine can keep entries.
+/// The additional state of a `Host` whose state machine can keep entries.
 #[derive(Default)]
 pub(crate) struct KeptState {
     pub(super) changes: Rc<HandleChanges>,
     pub(super) live: LiveSet,
-    /// The entry that is being applied, if it may be kept.
+    /// The entry that is being applied, if the machine may keep it.
     pub(super) offered: Option<LiveEntry>,
-    /// The next entry to reinstate.
+    /// The next entry to reinstate, or `None` if the machine has all its entries.
     pub(super) next: Option<LiveEntry>,
-    /// The parts of that entry.
+    /// The live parts of the entry that is being reinstated.
     pub(super) parts: Vec<u16>,
     pub(super) released_bytes: u64,
-    /// Where the machine has dropped a handle although it was only to be read.
+    /// The read-only call, such as a query, in which the machine has wrongly dropped a handle.
     misuse: Cell<Option<&'static str>>,
     pub(super) leftovers: Vec<Leftover>,
 }
 
 impl KeptState {
-    /// The state of a machine that has its residual, and lacks these entries.
+    /// Creates the state for a machine that was restored from a checkpoint. All entries in `live` still have to be
+    /// reinstated.
     pub(crate) fn restored(live: LiveSet) -> Self {
         let mut kept_state = Self::default();
         kept_state.next = live.from(Index::ZERO).next();
@@ -42,7 +48,8 @@ impl KeptState {
         kept_state
     }
 
-    /// The machine was only to be read in `context`. Returns what is wrong if it has dropped a handle there or before.
+    /// Checks that the machine has dropped no handle in the read-only call that `context` names. Returns an error
+    /// message if it has done so in this call or in an earlier one.
     pub(super) fn check_unchanged(&self, context: &'static str) -> Result<(), String> {
         if self.misuse.get().is_none() && !self.changes.dropped.borrow().is_empty() {
             self.misuse.set(Some(context));
@@ -58,7 +65,8 @@ impl KeptState {
         })
     }
 
-    /// Drops the machine. Its handles release nothing, and its large collections are left for later.
+    /// Drops the machine without releasing its entries. The contents of its large collections are moved to `leftovers`,
+    /// to be dropped later.
     pub(crate) fn tear_down(&mut self, guard: Guard, mut machine: Option<Box<dyn AnyMachine>>) {
         self.changes.drop_mode.set(DropMode::Deferred);
         let _ = guard(&mut || drop(machine.take()));
@@ -66,7 +74,8 @@ impl KeptState {
         self.leftovers.append(&mut self.changes.leftovers.take());
     }
 
-    /// Enters what the handles have done at one entry.
+    /// Updates the live set with the handles that the machine created and dropped during one entry, and records these
+    /// changes in `effects`.
     pub(super) fn apply_changes(
         &mut self,
         version: u32,
@@ -95,7 +104,8 @@ impl KeptState {
         Ok(())
     }
 
-    /// Has `reinstate` kept exactly the living parts, and dropped nothing?
+    /// Checks that the machine's `reinstate` has created a handle for exactly the live parts of its entry, and has
+    /// dropped no handle.
     pub(super) fn check_reinstated(&self) -> Result<(), String> {
         if let Some(id) = self.changes.dropped.borrow().first() {
             return Err(format!(
@@ -124,14 +134,15 @@ impl KeptState {
     }
 }
 
-/// The host drops this before its machine.
+/// Stops dropped handles from releasing their entries. The host drops this state before it drops its machine.
 impl Drop for KeptState {
     fn drop(&mut self) {
         self.changes.drop_mode.set(DropMode::Ignored);
     }
 }
 
-/// What is left of a machine that was thrown away.
+/// The remaining values of a discarded state machine. They can be dropped in small steps, so that a large state does
+/// not block the thread.
 #[must_use = "dropping it at once may take long"]
 pub struct Remains {
     pub(super) leftovers: Vec<Leftover>,
@@ -157,7 +168,7 @@ impl Remains {
 }
 
 impl SideEffects {
-    /// Notes the parts that were kept, and then those that were released.
+    /// Records the ids of the kept parts, a zero as a separator, and the ids of the released parts.
     fn note_releases(&mut self, kept: &[PartId], released: &[PartId]) {
         self.is_used = true;
         let all = kept.iter().chain(&[PartId(0)]).chain(released);

@@ -1,5 +1,12 @@
-//! The host of a group's machine, with the session table, the log time and the effect chain. It applies committed
-//! entries one by one and returns the answers.
+//! Defines `Host`, which runs the state machine of one Raft group. It applies committed entries one by one, and returns
+//! the answers for the clients.
+//!
+//! The host also holds the replicated state that every machine needs:
+//!
+//! * The client sessions, which ensure that a retried command is applied only once.
+//! * The timers, and *log time*, which is a replicated clock that advances with the timestamps of the entries.
+//! * The *effect chain*, a running hash of all results, which replicas compare to detect divergence.
+//! * The settings, including the *rules* (the cluster version, which determines Margay's own behaviour).
 //!
 //! ```text
 //!   payload ── check_command ──> (appended, committed) ── apply ──> Answers
@@ -10,8 +17,9 @@
 //! Invariants:
 //! * Entries are applied one by one, in index order, and log time never goes back.
 //! * The state depends only on the entries. Two hosts that applied the same entries are equal, even if one of them was
-//!   restored from a checkpoint in between.
-//! * After a panic the machine is dropped. The host reports the panic and applies nothing more.
+//!   restored from a checkpoint (a snapshot) in between.
+//! * If the machine panics while an entry is applied, it is dropped. The host reports the panic and applies nothing
+//!   more.
 
 use crate::entries::input::Input;
 use crate::entries::limits::Limits;
@@ -41,9 +49,11 @@ use alloc::sync::Arc;
 use margay_types::{Index, LogTime, OperationId, Rules, SessionId, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// One group's machine, applied up to an index.
+/// The runner of one group's state machine. It applies committed entries, and provides the machine with sessions,
+/// exactly-once commands, timers and events.
 ///
-/// The order of the fields is the order in memory: those that every entry needs fill the first three cache lines.
+/// The fields are laid out in declaration order, so that those which every entry needs fill the first three cache
+/// lines.
 #[repr(C, align(64))]
 pub struct Host {
     pub(crate) chain: EffectChain,
@@ -52,27 +62,29 @@ pub struct Host {
     pub(crate) log_time: LogTime,
     pub(crate) term: Term,
     pub(crate) guard: Guard,
-    /// `None` unless the machine has kept commands. It is dropped before the machine, to disarm its handles.
+    /// Tracks the log entries that the machine keeps as part of its state. `None` if the machine has no command that
+    /// keeps its entry. This field is dropped before `machine`, so that dropping the machine releases no entries.
     pub(crate) kept_state: Option<Box<KeptState>>,
     pub(crate) machine: Option<Box<dyn AnyMachine>>,
     pub(crate) machine_type: &'static MachineType,
     pub(crate) limits: Limits,
-    /// The largest output of each command, where that is not what this binary declares.
+    /// The maximum output size of each command according to the group's settings. `None` if this binary declares the
+    /// same sizes.
     pub(crate) outputs: Option<Box<[OutputLimit]>>,
     pub(crate) rules: Rules,
-    /// Of the machine.
+    /// The version of the state machine that the group uses.
     pub(crate) version: u32,
-    /// `None` until the machine sets one.
+    /// The machine's timers. `None` until it sets its first timer.
     pub(crate) timers: Option<Box<Timers>>,
-    /// `None` between entries.
+    /// The call into the machine that has paused in the middle of an entry. `None` between entries.
     pub(crate) pause: Option<Box<PausedCallback>>,
-    /// `None` until a callback fails.
+    /// The calls into the machine that have failed or are skipped. `None` until there is such a call.
     pub(crate) skips: Option<Box<Skips>>,
-    /// What [`Context::serial`](crate::Context::serial) adds to an index.
+    /// The base that [`Context::serial`](crate::Context::serial) adds to an index.
     pub(crate) serial_base: u64,
-    /// The last entry that has changed rules or version since this host was made.
+    /// The index of the last entry that changed the rules or the machine's version, since this host was created.
     pub(crate) raised_at: Index,
-    /// A restored group is closed while the base is below this.
+    /// A group that was restored from a backup serves no clients while `serial_base` is below this value.
     pub(crate) opens_at: u64,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
@@ -114,7 +126,7 @@ impl Entry {
     }
 }
 
-/// Is an entry applied, or was it put out of the way?
+/// Whether an entry is applied normally, or skipped because a later skip entry names it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ApplyMode {
     Apply,
@@ -122,10 +134,12 @@ pub(crate) enum ApplyMode {
 }
 
 impl Host {
-    /// The host of a group that has applied nothing yet, by the first rules and the newest version of the machine.
+    /// Creates the host of a group that has applied no entries, with the newest version of the named state machine and
+    /// the first cluster version (`Rules::FIRST`).
     ///
     /// # Errors
-    /// The group cannot live here; see [`HostError`].
+    /// Returns a [`HostError`] if the machine is unknown, the options or limits are invalid, or the machine's
+    /// constructor panics.
     pub fn new(
         registry: &Registry,
         machine: &str,
@@ -136,10 +150,10 @@ impl Host {
         Self::of_version(registry, (machine, newest), options, limits)
     }
 
-    /// The same, with this version of the machine.
+    /// Creates the host of a group that has applied no entries, with the given version of the named state machine.
     ///
     /// # Errors
-    /// As for [`Self::new`].
+    /// Fails in the same cases as [`Self::new`].
     pub fn of_version(
         registry: &Registry,
         (machine, version): (&str, u32),
@@ -164,8 +178,8 @@ impl Host {
         Ok(host)
     }
 
-    /// The host of a group that this binary cannot run. It has the position of the group and the reason, and applies
-    /// nothing.
+    /// Creates a stopped host for a group that this binary cannot run. It reports the group's applied index and
+    /// `reason`, and applies nothing.
     #[must_use]
     pub fn refused(machine: &str, applied: Index, reason: &HostError) -> Self {
         static ABSENT: MachineType = MachineType::absent();
@@ -180,19 +194,19 @@ impl Host {
         host
     }
 
-    /// The host of a group whose state has yet to arrive. It applies nothing before.
+    /// Creates a stopped host as a placeholder for a replica that has yet to receive the group's state.
     #[must_use]
     pub fn without_state(machine: &str) -> Self {
         Self::waiting(machine, Index::ZERO, AWAITS_STATE)
     }
 
-    /// The host of a group whose state does not fit into the memory of its node.
+    /// Creates a stopped host as a placeholder for a replica whose state does not fit into the node's memory.
     #[must_use]
     pub fn without_memory(machine: &str, applied: Index) -> Self {
         Self::waiting(machine, applied, LACKS_MEMORY)
     }
 
-    /// The host of a group whose checkpoint is still being read.
+    /// Creates a stopped host as a placeholder for a replica whose checkpoint is still being read.
     #[must_use]
     pub fn being_built(machine: &str, applied: Index) -> Self {
         Self::waiting(machine, applied, Stopped::BEING_BUILT)
@@ -206,7 +220,7 @@ impl Host {
         host
     }
 
-    /// A host that has no machine yet.
+    /// Creates a host for the registered machine type `name`, but does not create the machine itself.
     pub(crate) fn of_registered(registry: &Registry, name: &str) -> Result<Self, HostError> {
         let mut host = Self::without_machine(name, registry.lookup(name)?, registry.guard);
         host.type_state = TypeState::new(registry.types(name).cloned());
@@ -246,10 +260,10 @@ impl Host {
     /// Applies the committed entry at `index`, and adds the results to `answers`.
     ///
     /// # Errors
-    /// If the host has stopped, at this entry or before. The entry has no effect then.
+    /// Fails if the host has stopped, at this entry or before. The entry then counts as not applied.
     ///
     /// # Panics
-    /// If `index` does not follow the last one, which is a bug.
+    /// Panics if `index` does not directly follow the applied index, which is a bug in the caller.
     pub fn apply(
         &mut self,
         index: Index,
@@ -266,14 +280,15 @@ impl Host {
         }
     }
 
-    /// Skips the committed entry at `index`, because a committed skip names it. If it is a command, its sequence number
-    /// is used up and its result is the error `Skipped`. An entry that is no valid `Input` is skipped as `Input::Tick`.
+    /// Skips the committed entry at `index`, because a later committed skip entry names it. A skipped command uses up
+    /// its sequence number, and its result is the error `Skipped`. For an entry that cannot be decoded, pass
+    /// `Input::Tick`.
     ///
     /// # Errors
-    /// If the host had stopped before.
+    /// Fails if the host has stopped before, or stops at this entry, for example because a timer panics.
     ///
     /// # Panics
-    /// As `apply`.
+    /// Panics if `index` does not directly follow the applied index, or if the entry is already partly applied.
     pub fn apply_skipped(
         &mut self,
         index: Index,
@@ -371,7 +386,7 @@ impl Host {
         Ok(())
     }
 
-    /// An entry that is no command.
+    /// Applies an entry that is not a command.
     #[cold]
     #[inline(never)]
     fn apply_other(
@@ -408,7 +423,8 @@ impl Host {
         })
     }
 
-    /// A skip must have been seen before the entry that it skips was applied.
+    /// Applies a skip entry. If the host has already applied the entry at `skipped` instead of skipping it, the host
+    /// stops with `SkipCameLate`.
     fn apply_skip(&mut self, entry: Entry, skipped: Index) -> Result<Code, Stopped> {
         if skipped >= entry.index || self.skipped.remove(&skipped.number()) {
             return Ok(Code::Skipped);
@@ -416,17 +432,18 @@ impl Host {
         Err(self.stop(entry.index, None, StopReason::SkipCameLate, String::new()))
     }
 
-    /// The entry at `index` is none that this version can read: the host stops there.
+    /// Stops the host because this binary cannot decode the entry at `index`.
     pub fn stop_unfit(&mut self, index: Index) -> Stopped {
         self.stop(index, None, StopReason::Unfit, String::new())
     }
 
-    /// Stops the host although the machine has not failed.
+    /// Stops the host for a reason that the caller has detected, such as a divergence from the other replicas.
     pub fn stop_by(&mut self, reason: StopReason, message: String) -> Stopped {
         self.stop(self.applied_index, None, reason, message)
     }
 
-    /// Ends all applying. A machine that panicked is torn down where a second panic does no harm.
+    /// Stops the host, so that it applies no more entries. The machine is dropped inside the panic guard, because the
+    /// destructors of a machine that has panicked may panic too.
     #[cold]
     pub(crate) fn stop(
         &mut self,

@@ -1,35 +1,38 @@
-//! Why a host cannot be made or restored.
+//! Defines the errors of creating a `Host` (the runner of a group's state machine), or of restoring it from a
+//! checkpoint.
 
 use crate::host::registry::UnknownMachine;
 use alloc::string::String;
 use core::cmp::Ordering;
 use margay_types::Rules;
 
-/// A host that cannot be made.
+/// The reason why a `Host` cannot be created, or restored from a checkpoint.
 ///
-/// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new cause takes the
-/// variant with the same remedy, or goes into a `non_exhaustive` error of the new function that can meet it.
+/// Other programs match on this enum without a `_` arm, so it must get neither a new variant nor `non_exhaustive`.
+/// Report a new cause with the variant that has the same remedy, or with a separate `non_exhaustive` error of the new
+/// function in which it can occur.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
-    /// This binary has no machine of that name.
+    /// This binary has no state machine of that name.
     #[error(transparent)]
     UnknownMachine(#[from] UnknownMachine),
-    /// The options are not the machine's; refuse to create the group.
+    /// The state machine does not accept the options. The caller should refuse to create the group.
     #[error("the options are not those of the machine")]
     Options,
-    /// The limits contradict themselves; refuse to create the group.
+    /// The limits contradict each other. The caller should refuse to create the group.
     #[error("the limits contradict themselves")]
     Limits,
-    /// Another version of the machine is in force, or has kept an entry that this one cannot take back; run a binary
-    /// that has it.
+    /// The group needs a version of the state machine that this binary lacks. Either the group uses that version, or
+    /// its state includes a log entry that was kept by that version and that this binary cannot restore. Run a binary
+    /// that has the version.
     #[error("{}", lacking_version(*checkpoint, *binary))]
     Version {
-        /// The version in force.
+        /// The version of the state machine that the group needs.
         checkpoint: u32,
-        /// The newest version of this binary.
+        /// The newest version of the state machine that this binary has.
         binary: u32,
     },
-    /// Newer rules are in force than this version knows; run one that knows them.
+    /// The group uses newer rules (a newer cluster version) than this binary knows. Run a binary that knows them.
     #[error(
         "the group goes by rules {0}, and this version knows those up to {newest}",
         newest = Rules::NEWEST
@@ -38,18 +41,19 @@ pub enum HostError {
     /// The checkpoint is damaged, or of a newer format.
     #[error("the checkpoint is damaged, or of a newer format")]
     Checkpoint,
-    /// The machine panicked while it was made, or its types would misread the data; run another binary.
+    /// The state machine panicked while it was being created, or its types would misread the stored data. Run another
+    /// binary.
     #[error("{}{message}", cause_of(message))]
     Panicked {
-        /// The message of the panic.
+        /// The message of the panic, or a description of how the types differ.
         message: String,
     },
 }
 
-/// How the message begins if nothing has panicked.
+/// The prefix of the message of a `HostError::Panicked` that reports incompatible types and not a panic.
 const OTHER_TYPES: &str = "the types of the machine ";
 
-/// A message names only so many differences.
+/// The maximum number of incompatible differences between types that a message lists.
 const BREAKS_NAMED_MAX: usize = 4;
 
 fn cause_of(message: &str) -> &'static str {
@@ -67,7 +71,8 @@ impl HostError {
     }
 }
 
-/// The text of [`HostError::Version`]. The two versions are equal if the machine was changed without a new one.
+/// Returns the text of [`HostError::Version`]. The two versions are equal if the machine was changed without raising
+/// its version.
 fn lacking_version(checkpoint: u32, binary: u32) -> String {
     match checkpoint.cmp(&binary) {
         Ordering::Less => alloc::format!(

@@ -1,4 +1,5 @@
-//! What holds of a host between any two entries; called by tests and simulators, because it looks at every session.
+//! Checks the invariants that hold between any two entries for a `Host` (the runner of a state machine) and its
+//! sessions. The check visits every session, so it is meant for tests and simulators.
 
 use crate::entries::limits::ENDED_SESSIONS_MAX;
 use crate::host::host::Host;
@@ -7,10 +8,11 @@ use crate::sessions::session_table::SessionTable;
 use alloc::collections::BTreeSet;
 
 impl Host {
-    /// Checks the invariants of this host. A stopped or paused host is not checked, because it may be within an entry.
+    /// Checks the invariants of this host. A stopped or paused host is not checked, because it may be in the middle of
+    /// an entry.
     ///
     /// # Panics
-    /// If an invariant is broken, which is a bug.
+    /// Panics if an invariant is broken, which is a bug.
     pub fn check(&self) {
         if self.stopped.is_some() || self.is_paused() {
             return;

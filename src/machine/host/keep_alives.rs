@@ -1,9 +1,14 @@
-//! What a leader has heard from idle sessions and not logged yet.
+//! Collects the keep-alives that a leader has received from idle sessions and has not logged yet.
 //!
-//! A keep-alive is not an entry: the leader gathers them and writes one refresh entry per quarter
-//! of the shortest timeout among those that said something. A session whose commands were committed
-//! meanwhile needs no place in it. A new leader starts with nothing. Its first entry extends
-//! sessions only so far, so it writes down at once what it hears of them first.
+//! A keep-alive does not get its own log entry. The leader batches keep-alives into one *refresh entry*, which is due a
+//! quarter of a session timeout after a keep-alive arrives. With several sessions, the earliest such deadline counts. A
+//! session is left out of the entry if one of its commands has been applied in the meantime and carried the same
+//! information.
+//!
+//! A new leader starts with no keep-alives, and the first entry of its term extends each session only by a limited
+//! time. So the first keep-alive of such a session is logged immediately.
+//!
+//! All times are in log time, which is the group's replicated clock.
 
 use crate::entries::limits::{GROUP_EVENT_BYTES_MAX, PENDING_EVENT_BYTES_MAX, PENDING_EVENTS_MAX};
 use crate::entries::payload::Refresh;
@@ -12,17 +17,19 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use margay_types::{LogTime, SessionId};
 
-/// A refresh entry is due after this part of the shortest timeout.
+/// A keep-alive is due to be logged after its session's timeout divided by this number. The limits on stored events are
+/// divided by the same number, to decide when an acknowledgement of events must be logged immediately.
 const REFRESH_DIVISOR: u64 = 4;
 
-/// The latest keep-alive of a session, and its time.
+/// The latest keep-alive of a session, and the time of its arrival.
 #[derive(Clone, Copy, Debug)]
 struct LastKeepAlive {
     refresh: Refresh,
     at: LogTime,
 }
 
-/// Keep-alives of one group that wait for the next refresh entry.
+/// The keep-alives that a group's leader has received and not logged yet. They are logged together, in one refresh
+/// entry.
 #[derive(Debug, Default)]
 pub struct KeepAlives {
     waiting: BTreeMap<SessionId, LastKeepAlive>,
@@ -30,7 +37,7 @@ pub struct KeepAlives {
 }
 
 impl KeepAlives {
-    /// A leader that has heard nothing yet.
+    /// Creates an empty collection.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -39,7 +46,7 @@ impl KeepAlives {
         }
     }
 
-    /// A keep-alive came in. One of a session that `host` does not know changes nothing.
+    /// Records a keep-alive. Ignores it if its session is not open in `host`, or has been revoked by an operator.
     pub fn on_keep_alive(&mut self, host: &Host, refresh: Refresh, now: LogTime) {
         let Some(session) = host.session(refresh.session()) else {
             return;
@@ -47,8 +54,8 @@ impl KeepAlives {
         self.record(host, refresh, now, session.timeout_ns);
     }
 
-    /// The client of a session said something else that leaves no entry. Says whether it was the first word since the
-    /// last refresh entry.
+    /// Records that the client of `session` has sent another kind of request that is not logged, and counts it as a
+    /// keep-alive. Returns whether this added the session to the next refresh entry.
     pub fn on_heard(&mut self, host: &Host, session: SessionId, now: LogTime) -> bool {
         if let Some(last) = self.waiting.get_mut(&session) {
             last.at = now;
@@ -62,8 +69,11 @@ impl KeepAlives {
         true
     }
 
-    /// The client of a session has received its events up to this one. Returns whether the refresh entry is due at
-    /// once, because the log lags by a quarter of a bound.
+    /// Records that the client of `session` has received all events up to the number `received`. Returns whether this
+    /// makes the refresh entry due immediately.
+    ///
+    /// Replicas store events until their receipt is logged. So the entry is due immediately if it would acknowledge a
+    /// quarter of the events that a session may store, or if the stored events have reached a quarter of a size limit.
     pub fn on_received(
         &mut self,
         host: &Host,
@@ -121,31 +131,31 @@ impl KeepAlives {
             .insert(refresh.session(), LastKeepAlive { refresh, at: now });
     }
 
-    /// Makes the next refresh entry due at this time at the latest.
+    /// Brings the next refresh entry forward to `at`, if it is due later. Does nothing if no refresh entry is pending.
     pub fn hasten(&mut self, at: LogTime) {
         self.due_at = self.due_at.map(|due_at| due_at.min(at));
     }
 
-    /// Was this session heard from since the last refresh entry?
+    /// Returns whether `session` has a keep-alive that is not logged yet.
     #[must_use]
     pub fn contains(&self, session: SessionId) -> bool {
         self.waiting.contains_key(&session)
     }
 
-    /// When a session was last heard from, if that is not in the log yet.
+    /// Returns the time of the latest keep-alive of `session`, if that keep-alive is not logged yet.
     #[must_use]
     pub fn heard_at(&self, session: SessionId) -> Option<LogTime> {
         self.waiting.get(&session).map(|last| last.at)
     }
 
-    /// When the next refresh entry is due, in log time.
+    /// Returns the log time at which the next refresh entry is due, or `None` if none is pending.
     #[must_use]
     pub fn due_at(&self) -> Option<LogTime> {
         self.due_at
     }
 
-    /// The next refresh entry's list, if it is due: at most `count_max` into `refreshes`, whose
-    /// bytes one after the other are the payload. What does not fit stays due.
+    /// Clears `refreshes` and, if a refresh entry is due, moves at most `count_max` keep-alives into it. Their
+    /// concatenated bytes are the payload of the entry. Keep-alives that do not fit remain due.
     pub fn take_due(
         &mut self,
         host: &Host,
@@ -174,7 +184,8 @@ impl KeepAlives {
         }
     }
 
-    /// Leadership is lost: the next leader hears for itself.
+    /// Discards all keep-alives. A replica that has lost leadership does not need them, because the clients will send
+    /// new ones to the next leader.
     pub fn clear(&mut self) {
         self.waiting.clear();
         self.due_at = None;

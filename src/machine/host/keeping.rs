@@ -1,9 +1,16 @@
-//! The entries that a machine keeps: what applying makes of them, and how a restored machine gets them back.
+//! Applies commands whose entries the state machine may keep, and gives a restored machine its kept entries back.
+//!
+//! A machine with a large state can leave it in the log entries that produced it, so that checkpoints (snapshots) need
+//! not write it again. The machine owns a handle for each such *kept entry*, and releases the entry by dropping the
+//! handle. The *live set* lists the kept entries, and a checkpoint contains only this list. After a restore, each
+//! listed entry is *reinstated*: it is read from the log and passed to the machine again.
 //!
 //! ```text
-//!   apply_keeping ──> handles are made and dropped ──> at the end of the entry: live set, effect chain
-//!   restore ──> rebuilding: reinstate, entry by entry in the order of the log ──> it applies again
+//!   apply_keeping ──> the machine creates and drops handles ──> the live set is updated at the end of the entry
+//!   restore ──> reinstate each live entry, in log order ──> the host can apply entries again
 //! ```
+//!
+//! The changes of the live set are also added to the effect chain, the running hash that replicas compare.
 
 use crate::entries::input::Input;
 use crate::host::handles::Remains;
@@ -23,29 +30,32 @@ use margay_types::OperationId;
 use margay_types::mutant::{self, Mutant};
 
 impl Host {
-    /// May the entry of this command stay in the log? It must then be given to [`Self::apply_keeping`].
+    /// Returns whether the state machine may keep the log entry of this command as part of its state. Such an entry
+    /// must be applied with [`Self::apply_keeping`].
     #[inline]
     #[must_use]
     pub fn keeps(&self, operation: OperationId) -> bool {
         self.kept_state.is_some() && (self.machine_type.keeps)(operation)
     }
 
-    /// The entries that the machine keeps. `None` if it has no command that could.
+    /// Returns the set of log entries that the state machine keeps. Returns `None` if the machine has no command that
+    /// can keep its entry.
     #[must_use]
     pub fn live(&self) -> Option<&LiveSet> {
         self.kept_state.as_ref().map(|it| &it.live)
     }
 
-    /// The size of all entries that were released since this host was made.
+    /// Returns the total size, in bytes, of the kept entries that the state machine has released since this host was
+    /// created.
     #[must_use]
     pub fn released_bytes(&self) -> u64 {
         self.kept_state.as_ref().map_or(0, |it| it.released_bytes)
     }
 
-    /// Like [`Self::apply`], for an entry that the machine may keep.
+    /// Applies a committed command like [`Self::apply`], and allows the state machine to keep its entry.
     ///
     /// # Errors
-    /// As for [`Self::apply`].
+    /// Fails in the same cases as [`Self::apply`]. The host also stops if its machine cannot keep entries.
     pub fn apply_keeping(
         &mut self,
         entry: &KeepingEntry<'_>,
@@ -67,7 +77,8 @@ impl Host {
         self.apply(entry.index, entry.time, entry.term, input, answers)
     }
 
-    /// Gives a command to a machine that can keep. The kind of its entry says whether it may.
+    /// Passes a command to a machine that can keep entries. The machine may keep this command's entry only if the entry
+    /// came through `apply_keeping`.
     #[cold]
     #[inline(never)]
     pub(crate) fn call_keeping(
@@ -92,7 +103,7 @@ impl Host {
         )
     }
 
-    /// Ends an entry of a machine that can keep.
+    /// Updates the live set at the end of an entry. Stops the host if the machine has misused its handles.
     #[cold]
     #[inline(never)]
     pub(crate) fn apply_kept_changes(
@@ -113,7 +124,8 @@ impl Host {
         settled.map_err(|message| self.stop(entry.index, None, StopReason::Unkept, message))
     }
 
-    /// May the machine be read, after it was last read in `context`?
+    /// Checks that the machine's state may be read. Fails if entries remain to be reinstated, or if the machine has
+    /// dropped a handle in a read-only call. `context` names the most recent such call, for the error message.
     pub(crate) fn check_readable(&self, context: &'static str) -> Result<(), Stopped> {
         let Some(kept_state) = &self.kept_state else {
             return Ok(());
@@ -130,8 +142,8 @@ impl Host {
         })
     }
 
-    /// The next kept entry that a restored machine lacks. Until there is none, the host must not apply, and it neither
-    /// answers nor freezes.
+    /// Returns the next kept entry that a restored state machine still has to get back. While there is such an entry,
+    /// the caller must not apply entries, and the host refuses queries and checkpoints.
     #[inline]
     #[must_use]
     pub fn next_to_reinstate(&self) -> Option<LiveEntry> {
@@ -141,13 +153,14 @@ impl Host {
             .filter(|_| self.stopped.is_none())
     }
 
-    /// Gives the machine the entry that [`Self::next_to_reinstate`] names.
+    /// Gives a restored state machine the kept entry that [`Self::next_to_reinstate`] names.
     ///
     /// # Errors
-    /// If the machine cannot take it, or takes it wrongly. The host has stopped then.
+    /// Fails and stops the host if the machine cannot decode the command, panics, or does not keep exactly the parts of
+    /// the entry that the checkpoint lists.
     ///
     /// # Panics
-    /// If it is another entry, which is a bug.
+    /// Panics if `entry` is not the expected entry, which is a bug in the caller.
     pub fn reinstate(&mut self, entry: &KeepingEntry<'_>) -> Result<(), Stopped> {
         let (index, operation) = (entry.index, entry.command.operation);
         let next = self.next_to_reinstate().map(|it| (it.index, it.checksum));
@@ -188,8 +201,8 @@ impl Host {
         Err(self.stop(index, Some(operation), reason, message))
     }
 
-    /// Goes on without the entry that [`Self::next_to_reinstate`] names, because it is lost. The machine then differs
-    /// from those that have had it.
+    /// Continues without the entry that [`Self::next_to_reinstate`] names, because that entry is lost. The state
+    /// machine then differs from the replicas that have the entry.
     pub fn give_up_entry(&mut self) {
         if let (Some(lost), Some(kept_state)) = (self.next_to_reinstate(), &mut self.kept_state) {
             kept_state.live.forget(lost.index);
@@ -197,7 +210,8 @@ impl Host {
         }
     }
 
-    /// Throws a keeping machine away, and returns what takes long to drop. The host has stopped afterwards.
+    /// Stops the host and discards its state machine, if the machine can keep entries. Returns the values that would
+    /// take long to drop at once, if there are any. Does nothing for other machines.
     pub fn dismantle(&mut self) -> Option<Remains> {
         self.kept_state.as_ref()?;
         if self.stopped.is_none() {

@@ -1,14 +1,16 @@
-//! Sessions that stand for an idempotency key, since [`Rules::TRUST`].
+//! Implements idempotency keys as sessions, since cluster version [`Rules::TRUST`].
 //!
-//! The client id is a hash of the key, and the attempt is a fingerprint of the request: see [`Open::keyed_attempt`].
-//! Whoever has the request opens the session and sends it as command 1. Nobody acknowledges the output or closes the
-//! session, so the table answers each repetition until the session expires.
+//! A request with an idempotency key must be applied only once, even if different clients send it. Each sender derives
+//! the same session from the request: the client id is a hash of the key, and the attempt number is a fingerprint of
+//! the request (see [`Open::keyed_attempt`]). The sender opens that session, and sends the request as command 1. No
+//! sender acknowledges the output or closes the session, so every retry gets the cached output until the session
+//! expires.
 //!
-//! | the key's session | an opening |
+//! | the key's session | result of opening it |
 //! | --- | --- |
-//! | is open, with this fingerprint | gets it, and starts its timeout anew |
-//! | is open, with another one | is refused: `AttemptPassed` |
-//! | has ended, or never was | gets a new one, if the group has room to spare |
+//! | is open, with the same fingerprint | returns that session, and restarts its timeout |
+//! | is open, with another fingerprint | is refused with `AttemptPassed` |
+//! | has ended, or never existed | creates a new session, if the group has spare capacity |
 
 use crate::entries::payload::Open;
 use crate::host::host::Host;
@@ -16,13 +18,13 @@ use crate::results::code::Code;
 use crate::sessions::session_table::OpenResult;
 use margay_types::{ClientId, Rules, SessionId};
 
-/// Keys get sessions and room for outputs only while the group uses less than one in so many parts of its limits. They
-/// stay for minutes, and would otherwise crowd out the sessions that hold locks.
+/// Idempotency keys get sessions and cache space only while the group's usage is below its limits divided by this
+/// number. Their sessions stay open for minutes, and would otherwise crowd out the sessions that hold locks.
 /// Test: `keys_leave_half_of_the_sessions_and_of_the_cache_to_others`.
 const KEYED_LIMIT_DIVISOR: u32 = 2;
 
 impl Host {
-    /// Whether a session is open, and stands for an idempotency key.
+    /// Returns whether `session` is open and represents an idempotency key.
     #[must_use]
     pub fn is_keyed(&self, session: SessionId) -> bool {
         let found = self.sessions.find(session);
@@ -30,13 +32,15 @@ impl Host {
             && found.is_some_and(|slot| Open::is_keyed(self.sessions.at(slot).attempt))
     }
 
-    /// The size of all kept outputs up to which the command of a key may be admitted.
+    /// Returns the limit on the group's cached outputs, in bytes, that applies when a command with an idempotency key
+    /// is admitted.
     #[must_use]
     pub fn keyed_cache_bytes_max(&self) -> u64 {
         self.limits.group_cache_bytes_max / u64::from(KEYED_LIMIT_DIVISOR)
     }
 
-    /// Whether the key with this client id has a session, or could get one.
+    /// Returns whether the idempotency key with this client id has a session, or the group has the capacity to open one
+    /// for it.
     #[must_use]
     pub fn has_place_for_key(&self, client: ClientId) -> bool {
         let largest = u64::from(self.limits.output_bytes_max);
@@ -46,7 +50,8 @@ impl Host {
                 && self.sessions.cached_bytes() + largest <= self.keyed_cache_bytes_max())
     }
 
-    /// What comes of the opening of a key. Sessions that have ended do not count: their key is free again.
+    /// Decides the result of opening the session of an idempotency key. Ended sessions are ignored, so that their keys
+    /// can be used again.
     pub(super) fn opening_of_key(&self, open: &Open) -> OpenResult {
         let Some(session) = self.sessions.of_client(open.client()) else {
             return match self.has_place_for_key(open.client()) {
@@ -57,7 +62,7 @@ impl Host {
         match self.session(session) {
             Some(view) if view.attempt == open.attempt() => OpenResult::Same(session),
             Some(_) => OpenResult::Refused(Code::AttemptPassed),
-            // An operator has revoked it.
+            // The session is open but unusable, because an operator has revoked it.
             None => OpenResult::Refused(Code::SessionExpired),
         }
     }

@@ -1,18 +1,27 @@
-//! The host of a group's machine. `host` has the state and takes the entries; the other files each add one ability.
+//! Runs the state machine of a Raft group, and provides it with sessions, exactly-once commands, timers, events and
+//! checkpoints (snapshots).
 //!
-//! ```text
-//!   registry ── machine ──> host <── entries: command_apply, session_apply, raising ──> callbacks
-//!                            │
-//!                            ├──> reading               queries, checks of commands, facts about sessions
-//!                            ├──> checkpoint            the state as bytes, with its `supplement`
-//!                            ├──> keeping, handles      kept entries, and the rebuild from them
-//!                            ├──> revoking, owning      sessions that an operator ends, and their principals
-//!                            ├──> prefetching           its memory, before a command needs it
-//!                            ├──> thawed                the state of bytes
-//!                            ├──> typed, types, typing  the types of its machine, and its gauges
-//!                            ├──> outline, restoring    backups, and groups that go on from one
-//!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
-//! ```
+//! `host` defines the type `Host`, which holds the state and applies committed entries. Most other modules add one
+//! feature to that type.
+//!
+//! | modules | purpose |
+//! | --- | --- |
+//! | `registry`, `any_machine` | look up state machines by name, and erase their types |
+//! | `command_apply`, `session_apply`, `raising` | apply commands, session entries, and changes of settings |
+//! | `callbacks`, `skips` | call the machine, and omit the calls that an operator has skipped |
+//! | `pause`, `resuming` | let the machine split a long call into several short ones |
+//! | `reading` | answer queries, check commands before they are appended, and describe sessions |
+//! | `checkpoint`, `supplement`, `thawed` | write and read checkpoints |
+//! | `keeping`, `handles` | track the log entries that a machine keeps as part of its state |
+//! | `keep_alives`, `expiry` | show a leader when to log keep-alives, expire sessions and fire timers |
+//! | `revoking`, `owning` | end a session for an operator, and record the identity that owns a session |
+//! | `keyed_sessions` | implement idempotency keys as sessions |
+//! | `types`, `type_state`, `type_reports` | compare the machine's types with the stored data, and report gauges |
+//! | `outline`, `restoring` | read checkpoints for backups, and start a group from a backup |
+//! | `chains` | expose the running hash of results that replicas compare |
+//! | `prefetching` | load a host into the CPU cache before a command needs it |
+//! | `stopped`, `host_error` | describe why a host has stopped, or cannot be created |
+//! | `invariants` | check a host in tests |
 
 pub(crate) mod any_machine;
 pub(crate) mod callbacks;

@@ -1,4 +1,5 @@
-//! Reads and copies a checkpoint without its machine, and without keeping it in memory. Backups need that.
+//! Reads and copies the beginning of a checkpoint (a snapshot of a group's state). Backups need to do this without the
+//! code of the state machine, and without holding the state in memory.
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::encoding::trial;
@@ -12,38 +13,39 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use margay_types::{Index, LogTime, Rules, Term};
 
-/// The size of index, term and log time in a checkpoint.
+/// The encoded size of the index, term and log time in a checkpoint.
 const POSITION_BYTES: usize = 8 + 4 + 8;
 
-/// What a checkpoint says before the machine's own part.
+/// A summary of a checkpoint, read from the part that precedes the state machine's own state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outline {
-    /// The name of the machine.
+    /// The name of the state machine.
     pub machine: String,
-    /// Its version in force.
+    /// The version of the state machine that the group uses.
     pub version: u32,
-    /// The oldest version that a binary must have: that one, or one that has kept an entry.
+    /// The oldest version of the state machine that a binary must support to restore the checkpoint. It is below
+    /// `version` if the machine still keeps a log entry that an older version applied.
     pub version_oldest: u32,
-    /// Its options.
+    /// The state machine's encoded options.
     pub options: Vec<u8>,
-    /// The rules in force.
+    /// The cluster version that the group uses.
     pub rules: Rules,
-    /// The last entry that was applied.
+    /// The index of the last applied entry.
     pub index: Index,
-    /// The term of that entry.
+    /// The term of the last applied entry.
     pub term: Term,
-    /// The era of serial numbers.
+    /// The group's era, which selects the range of its serial numbers, such as versions and fencing tokens.
     pub era: u32,
     /// The number of open sessions.
     pub sessions: usize,
 }
 
 impl Outline {
-    /// Reads the beginning of a checkpoint.
+    /// Reads the summary from the beginning of a checkpoint.
     ///
     /// # Errors
-    /// If it is damaged, or of a newer format.
+    /// Fails if the checkpoint is damaged, or has a newer format.
     pub fn read(bytes: &mut Stream) -> Result<Self, DecodeError> {
         let format = read_format(bytes)?;
         let machine = String::from_utf8(bytes.bytes()?.to_vec()).map_err(|_| DecodeError)?;
@@ -71,10 +73,11 @@ impl Outline {
         })
     }
 
-    /// Reads only the log time of a checkpoint. Its settings are all that comes before.
+    /// Reads only the log time (the group's replicated clock) of a checkpoint. Only the machine's name and the settings
+    /// precede it.
     ///
     /// # Errors
-    /// If it is damaged, or of a newer format.
+    /// Fails if the checkpoint is damaged, or has a newer format.
     pub fn read_log_time(bytes: &mut Stream) -> Result<LogTime, DecodeError> {
         let format = read_format(bytes)?;
         bytes.bytes()?;
@@ -82,11 +85,14 @@ impl Outline {
         Ok(Position::read(bytes)?.time)
     }
 
-    /// Copies a checkpoint up to the end of its live set. The rest stays in `bytes`. Each kept entry gets the checksum
-    /// that `checksum_of` returns: that of a record covers its group, so it is another one in another group.
+    /// Copies a checkpoint to `sink`, up to and including the list of log entries that the state machine keeps. The
+    /// rest stays in `bytes`.
+    ///
+    /// The checksum of each listed entry is replaced by the result of `checksum_of`. A record's checksum covers the id
+    /// of its group, so it changes when the entry moves to another group.
     ///
     /// # Errors
-    /// If the checkpoint is damaged or of a newer format, or `checksum_of` returns `None`.
+    /// Fails if the checkpoint is damaged or has a newer format, or if `checksum_of` returns `None`.
     pub fn copy_head(
         bytes: &mut Stream,
         sink: &mut dyn Sink,

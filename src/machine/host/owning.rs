@@ -1,8 +1,11 @@
-//! A session belongs to the first principal that opens or attaches it. The leader writes that down, so that every
-//! later leader refuses the others.
+//! Records which principal (authenticated identity) owns a session.
 //!
-//! The entry is an expiry with the list `0, 0, client id (two numbers), principal`; 0 is no session. Before
-//! [`Rules::ACCESS`] it means no more than any other expiry.
+//! A session belongs to the first principal that opens it or attaches a connection to it. The leader logs the owner, so
+//! that every later leader refuses other principals too.
+//!
+//! The owner is logged as an expire entry, whose payload is normally a list of session ids. Here the list is
+//! `0, 0, client id (two numbers), principal`, and no session has the id 0. Before cluster version [`Rules::ACCESS`],
+//! such an entry is applied as an ordinary expire entry.
 
 use crate::entries::payload::SessionNumber;
 use crate::host::host::Host;
@@ -12,7 +15,8 @@ use margay_types::{ClientId, OperationId, PrincipalId, Rules, SessionId};
 use zerocopy::little_endian::U64;
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The payload of the expire entry that gives the session of a client to a principal.
+/// The payload of the special expire entry that makes a principal (an authenticated identity) the owner of a client's
+/// session.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 pub struct Ownership {
@@ -22,7 +26,8 @@ pub struct Ownership {
 }
 
 impl Ownership {
-    /// It has no effect if the client has no session, or its session has an owner.
+    /// Creates the payload that assigns the session of `client` to `owner`. The entry has no effect if the client has
+    /// no open session, or if the session already has an owner.
     #[must_use]
     pub fn new(client: ClientId, owner: PrincipalId) -> Self {
         Self {
@@ -34,19 +39,20 @@ impl Ownership {
 }
 
 impl Host {
-    /// The principal to which an open session belongs.
+    /// Returns the principal (the authenticated identity) that owns an open session, if the session has an owner.
     #[must_use]
     pub fn owner_of(&self, session: SessionId) -> Option<PrincipalId> {
         self.sessions.owners.of(session)
     }
 
-    /// The number of open sessions that belong to a principal.
+    /// Returns the number of open sessions that a principal owns.
     #[must_use]
     pub fn sessions_owned_by(&self, owner: PrincipalId) -> u32 {
         self.sessions.owners.count(owner)
     }
 
-    /// Whether a principal with the role `read` may send this command. Any may give up the number of a refused one.
+    /// Returns whether a principal that has only the role `read` may send this command. `SKIP` is always allowed,
+    /// because a client needs it to use up the sequence number of a refused command.
     #[must_use]
     pub fn is_for_readers(&self, operation: OperationId) -> bool {
         operation == SKIP
@@ -56,7 +62,7 @@ impl Host {
                 .contains(&operation.number())
     }
 
-    /// Applies the list of an expire entry if it is an [`Ownership`]. Returns whether it is.
+    /// Applies the list of an expire entry if the list encodes an [`Ownership`]. Returns whether it does.
     pub(super) fn try_ownership(&mut self, list: &[SessionNumber], answers: &mut Answers) -> bool {
         let read = Ownership::ref_from_bytes(list.as_bytes()).ok();
         let Some(read) = read.filter(|it| it.zero == [0; 16] && self.rules >= Rules::ACCESS) else {

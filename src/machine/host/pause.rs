@@ -1,4 +1,7 @@
-//! Why the machine is called, and the call that it wants again.
+//! Describes a callback (a call into the state machine) that has paused.
+//!
+//! A machine can pause long work with `Context::pause`, so that other groups on the thread can run. The same callback
+//! is then called again at the same entry, which `resuming.rs` implements.
 
 use crate::entries::payload::Callback;
 use crate::interface::context::SessionChange;
@@ -8,25 +11,26 @@ use crate::results::effects::Effects;
 use alloc::boxed::Box;
 use margay_types::{OperationId, SessionId};
 
-/// Why the machine is called.
+/// The reason for a call into the state machine.
 #[derive(Clone, Copy)]
 pub(crate) enum CallbackCause {
     Command(OperationId),
     Session(SessionId, SessionChange),
-    /// With the number of its deadlines that have passed.
+    /// A timer has fired. The number counts the timer's deadlines that have passed since it last fired.
     Timer(TimerKey, u64),
 }
 
-/// A callback that has paused.
+/// A callback that has paused, and must be called again.
 pub(crate) struct PausedCallback {
     pub(super) callback: Callback,
     pub(super) cause: CallbackCause,
-    /// What the entry has come to so far, while the caller uses its own buffer for other groups.
+    /// The results of the entry so far. They are stored here because the caller reuses its own buffer for other groups.
     pub(super) answers: Answers,
 }
 
 impl PausedCallback {
-    /// Takes back from `effects` what would count twice when the callback is called again.
+    /// Records that `callback` has paused. Removes the callback from the count in `effects` and discards its output,
+    /// because the next call would add both again.
     #[cold]
     pub(super) fn begin(
         callback: Callback,
@@ -43,7 +47,7 @@ impl PausedCallback {
         })
     }
 
-    /// Takes the results so far, until the entry is resumed.
+    /// Takes the results so far out of `answers`, and stores them until the entry is resumed.
     pub(super) fn stash_answers(&mut self, answers: &mut Answers) {
         core::mem::swap(&mut self.answers, answers);
     }

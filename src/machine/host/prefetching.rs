@@ -1,13 +1,13 @@
-//! Fetches what the next command will need of a host into the processor's cache.
+//! Prefetches into the CPU cache the parts of a `Host` (the runner of a state machine) that its next command will need.
 //!
 //! ```text
-//!   step   0        1                 2           3
+//!   step   0        1                                2               3
 //!          host ──> machine
-//!               ──> newest chunk ──> session ──> its outputs
+//!               ──> newest chunk of the sessions ──> last session ──> its oldest cached output
 //! ```
 //!
-//! Each step reads a pointer that the step before has fetched. So whoever has many hosts takes one step for all of
-//! them before the next, and their waits for memory overlap.
+//! Each step follows a pointer that the previous step has fetched. A caller with many hosts should therefore run one
+//! step for all of them before it runs the next step, so that their cache misses overlap.
 
 use crate::host::host::Host;
 use crate::shared::{prefetch, prefetch_ends};
@@ -17,7 +17,8 @@ impl Host {
     #[doc(hidden)]
     pub const PREFETCH_STEPS: u8 = 4;
 
-    /// Begins to fetch one step's memory. It changes nothing but the speed of what follows. Only for Margay's shards.
+    /// Starts to prefetch the memory of the given step. This affects only performance, and is meant only for Margay's
+    /// own engine.
     #[doc(hidden)]
     #[inline]
     pub fn prefetch(&self, step: u8) {

@@ -1,11 +1,15 @@
-//! Changes of a group's settings: rules, version of the machine, limits, outputs and options.
+//! Changes a group's settings: its *rules* (the cluster version), the version of its state machine, its limits, the
+//! maximum output sizes, and the machine's options. To *raise* the rules or the version means to upgrade them.
+//!
+//! The settings affect the results of entries, so all replicas must change them at the same index. The change therefore
+//! goes through the log:
 //!
 //! ```text
-//!   leader    raised_settings ──> entry ──> every replica, at that index: apply_raise
+//!   leader: raised_settings ──> settings entry ──> every replica, at that index: apply_raise
 //! ```
 //!
-//! A version is raised only when the binaries of all replicas have it. If one does not, its replica stops at this entry
-//! and says so. With the right binary it continues from there.
+//! A version is raised only when the binaries of all replicas support it. If a binary nevertheless lacks the version,
+//! its replica stops at the settings entry and reports the reason. With a suitable binary, it continues from there.
 
 use crate::entries::serials::serial_base;
 use crate::entries::settings::{OutputLimit, Settings};
@@ -24,10 +28,10 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, OperationId, Rules};
 
 impl Host {
-    /// The host of a group that has applied nothing yet, with the settings that it was born with.
+    /// Creates the host of a group that has applied no entries, with the settings that the group was created with.
     ///
     /// # Errors
-    /// The group cannot live here; see [`HostError`].
+    /// Returns a [`HostError`] if this binary cannot run the group.
     pub fn with_settings(
         registry: &Registry,
         machine: &str,
@@ -50,7 +54,8 @@ impl Host {
         Ok(host)
     }
 
-    /// Can this binary go by these settings?
+    /// Checks that this binary supports the rules and the machine version in `settings`, and that its types can read
+    /// the group's data.
     pub(crate) fn check_settings(&self, settings: &Settings<'_>) -> Result<(), HostError> {
         if settings.rules > Rules::NEWEST {
             return Err(HostError::Rules(settings.rules));
@@ -84,20 +89,24 @@ impl Host {
         self.outputs = (outputs != self.machine_type.declared_outputs()).then(|| outputs.into());
     }
 
-    /// The rules in force.
+    /// Returns the rules (the cluster version) that the group uses.
     #[must_use]
     pub fn rules(&self) -> Rules {
         self.rules
     }
 
-    /// Has the entry at this index, which was applied last, put other rules or another version in force?
+    /// Returns whether the entry at `index` changed the rules or the version of the state machine. `index` must be that
+    /// of the last applied entry.
     #[must_use]
     pub fn was_raised_at(&self, index: Index) -> bool {
         self.raised_at == index
     }
 
-    /// The settings of this group with these rules and this version of its machine, as an entry that raises them says
-    /// it. What is higher already stays. `None` when this binary cannot go by them, or nothing would change.
+    /// Returns the payload of a settings entry that upgrades the group to the given rules and version of its state
+    /// machine. A value that is already higher is not lowered.
+    ///
+    /// Returns `None` if nothing would change, if the host has stopped, if this binary does not support the result, or
+    /// if the machine does not accept its options.
     #[must_use]
     pub fn raised_settings(&self, rules: Rules, machine_version: u32) -> Option<Vec<u8>> {
         let wanted = WantedSettings {
@@ -115,18 +124,18 @@ impl Host {
             .settings(self.guard, wanted, self.version, &self.options)
     }
 
-    /// The options in force, as the version in force encodes them.
+    /// Returns the state machine's current options, in the encoding of the version that the group uses.
     #[must_use]
     pub fn options(&self) -> &[u8] {
         &self.options
     }
 
-    /// The settings of this group with other options, as an entry says it.
+    /// Returns the payload of a settings entry that changes only the state machine's options.
     ///
     /// # Errors
-    /// Why the options cannot change.
+    /// Returns the reason if the options cannot be changed to `options`.
     pub fn altered_settings(&self, options: &[u8]) -> Result<Vec<u8>, String> {
-        // No bytes would mean the defaults of whichever binary runs.
+        // Empty options would stand for the defaults, which can differ between binaries.
         if options.is_empty() {
             return Err("the machine has no options".to_string());
         }
@@ -144,7 +153,7 @@ impl Host {
         .encode())
     }
 
-    /// The settings in force, written down.
+    /// Returns the group's current settings, encoded.
     pub(crate) fn settings(&self) -> Vec<u8> {
         let declared: Vec<OutputLimit>;
         let outputs = if let Some(outputs) = &self.outputs {
@@ -163,8 +172,11 @@ impl Host {
         settings.encode_with_shape(self.type_state.shape())
     }
 
-    /// Applies new settings. If its version or its options change, the machine is rebuilt from its own state. A later
-    /// era opens a restored group.
+    /// Applies a settings entry. If the machine's version or options change, the machine is converted, starting from
+    /// its current state.
+    ///
+    /// The entry can also open a group that was restored from a backup. Its settings then name a later era (range of
+    /// serial numbers), and all sessions end.
     pub(crate) fn apply_raise(
         &mut self,
         entry: Entry,
@@ -175,7 +187,7 @@ impl Host {
             return Err(self.refuse(entry, error.to_string()));
         }
         let is_raised = settings.machine_version != self.version;
-        // Under older rules, other bytes only write down the defaults.
+        // Before `Rules::TRUST`, options cannot be altered, and different bytes only make the defaults explicit.
         let is_altered = self.rules >= Rules::TRUST && settings.options != &self.options[..];
         if (is_raised || is_altered)
             && let Some(machine) = self.machine.take()
@@ -218,7 +230,8 @@ impl Host {
         self.stop(entry.index, None, StopReason::Refused, message)
     }
 
-    /// The largest output of a command, by what is in force.
+    /// Returns the maximum output size of a command according to the group's settings. If they do not list the command,
+    /// returns the size that this binary declares.
     pub(crate) fn largest_output(&self, operation: OperationId) -> usize {
         let declared = || (self.machine_type.output_bytes_max)(operation).unwrap_or(0);
         let in_force = self.outputs.as_ref().and_then(|outputs| {
@@ -228,10 +241,12 @@ impl Host {
         in_force.unwrap_or_else(declared)
     }
 
-    /// Is this a command of a version that is not in force yet? Other replicas may not have it.
+    /// Returns whether the command belongs to a later version of the machine than the group uses. Other replicas may
+    /// not know such a command.
     ///
-    /// The recorded outputs tell it of any command. But a group of the first rules has none, and those that this binary
-    /// wrote down list its newest commands, too.
+    /// The group's settings list its commands, so a command that is missing there is from a later version. That check
+    /// is not enough: a group at `Rules::FIRST` has no list, and a list that this binary wrote may include its newest
+    /// commands. So the version that the command declares in `SINCE` is checked too.
     pub(crate) fn is_from_later_version(&self, operation: OperationId) -> bool {
         let is_listed = |outputs: &[OutputLimit]| {
             outputs

@@ -1,5 +1,10 @@
-//! Reads from a host without changing it: queries, the check before a command is appended, facts about sessions for the
-//! leader, and results of commands.
+//! Provides read-only access to a `Host`, which runs a group's state machine: queries, the validation of a command
+//! before it is appended, the state of sessions, and the results of commands.
+//!
+//! A session numbers its commands. The host caches the output of each command until the client acknowledges it, so that
+//! a retry gets the same result. It likewise stores each event (a notification from the machine to a session) until the
+//! client's acknowledgement is logged. *Log time* is the group's replicated clock, and the *rules* are its cluster
+//! version.
 
 use crate::encoding::digest::Digest;
 use crate::entries::command_header::{CommandHeader, CommandView, HeaderError, Level};
@@ -22,7 +27,7 @@ use margay_types::{
     ClientId, Index, LogTime, OperationId, Overflow, Rules, SequenceNumber, SessionId, Term,
 };
 
-/// A command that may be appended.
+/// The header fields of a command that has passed validation, and may be appended to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckedCommand {
     /// The session of the command; `None` at level `None`.
@@ -33,36 +38,38 @@ pub struct CheckedCommand {
     pub acknowledged_below: SequenceNumber,
     /// The id of the operation.
     pub operation: OperationId,
-    /// When the command is answered.
+    /// The consistency level, which determines when the command is answered.
     pub level: Level,
-    /// Most that its output can take of the session's cache and the group's, overhead included.
+    /// The most bytes that the command's output can occupy in the output caches of its session and group, including
+    /// overhead.
     pub cached_bytes_max: u64,
 }
 
-/// A command that must not be appended. It was not applied and never will be.
+/// The reason why a command must not be appended to the log. The command was not applied, and never will be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Its header is wrong: a mistake of the client's library.
+    /// The command's header is invalid, which is a bug in the client library.
     #[error(transparent)]
     Header(#[from] HeaderError),
-    /// The machine has no such command: a client of another version, or of another machine.
+    /// The group's version of the state machine has no such command. The client was written for another version or
+    /// another machine.
     #[error("the machine has no command {0}")]
     UnknownOperation(OperationId),
-    /// The bytes are not of that operation.
+    /// The bytes cannot be decoded as this command.
     #[error("the bytes are not of command {0}")]
     Undecodable(OperationId),
 }
 
-/// A query without an answer.
+/// The reason why a query could not be answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
-    /// The machine has no such query.
+    /// The state machine has no such query.
     #[error("the machine has no query {0}")]
     UnknownOperation(OperationId),
-    /// The bytes are not of that query.
+    /// The bytes cannot be decoded as this query.
     #[error("the bytes are not of query {0}")]
     Undecodable(OperationId),
-    /// The query panicked. It cannot have changed anything, so the group goes on.
+    /// The query panicked. A query cannot change the state, so the group continues.
     #[error("the query panicked: {message}")]
     Panicked {
         /// The message of the panic.
@@ -73,74 +80,76 @@ pub enum QueryError {
     Stopped(#[from] Stopped),
 }
 
-/// The facts about a session that a leader needs.
+/// A copy of the values of a session that a leader needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionView {
-    /// The client that opened it.
+    /// The client that opened the session.
     pub client: ClientId,
-    /// With which attempt.
+    /// The number of the client's attempt that opened the session.
     pub attempt: u64,
-    /// The highest number that was applied.
+    /// The highest sequence number that was applied.
     pub applied: SequenceNumber,
-    /// Outputs below this are gone.
+    /// The outputs of commands with lower sequence numbers have been acknowledged and dropped.
     pub acknowledged_below: SequenceNumber,
-    /// Size of its kept outputs in bytes.
+    /// The total size of the session's cached outputs, in bytes.
     pub cached_bytes: u64,
-    /// The last event its client has received.
+    /// The number of the last event that the client has acknowledged through the log.
     pub events_received: u64,
-    /// Events that were published to it.
+    /// The number of events that were published to the session.
     pub event_counter: u64,
-    /// Log time of the last sign of its client, or as much later as new terms have extended it. The session does not
-    /// expire before one timeout after this.
+    /// The log time from which the session's timeout counts. This is the time of the client's last logged activity, or
+    /// later if the session was extended, for example by a new term. The session does not expire until one timeout
+    /// after this time.
     pub refreshed: LogTime,
-    /// How long it lives without a sign of its client.
+    /// How long the session stays open while its client is silent, in nanoseconds.
     pub timeout_ns: u64,
 }
 
-/// What the host knows about the sequence number of a command.
+/// The outcome of the command with a given session and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome<'a> {
-    /// Applied, or decided otherwise for ever: the code says which.
+    /// The result is final: the command was applied, or it was skipped and will never be applied.
     Decided {
-        /// The index of its entry.
+        /// The index of the command's entry.
         index: Index,
-        /// The session's event counter before it ran.
+        /// The number of events that had been published to the session before the command ran.
         event_counter: u64,
-        /// The result.
+        /// The result code, which shows whether the command was applied.
         code: Code,
         /// The encoded output.
         output: &'a [u8],
     },
-    /// Applied, but the client let go of the output.
+    /// The result is final, but the client has acknowledged it, so it is no longer cached.
     Gone,
-    /// Not applied yet.
+    /// The command has not been applied yet.
     NotYet,
-    /// The session is not open; the code says why.
+    /// The session is not open. The code gives the reason.
     NoSession(Code),
 }
 
 impl Host {
-    /// Checks a command's payload before it is appended.
+    /// Validates a command's payload before it is appended to the log.
     ///
     /// # Errors
-    /// It must be refused; see [`Refusal`].
+    /// Returns a [`Refusal`] if the command must not be appended.
     pub fn check_command(&self, payload: &[u8]) -> Result<CheckedCommand, Refusal> {
         self.check_decoded(&CommandView::decode(payload)?)
     }
 
-    /// The same, of a payload that was taken apart already.
+    /// Validates a command whose header is already decoded, before it is appended to the log.
     ///
     /// # Errors
-    /// As for [`Self::check_command`].
+    /// Fails in the same cases as [`Self::check_command`].
     #[inline(always)]
     pub fn check_decoded(&self, command: &CommandView<'_>) -> Result<CheckedCommand, Refusal> {
         self.check_with_growth(command).map(|(checked, _)| checked)
     }
 
-    /// The same, with the [memory that the command would take](crate::Apply::growth_bytes).
+    /// Validates a command whose header is already decoded, and also returns the [memory that the command would
+    /// take](crate::Apply::growth_bytes).
     ///
     /// # Errors
-    /// As for [`Self::check_command`].
+    /// Fails in the same cases as [`Self::check_command`].
     #[inline(always)]
     pub fn check_with_growth(
         &self,
@@ -163,24 +172,25 @@ impl Host {
         Ok((checked, growth_bytes))
     }
 
-    /// The name that the type of the machine gives itself.
+    /// Returns the name that the state machine's type declares in `Machine::NAME`.
     #[must_use]
     pub fn type_name(&self) -> Option<&'static str> {
         self.machine_type.name
     }
 
-    /// Can this command make the state larger? See [`Apply::GROWS_STATE`](crate::Apply::GROWS_STATE).
+    /// Returns whether this command can make the state larger. See [`Apply::GROWS_STATE`](crate::Apply::GROWS_STATE).
     #[must_use]
     pub fn grows_state(&self, operation: OperationId) -> bool {
         (self.machine_type.grows_state)(operation)
     }
 
-    /// Must this command wait until there is room again? See [`Apply::needs_room`](crate::Apply::needs_room).
+    /// Returns whether this command must be refused while disk space or memory is short. See
+    /// [`Apply::needs_room`](crate::Apply::needs_room).
     #[must_use]
     pub fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool {
         let mut needs_room = true;
         if let Some(machine) = &self.machine {
-            // A panic here stops nothing, and the command waits.
+            // A panic here does not stop the host. It leaves `needs_room` true.
             let _ = (self.guard)(&mut || {
                 needs_room = self
                     .type_state
@@ -191,18 +201,19 @@ impl Host {
         needs_room
     }
 
-    /// The payload of the machine's [cleanup](crate::Machine::cleanup), if the version in force has that command.
+    /// Returns the payload of the state machine's [cleanup](crate::Machine::cleanup) command, which frees space.
+    /// Returns `None` if the machine offers no such command, or the group's current version cannot apply it.
     #[must_use]
     pub fn cleanup(&self) -> Option<Vec<u8>> {
         let (machine, mut cleanup) = (self.machine.as_ref()?, None);
-        // A panic here stops nothing.
+        // A panic here does not stop the host.
         let _ = (self.guard)(&mut || cleanup = machine.cleanup());
         let (operation, bytes) = cleanup.filter(|_| self.rules >= Rules::TRUST)?;
         let payload = [CommandHeader::without_session(operation).bytes(), &bytes].concat();
         (!self.keeps(operation) && self.check_command(&payload).is_ok()).then_some(payload)
     }
 
-    /// May clients send commands of level `None`?
+    /// Returns whether clients may send commands of level `None`, which have no session.
     #[must_use]
     pub fn takes_loose_commands(&self) -> bool {
         self.machine_type.takes_loose_commands && self.rules >= Rules::EVENTS
@@ -219,7 +230,8 @@ impl Host {
             };
         }
         let mut checked = Err(Unfit::Undecodable);
-        // A decoder that panics has not decoded, and there is no state that it could have hurt.
+        // If a decoder panics, the command counts as undecodable. The host continues, because decoding cannot change
+        // the state.
         let check = &mut || {
             if !self
                 .type_state
@@ -239,10 +251,10 @@ impl Host {
         })
     }
 
-    /// Answers a query from the state as it is, appending the answer to `out`.
+    /// Answers a query from the current state, and appends the encoded answer to `out`.
     ///
     /// # Errors
-    /// There is no answer, and `out` is as it was; see [`QueryError`].
+    /// Returns a [`QueryError`] if the query cannot be answered. `out` is then unchanged.
     pub fn answer(
         &self,
         operation: OperationId,
@@ -286,7 +298,8 @@ impl Host {
         outcome
     }
 
-    /// The facts about a session that its client can use: it is open, and no operator has revoked it.
+    /// Returns the state of a session if its client can still use it, which means that it is open and no operator has
+    /// revoked it.
     #[must_use]
     #[inline(always)]
     pub fn session(&self, id: SessionId) -> Option<SessionView> {
@@ -295,33 +308,35 @@ impl Host {
             .map(|slot| self.view(self.sessions.at(slot)))
     }
 
-    /// What an open session wants at a gap in its events. Since [`Rules::READERS`] the host only keeps this wish.
+    /// Returns an open session's policy for lost events. Since [`Rules::READERS`], the host only stores the policy, and
+    /// does not end the session itself.
     #[must_use]
     pub fn overflow(&self, id: SessionId) -> Option<Overflow> {
         let slot = self.sessions.find(id)?;
         Some(self.sessions.at(slot).overflow)
     }
 
-    /// The open session of a client, if it has one.
+    /// Returns the open session of a client, if it has one.
     #[must_use]
     pub fn session_of(&self, client: ClientId) -> Option<SessionId> {
         self.sessions.of_client(client)
     }
 
-    /// Would a session of this client find a place? One that it has makes place for the next.
+    /// Returns whether the limit on sessions allows `client` to open one. It always does if the client has an open
+    /// session, because the new session replaces the old one.
     #[must_use]
     pub fn has_place_for(&self, client: ClientId) -> bool {
         self.sessions.has_capacity_for(client, &self.limits)
     }
 
-    /// The open sessions, by ascending id.
+    /// Returns the open sessions, by ascending id.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, SessionView)> {
         self.sessions
             .iter()
             .map(|session| (session.id, self.view(session)))
     }
 
-    /// The number of open sessions.
+    /// Returns the number of open sessions.
     #[must_use]
     pub fn session_count(&self) -> usize {
         self.sessions.len()
@@ -342,7 +357,7 @@ impl Host {
         }
     }
 
-    /// The result of a session's command.
+    /// Returns the outcome of the command with the given session and sequence number.
     #[must_use]
     pub fn outcome(&self, session: SessionId, sequence: SequenceNumber) -> Outcome<'_> {
         let Some(slot) = self.sessions.find(session) else {
@@ -363,8 +378,8 @@ impl Host {
         }
     }
 
-    /// The pending events of a session with numbers above `number`. If the first one is not the next, those before it
-    /// are lost.
+    /// Returns the stored events of a session whose numbers are above `number`, each with its number. If the first one
+    /// is not `number + 1`, the events in between are no longer stored.
     #[inline]
     pub fn events_after(
         &self,
@@ -381,20 +396,22 @@ impl Host {
         session.map_or_else(PendingEventsIter::none, |it| it.events_after(number))
     }
 
-    /// The events for which the answer to an applied command waits, if there are any.
+    /// Returns the events that must be received before an applied `Linearizable` command is answered, if there are any.
     #[must_use]
     pub fn awaited(&self, session: SessionId, sequence: SequenceNumber) -> Option<&Arc<Awaited>> {
         let slot = self.sessions.find(session)?;
         self.sessions.at(slot).output(sequence)?.awaited()
     }
 
-    /// How long such an answer waits at most, in log time.
+    /// Returns how long the answer to a `Linearizable` command waits at most for its events to be received, in
+    /// nanoseconds of log time.
     #[must_use]
     pub fn event_wait_ns_max(&self) -> u64 {
         u64::from(self.machine_type.event_wait_ms_max) * 1_000_000
     }
 
-    /// Size of the outputs of a session that remain once its client needs none below `acknowledged_below`.
+    /// Returns the total size, in bytes, of the session's cached outputs that would remain if its client acknowledged
+    /// those below `acknowledged_below`.
     #[must_use]
     pub fn kept_bytes(&self, session: SessionId, acknowledged_below: SequenceNumber) -> u64 {
         let slot = self.sessions.find(session);
@@ -403,44 +420,45 @@ impl Host {
         })
     }
 
-    /// Size of all kept outputs. A leader admits commands as long as this and the outputs under way are below the
-    /// limit.
+    /// Returns the total size of the cached outputs of all sessions, in bytes. A leader admits commands as long as this
+    /// size, plus the possible outputs of the commands in flight, stays within the limit.
     #[must_use]
     pub fn cached_bytes(&self) -> u64 {
         self.sessions.cached_bytes()
     }
 
-    /// The limits in force.
+    /// Returns the group's current limits.
     #[must_use]
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// The last entry that was applied.
+    /// Returns the index of the last applied entry.
     #[must_use]
     pub fn applied_index(&self) -> Index {
         self.applied_index
     }
 
-    /// Log time of the last entry that was applied.
+    /// Returns the log time (the group's replicated clock) of the last applied entry.
     #[must_use]
     pub fn log_time(&self) -> LogTime {
         self.log_time
     }
 
-    /// Term of the last entry that was applied.
+    /// Returns the term of the last applied entry.
     #[must_use]
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// Why the host has stopped, if it has.
+    /// Returns why the host has stopped, or `None` if it is running.
     #[must_use]
     pub fn stopped(&self) -> Option<&Stopped> {
         self.stopped.as_deref()
     }
 
-    /// What the machine says about its size. `None` if it says nothing, has stopped, or panics.
+    /// Returns the state machine's report of how full it is. Returns `None` if the machine makes no report or panics,
+    /// or if the host has stopped.
     #[must_use]
     pub fn fullness(&self) -> Option<Fullness> {
         let (machine, mut fullness) = (self.machine.as_ref()?, None);
@@ -448,22 +466,23 @@ impl Host {
         fullness
     }
 
-    /// Shows the machine the commands that come next: see [`Machine::look_ahead`](crate::Machine::look_ahead).
+    /// Shows the state machine the upcoming commands, so that it can prefetch their data. See
+    /// [`Machine::look_ahead`](crate::Machine::look_ahead).
     pub fn look_ahead(&self, next: NextCommand<'_>) {
         if let Some(machine) = &self.machine {
-            // Other replicas may see other commands, so a panic must not stop this one.
+            // Other replicas may look ahead at different commands, so a panic here must not stop this replica.
             let _ = (self.guard)(&mut || machine.look_ahead(next));
         }
     }
 
-    /// The machine's name, and the version that is in force.
+    /// Returns the name of the state machine, and the version of it that the group uses.
     #[must_use]
     pub fn machine(&self) -> (&str, u32) {
         (&self.name, self.version)
     }
 
-    /// A digest of everything here, for tests: equal hosts have equal digests. A host that has
-    /// stopped has the digest of its sessions alone.
+    /// Returns a digest of the host's state, for tests. Equal hosts have equal digests. The digest of a stopped host
+    /// omits the state machine, which has been dropped.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
         let mut digest = Digest::new();
@@ -486,7 +505,8 @@ impl Host {
                 live.write(&mut residual);
             }
             digest.bytes(&residual);
-            // The next entry stops the host.
+            // If the machine has just released a kept log entry, which a read must not do, this records the mistake.
+            // The next entry then stops the host.
             let _ = self.check_readable("`freeze` or `digest`");
         }
         digest.finish()

@@ -1,4 +1,11 @@
-//! The machines of a binary, by name.
+//! Maps names to the state machines that are compiled into a binary.
+//!
+//! A group stores only the name of its machine. The registry holds a table of function pointers for each name, through
+//! which a machine can be created, restored and validated without knowing its type.
+//!
+//! The registry also computes the *settings* that a group stores. They include the *rules* (the cluster version), the
+//! machine's version and options, the maximum output size of each command, and optionally the *shape*, which describes
+//! how the machine's types are encoded.
 
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::entries::limits::Limits;
@@ -20,7 +27,7 @@ use margay_types::{OperationId, Rules};
 
 const NOT_OPTIONS: &str = "the machine does not accept these options";
 
-/// The wanted settings.
+/// The rules, limits and machine version that new settings should have.
 #[derive(Clone, Copy)]
 pub(crate) struct WantedSettings {
     pub(crate) rules: Rules,
@@ -28,15 +35,16 @@ pub(crate) struct WantedSettings {
     pub(crate) machine_version: u32,
 }
 
-/// Yes, or why not.
+/// `Ok` if a machine allows a change of its options, and otherwise the reason why it does not.
 type AlterVerdict = Result<(), &'static str>;
 
 type InspectFn = fn(Guard) -> Types;
 
-/// Group 0 takes no larger settings for a new keyspace. Its groups then get their shape by an entry.
+/// The maximum size of a new keyspace's settings that the metadata group accepts. If the shape would exceed it, the
+/// shape is left out, and the keyspace's groups get it later through a log entry.
 const FIRST_SETTINGS_BYTES_MAX: usize = 64 << 10;
 
-/// The facts about a type of machine. All hosts of the type share one of these.
+/// The constants and functions of one type of state machine. All hosts that run this type share one instance.
 pub(crate) struct MachineType {
     pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
@@ -45,17 +53,18 @@ pub(crate) struct MachineType {
     pub(crate) event_wait_ms_max: u32,
     pub(crate) takes_loose_commands: bool,
     pub(crate) commands_for_readers: &'static [u16],
-    /// Of a version's options.
+    /// Creates a machine from a version and the options that this version encoded.
     pub(crate) new: fn(u32, &[u8]) -> MachineResult,
-    /// Reads a version's residual.
+    /// Decodes the state that the given version of the machine wrote into a checkpoint.
     pub(crate) thaw: fn(u32, &mut Stream) -> Result<Thawed, DecodeError>,
-    /// Of a version's options and residual.
+    /// Creates a machine from a version, its encoded options, and the result of `thaw`.
     pub(crate) restore: fn(u32, &[u8], Thawed) -> MachineResult,
-    /// The same, with nothing to show for it.
+    /// Checks that a state of the given version can be decoded, without keeping the result.
     pub(crate) try_state: fn(u32, &mut Stream) -> Result<(), DecodeError>,
-    /// A version's options as the newest one writes them, defaults included, if it can.
+    /// Converts the options of the given version to the newest version's encoding, with all defaults written out.
+    /// Returns `None` if the options cannot be decoded or serialised.
     pub(crate) full_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
-    /// May a version's options change from the first bytes to the second?
+    /// Checks whether the options of the given version may change from the first encoded value to the second.
     pub(crate) may_alter: fn(u32, &[u8], &[u8]) -> AlterVerdict,
     pub(crate) check: fn(OperationId, &[u8]) -> Result<usize, Unfit>,
     pub(crate) output_bytes_max: fn(OperationId) -> Option<usize>,
@@ -106,7 +115,7 @@ impl MachineType {
         }
     }
 
-    /// A type that this binary does not have.
+    /// Returns a placeholder for a machine type that this binary does not have.
     pub(crate) const fn absent() -> Self {
         Self {
             name: None,
@@ -132,8 +141,9 @@ impl MachineType {
         }
     }
 
-    /// The settings by which a group goes on, written down whole: all outputs as this binary declares them, and the
-    /// options that version `from` wrote. `None` when they are no such options.
+    /// Encodes the complete settings for a group that is to use `wanted`. They contain the output sizes that this
+    /// binary declares, and `options`, which version `from` of the machine encoded. Returns `None` if the machine does
+    /// not accept the options.
     pub(crate) fn settings(
         &self,
         guard: Guard,
@@ -144,13 +154,13 @@ impl MachineType {
         let mut made = None;
         let work = &mut || {
             let outputs = self.outputs_of(wanted.machine_version);
-            // The machine itself has the last word on its options, as they are and as they will be.
+            // Validate the options by creating a machine with them, both in their current and in their new form.
             let takes = |version, bytes: &[u8]| (self.new)(version, bytes).is_ok();
             if takes(from, options) {
                 let whole = (self.full_options)(from, options);
                 let whole = whole.filter(|whole| takes(wanted.machine_version, whole));
-                // Options that cannot be written stay as they are. If the new version cannot read them, the entry would
-                // stop every replica.
+                // Options that cannot be serialised keep their old bytes. The new version must be able to read those,
+                // or the settings entry would stop every replica.
                 if whole.is_some() || takes(wanted.machine_version, options) {
                     made = Some((outputs, whole));
                 }
@@ -168,14 +178,14 @@ impl MachineType {
         Some(settings.encode())
     }
 
-    /// Does the machine have default options that must be stored?
+    /// Returns whether the machine's default options have a non-empty encoding, which a group must store.
     fn has_defaults(&self, guard: Guard) -> bool {
         let mut defaults = None;
         let work = &mut || defaults = (self.full_options)(self.version, &[]);
         guard(work).is_ok() && defaults.is_some_and(|defaults| !defaults.is_empty())
     }
 
-    /// The largest output of each command, by id, as this binary declares them.
+    /// Returns the maximum output size of each command as this binary declares it, sorted by operation id.
     pub(crate) fn declared_outputs(&self) -> Vec<OutputLimit> {
         let declared = (self.outputs)().into_iter();
         let mut declared: Vec<OutputLimit> = declared
@@ -185,15 +195,18 @@ impl MachineType {
         declared
     }
 
-    /// The same for the commands that this version has.
+    /// Returns the maximum output sizes of the commands that exist in the given version of the machine.
     fn outputs_of(&self, version: u32) -> Vec<OutputLimit> {
         let mut outputs = self.declared_outputs();
         outputs.retain(|output| (self.since)(output.operation()) <= version);
         outputs
     }
 
-    /// Can new groups begin with this version? With an older one only if the machine says which of its commands came
-    /// with each later version: the settings of a group list its commands.
+    /// Returns whether new groups can be created with the given version of the machine.
+    ///
+    /// A group's settings list its commands, so this binary must know which commands an older version had. For each
+    /// later version, the machine must therefore either mark a command with `SINCE`, or list the version in
+    /// `VERSIONS_WITHOUT_COMMANDS`.
     fn can_begin_with(&self, version: u32) -> bool {
         let outputs = self.declared_outputs();
         let came_with = |output: &OutputLimit| (self.since)(output.operation());
@@ -203,27 +216,27 @@ impl MachineType {
         })
     }
 
-    /// Does this binary do what that version does?
+    /// Returns whether this binary implements the given version of the machine.
     pub(crate) fn supports_version(&self, version: u32) -> bool {
         (self.version_oldest..=self.version).contains(&version)
     }
 }
 
-/// No machine of this binary has the name.
+/// The error for a name under which this binary has no state machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this binary has no machine called {name}")]
 pub struct UnknownMachine {
-    /// The name asked for.
+    /// The name that was looked up.
     pub name: String,
 }
 
-/// The machines that a binary knows. A group names one when it is created.
+/// The state machines of a binary, by name. A group selects its machine by name when it is created.
 #[derive(Clone)]
 pub struct Registry {
     machines: Vec<(&'static str, &'static MachineType)>,
-    /// The names that another machine may take.
+    /// The names registered by `machine_by_default`, which a later registration may take over.
     replaceable: Vec<&'static str>,
-    /// The machines that are to be inspected, and how.
+    /// The machines whose types have yet to be inspected, each with the function that inspects it.
     uninspected: Vec<(&'static str, InspectFn)>,
     inspected: Vec<(&'static str, Arc<Types>)>,
     pub(crate) guard: Guard,
@@ -237,7 +250,7 @@ impl Default for Registry {
 }
 
 impl Registry {
-    /// No machines. Panics are caught if this crate has its feature `std`.
+    /// Creates an empty registry. Panics of state machines are caught if the feature `std` of this crate is enabled.
     #[must_use]
     pub fn new() -> Self {
         #[cfg(feature = "std")]
@@ -254,10 +267,10 @@ impl Registry {
         }
     }
 
-    /// Sets the limits of groups that are created from now on. Each group stores its own.
+    /// Sets the limits of groups that are created from now on. Each group stores its own limits.
     ///
     /// # Panics
-    /// If the limits are not valid.
+    /// Panics if the limits are not valid.
     #[must_use]
     pub fn with_limits(mut self, limits: Limits) -> Self {
         assert!(limits.is_legal(), "no group can live with {limits:?}");
@@ -265,17 +278,17 @@ impl Registry {
         self
     }
 
-    /// Calls machines through `guard` instead.
+    /// Replaces the function that wraps the calls into state machines in order to catch their panics.
     #[must_use]
     pub fn with_guard(mut self, guard: Guard) -> Self {
         self.guard = guard;
         self
     }
 
-    /// Adds a machine.
+    /// Registers the state machine `M` under `name`.
     ///
     /// # Panics
-    /// If the name is already taken.
+    /// Panics if the name is already taken, except by `machine_by_default`.
     #[must_use]
     pub fn machine<M: Operations>(mut self, name: &'static str) -> Self {
         if self.replaceable.extract_if(.., |it| *it == name).count() > 0 {
@@ -287,17 +300,19 @@ impl Registry {
         self
     }
 
-    /// Adds a machine whose types [`Self::inspect`] checks.
+    /// Registers the state machine `M` under `name`, and has [`Self::inspect`] check its types.
     ///
     /// # Panics
-    /// If the name is already taken.
+    /// Panics if the name is already taken, except by `machine_by_default`.
     #[must_use]
     pub fn machine_to_inspect<M: Operations>(mut self, name: &'static str) -> Self {
         self.uninspected.push((name, Types::of::<M>));
         self.machine::<M>(name)
     }
 
-    /// Inspects those machines, which runs some of their code. Their groups then remember the shape of their types.
+    /// Inspects the types of the machines that were registered with `machine_to_inspect`, which runs some of their
+    /// code. Groups of these machines then store a description of how the types are encoded, to detect incompatible
+    /// changes.
     #[must_use]
     pub fn inspect(mut self) -> Self {
         let all = self
@@ -308,7 +323,7 @@ impl Registry {
         self
     }
 
-    /// The types of a machine, if it was inspected.
+    /// Returns the result of inspecting the named machine's types, or `None` if it was not inspected.
     #[must_use]
     pub fn types(&self, name: &str) -> Option<&Arc<Types>> {
         self.inspected
@@ -317,23 +332,28 @@ impl Registry {
             .map(|it| &it.1)
     }
 
-    /// The flaws that a raise from this version would bring to more data: all but those of operations that exist. A
-    /// machine cannot drop these.
+    /// Returns the flaws (types that the encoding cannot represent correctly) that would affect more data if the named
+    /// machine were upgraded from `version`.
+    ///
+    /// These are the flaws in the options, in the new state, and in new commands and their outputs. Flaws of commands
+    /// that `version` already has are left out, because a machine cannot drop a command. Flaws of queries, answers and
+    /// events are left out too.
     pub fn flaws_after(&self, name: &str, version: u32) -> impl Iterator<Item = &Flaw> {
         let since = self.lookup(name).map(|it| it.since).ok();
         let is_new = move |id| since.is_some_and(|since| since(OperationId::new(id)) > version);
         let flaws = self.types(name).into_iter().flat_map(|it| it.flaws());
         flaws.filter(move |flaw| match flaw.role() {
             Some(Role::Command(id) | Role::Output(id)) => is_new(id),
-            // The raise ends the writing of older states.
+            // After the upgrade, states are no longer written in an older version's format.
             Some(Role::State) => !matches!(flaw.cause, FlawCause::OldState { .. }),
             Some(Role::Options) => true,
             Some(Role::Query(_) | Role::Answer(_) | Role::Event) | None => false,
         })
     }
 
-    /// Adds a machine, unless another one has the name or gets it later. A library adds new machines in this way,
-    /// because its users may have their own by that name.
+    /// Registers the state machine `M` under `name`, unless another machine has that name or is registered under it
+    /// later. A library adds new machines in this way, because its users may already have their own machine of that
+    /// name.
     #[must_use]
     pub fn machine_by_default<M: Operations>(mut self, name: &'static str) -> Self {
         if self.lookup(name).is_err() {
@@ -343,34 +363,36 @@ impl Registry {
         self
     }
 
-    /// The names, in the order in which they were added.
+    /// Returns the names of the machines, in the order of their registration.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.machines.iter().map(|(name, _)| *name)
     }
 
-    /// The version of a machine that this binary has.
+    /// Returns the newest version of the named machine that this binary implements.
     ///
     /// # Errors
-    /// It has no such machine.
+    /// Fails if this binary has no such machine.
     pub fn version(&self, name: &str) -> Result<u32, UnknownMachine> {
         self.lookup(name).map(|machine| machine.version)
     }
 
-    /// The oldest and the newest version of a machine that this binary does as they were.
+    /// Returns the oldest and the newest version of the named machine that this binary implements.
     ///
     /// # Errors
-    /// It has no such machine.
+    /// Fails if this binary has no such machine.
     pub fn versions(&self, name: &str) -> Result<(u32, u32), UnknownMachine> {
         let machine = self.lookup(name)?;
         Ok((machine.version_oldest, machine.version))
     }
 
-    /// The settings that a new group of a machine is born with, under these rules and with this version of it: all
-    /// defaults are written down. `None` when the options are not the machine's, or when none are given and an older
-    /// version could not read the defaults.
+    /// Returns the encoded settings for a new group of the named machine, with the given rules (cluster version) and
+    /// machine version. Default options are written out.
+    ///
+    /// Returns `None` if the machine does not accept the options, or if none are given and the requested older version
+    /// could not read the defaults.
     ///
     /// # Errors
-    /// There is no such machine.
+    /// Fails if this binary has no such machine.
     pub fn first_settings(
         &self,
         name: &str,
@@ -388,7 +410,7 @@ impl Registry {
             let written = Settings::decode(bytes).map_or(0, |settings| settings.options.len());
             written > 0 || !machine.has_defaults(self.guard)
         });
-        // This binary does not know the types that an older version had.
+        // Only the newest version gets a shape, because this binary does not know the types of older versions.
         let types = self.types(name).filter(|it| {
             rules >= Rules::TRUST && machine_version == machine.version && it.can_be_remembered()
         });
@@ -400,14 +422,16 @@ impl Registry {
             .or(settings))
     }
 
-    /// Can new groups begin with this version of a machine? An older one is in force while nodes are upgraded.
+    /// Returns whether new groups can be created with the given version of the named machine. This matters during an
+    /// upgrade of the nodes, while the cluster still uses an older version.
     #[must_use]
     pub fn can_begin_with(&self, name: &str, version: u32) -> bool {
         let machine = self.lookup(name);
         machine.is_ok_and(|machine| machine.can_begin_with(version))
     }
 
-    /// Has this version of a machine a command that keeps its entry?
+    /// Returns whether the given version of the named machine has a command whose log entry it may keep as part of its
+    /// state.
     #[must_use]
     pub fn keeps(&self, name: &str, version: u32) -> bool {
         self.lookup(name).is_ok_and(|machine| {
@@ -416,10 +440,11 @@ impl Registry {
         })
     }
 
-    /// Could a group be created with these options? Asked before one is.
+    /// Returns whether the newest version of the named machine accepts the encoded options, so that a group could be
+    /// created with them.
     ///
     /// # Errors
-    /// There is no such machine (`Err`), or the options are not its own (`Ok(false)`).
+    /// Fails if this binary has no such machine. Invalid options result in `Ok(false)`.
     pub fn takes_options(&self, name: &str, bytes: &[u8]) -> Result<bool, UnknownMachine> {
         let machine = self.lookup(name)?;
         let mut taken = false;
@@ -427,7 +452,8 @@ impl Registry {
         Ok(outcome.is_ok() && taken)
     }
 
-    /// The default options of the newest version. Empty if they cannot be written.
+    /// Returns the encoded default options of the newest version of the named machine. The result is empty if they
+    /// cannot be serialised.
     #[must_use]
     pub fn default_options(&self, name: &str) -> Vec<u8> {
         let settings = self
@@ -437,7 +463,8 @@ impl Registry {
         Settings::decode(&settings).map_or_else(Vec::new, |it| it.options.to_vec())
     }
 
-    /// Whether this binary has a version of a machine, and cannot read options that it has written.
+    /// Returns whether this binary implements the given version of the named machine, but cannot decode `bytes` as the
+    /// options of that version.
     #[must_use]
     pub fn refuses_options(&self, name: &str, version: u32, bytes: &[u8]) -> bool {
         let mut is_refused = false;
@@ -451,7 +478,8 @@ impl Registry {
         is_refused
     }
 
-    /// Why a group of this version could not change its options so. `None` if it could, or only another binary knows.
+    /// Returns the reason why a group with the given machine and version may not change its options from `old` to
+    /// `new`. Returns `None` if it may, or if this binary cannot decide, for example because it lacks that version.
     #[must_use]
     pub fn against_altering(
         &self,

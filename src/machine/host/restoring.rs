@@ -1,12 +1,13 @@
-//! A group that goes on from a backup. It is *closed* until one entry opens it.
+//! Starts a group from a backup. Such a group is *closed*, and serves no clients, until a settings entry opens it.
+//!
+//! The original group may have issued serial numbers (versions and fencing tokens) after the backup was taken, and the
+//! restored group must not repeat them. So it continues in a later *era*, which is a higher range of serial numbers.
+//! The era also shows whether the group is still closed, so checkpoints need no extra field for that:
 //!
 //! ```text
-//!   era of the backup  <  closed: timers fire, nobody is served  <  open
-//!                                                                └─ settings with this era: all sessions end
+//!   era of the backup  <  closed eras: timers fire, no client is served  <  opening era
+//!                                                                           └─ its entry ends all sessions
 //! ```
-//!
-//! The era says which it is, so checkpoints need nothing new. Whatever happens after the backup gets serial numbers
-//! above those that the first group may have given.
 
 use crate::entries::input::Input;
 use crate::entries::payload::Open;
@@ -23,14 +24,19 @@ use alloc::vec::Vec;
 use margay_types::{ClientId, Index, LogTime, Rules, Term};
 
 impl Host {
-    /// The eras of a closed group. A forced recovery takes one, and must not open it.
+    /// The number of eras (ranges of serial numbers) by which a restored group starts below the era in which it opens
+    /// to clients. Each forced recovery after the loss of a quorum advances the era by one, and must not open the
+    /// group.
     pub const CLOSED_ERAS: u32 = 4;
 
-    /// The host of a machine that was made outside of any log, as from another system's data. Freeze it to get a state
-    /// that can be restored. It has one session, so the machine hears `on_session` at the entry that opens the group.
+    /// Creates a host around a state machine that was built outside of any log, for example from another system's data.
+    /// Freeze the host to get a checkpoint from which a group can be restored.
+    ///
+    /// The host has one open session. That session ends at the entry that opens the restored group, so the machine gets
+    /// a call of `on_session` there.
     ///
     /// # Errors
-    /// If the options are not those of the machine.
+    /// Fails if the machine does not accept the options, or panics.
     pub fn of_machine<M: Operations>(
         name: &'static str,
         options: &[u8],
@@ -58,21 +64,24 @@ impl Host {
         Ok(host)
     }
 
-    /// The group was restored, and opens in this era. Each of its hosts is told so before it applies anything.
+    /// Marks the group as restored from a backup, and as closed to clients until it reaches `era`. Each host of such a
+    /// group must get this call before it applies an entry.
     pub fn close_until(&mut self, era: u32) {
         let closed = era.saturating_sub(Self::CLOSED_ERAS);
         self.serial_base = self.serial_base.max(serial_base(closed.into()));
         self.opens_at = serial_base(era.into());
     }
 
-    /// Does the group wait for the entry that opens it, as far as this host has applied?
+    /// Returns whether the group was restored from a backup, and this host has not yet applied the entry that opens it
+    /// to clients.
     #[inline]
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.serial_base < self.opens_at
     }
 
-    /// The settings that open a closed group. `None` if the machine does not take its own options.
+    /// Returns the payload of the settings entry that opens a restored group to clients. Returns `None` if the state
+    /// machine does not accept its current options.
     #[must_use]
     pub fn opening_settings(&self) -> Option<Vec<u8>> {
         let wanted = WantedSettings {

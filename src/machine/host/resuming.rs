@@ -1,6 +1,8 @@
-//! An entry that takes several turns, because a callback has called [`Context::pause`](crate::Context::pause).
+//! Applies an entry in several steps, when the state machine has called [`Context::pause`](crate::Context::pause) so
+//! that other work on the thread can run.
 //!
-//! The machine chooses where it pauses, so all replicas make the same calls. Only the time between them differs.
+//! The paused callback (a command or a timer) is called again until it finishes. The machine chooses where it pauses,
+//! so all replicas make the same calls. Only the time between the calls differs.
 
 use crate::entries::input::Input;
 use crate::host::host::{ApplyMode, Entry, Host};
@@ -10,14 +12,16 @@ use crate::results::answers::Answers;
 use margay_types::{Index, LogTime, Term};
 
 impl Host {
-    /// Like [`Self::apply`], but returns when the machine pauses. While [`Self::is_paused`], call it again with the
-    /// same entry, and neither query nor freeze the host. Only the last call leaves its results in `answers`.
+    /// Applies an entry like [`Self::apply`], but returns early if the state machine pauses.
+    ///
+    /// While [`Self::is_paused`] returns true, call this method again with the same entry, and neither query nor freeze
+    /// the host. Only the last call leaves the results in `answers`.
     ///
     /// # Errors
-    /// As `apply`.
+    /// Fails if the host has stopped, at this entry or before.
     ///
     /// # Panics
-    /// As `apply`.
+    /// Panics if `index` does not directly follow the applied index.
     #[inline]
     pub fn apply_until_pause(
         &mut self,
@@ -35,14 +39,14 @@ impl Host {
         Ok(())
     }
 
-    /// Is the entry after the applied index begun, but not finished?
+    /// Returns whether the state machine has paused, so that the entry after the applied index is only partly applied.
     #[inline]
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.pause.is_some()
     }
 
-    /// Takes all the turns that a paused entry still needs.
+    /// Resumes a paused entry repeatedly, until it is completely applied.
     #[cold]
     #[inline(never)]
     pub(super) fn resume_to_end(
@@ -58,7 +62,8 @@ impl Host {
         Ok(())
     }
 
-    /// Goes on with the timers of a paused entry. A paused command is simply applied again.
+    /// Restores the results of a paused entry so far. If a timer had paused, calls it again and fires the remaining
+    /// timers. If a command had paused, the caller applies it again.
     #[cold]
     #[inline(never)]
     pub(crate) fn resume(&mut self, entry: Entry, answers: &mut Answers) -> Result<(), Stopped> {

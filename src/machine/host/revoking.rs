@@ -1,16 +1,18 @@
-//! An operator ends a session: its client is cut off at once, and the machine sees the end one timeout later.
+//! Revokes a session, which is how an operator ends it. The client is cut off immediately, but the state machine sees
+//! the end only one session timeout later.
+//!
+//! The delay protects locks. A client relies on its locks for less than one timeout after it sent a request that
+//! confirmed its session. All such requests were sent before the revocation got its timestamp, and no later request is
+//! confirmed. So even a client that never learns of the revocation has stopped relying on its locks before the machine
+//! gives them to another client. The client cannot shorten the delay: closing or reopening the session has no effect.
 //!
 //! ```text
 //!   open ── revocation ──> revoked ── one timeout, then an ordinary expiry ──> ended
-//!                          for its client it has expired; for the machine it is open
+//!                          (expired for its client, but still open for the machine)
 //! ```
 //!
-//! All that confirmed the session to its client was sent before the revocation was stamped, and nothing confirms it
-//! afterwards. So even a client that hears nothing is suspended before the machine gives its locks to another. Its
-//! client cannot bring the end nearer: closing and opening again change nothing.
-//!
-//! The entry is an expiry whose list begins with 0, which is no session. Before [`Rules::RESTORING`] it means no more
-//! than any other expiry.
+//! A revocation is logged as an expire entry with the list `0, session`. No session has the id 0. Before cluster
+//! version [`Rules::RESTORING`], such an entry is applied as an ordinary expire entry.
 
 use crate::entries::payload::SessionNumber;
 use crate::host::host::{Entry, Host};
@@ -20,22 +22,22 @@ use crate::results::code::Code;
 use crate::sessions::session::Session;
 use margay_types::{LogTime, Rules, SessionId};
 
-/// An open session, as operators see it.
+/// An open session, as it is listed for operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListedSession {
-    /// Its id.
+    /// The id of the session.
     pub id: SessionId,
-    /// The facts that a leader needs.
+    /// The session's client, timeout and counters.
     pub view: SessionView,
-    /// Log time of the last entry of its client, or of its revocation.
+    /// The log time (the group's replicated clock) of the client's last logged activity, or of the revocation.
     pub heard: LogTime,
-    /// Whether an operator has ended it, and the machine has not been told yet.
+    /// Whether an operator has ended the session, and the state machine has not been notified yet.
     pub is_revoked: bool,
 }
 
 impl SessionNumber {
-    /// The payload of the expire entry that revokes a session.
+    /// Returns the payload of the expire entry that revokes `session`, which ends it on behalf of an operator.
     #[must_use]
     pub fn revocation(session: SessionId) -> [Self; 2] {
         [Self::new(SessionId::new(0)), Self::new(session)]
@@ -43,14 +45,16 @@ impl SessionNumber {
 }
 
 impl Host {
-    /// A session that the machine counts as open. Unlike [`Self::session`], this finds a revoked one, too.
+    /// Returns a session that the state machine regards as open. Unlike [`Self::session`], this also finds a session
+    /// that an operator has revoked.
     #[must_use]
     pub fn listed_session(&self, id: SessionId) -> Option<ListedSession> {
         let slot = self.sessions.find(id)?;
         Some(self.listed(self.sessions.at(slot)))
     }
 
-    /// All such sessions from this id on, ascending. Finding the first one takes no walk.
+    /// Returns the open sessions with ids from `first` on, in ascending order, including revoked ones. The first one is
+    /// found without scanning the earlier sessions.
     pub fn sessions_from(&self, first: SessionId) -> impl Iterator<Item = ListedSession> {
         self.sessions.iter_from(first).map(|it| self.listed(it))
     }
@@ -64,7 +68,7 @@ impl Host {
         }
     }
 
-    /// The session that the list of an expire entry revokes, if it is a revocation.
+    /// Returns the session to revoke, if the list of an expire entry encodes a revocation.
     pub(super) fn revoked_by(&self, list: &[SessionNumber]) -> Option<SessionId> {
         let session = list.last()?.session();
         let is_revocation = list == SessionNumber::revocation(session);
@@ -84,7 +88,8 @@ impl Host {
     }
 }
 
-/// Tells whoever waits for a revoked session that it has expired, and adds that to the effect chain.
+/// Adds an answer which reports the revoked session as expired. Also writes the session's id to the entry's output, so
+/// that it becomes part of the hash that replicas compare.
 pub(super) fn answer_as_expired(entry: Entry, session: SessionId, answers: &mut Answers) -> Code {
     let output = answers.effects.output_mut();
     output.extend_from_slice(&session.number().to_le_bytes());

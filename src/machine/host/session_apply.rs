@@ -1,8 +1,12 @@
-//! Applying the entries about sessions: open, close, expire, refresh.
+//! Applies the entries that open, close, expire and refresh client sessions. A refresh entry records keep-alives.
 //!
-//! The machine is told of every beginning and end at its place in the log. When a session replaces
-//! another, the end comes first. The first rules listed the new one before that already, and took no
-//! second opening for a sign of life.
+//! The state machine is notified of the start and end of each session, at the entry that causes it. When a new session
+//! replaces an older one of the same client, the machine is notified of the end first.
+//!
+//! Groups at the first cluster version (`Rules::FIRST`) differ in two ways. The new session is already listed when the
+//! machine is notified of the old one's end, and a repeated open entry does not restart the session's timeout.
+//!
+//! Timeouts are measured in *log time*, the replicated clock that advances with the timestamps of the entries.
 
 use crate::entries::payload::{Open, Refresh, SessionNumber};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
@@ -19,8 +23,12 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{Rules, SequenceNumber, SessionId};
 
 impl Host {
-    /// The first entry of a term. Its time is that of the entry before, unless its leader knew of later entries that
-    /// were overwritten since. No real time has passed in such a leap, so it must not bring any expiry nearer.
+    /// Applies the first entry of a term, which postpones the expiry of sessions so that clients can find the new
+    /// leader. Since `Rules::READERS`, this extension is limited (see `floors.rs`).
+    ///
+    /// The entry normally has the same log time as the previous one. It has a later time if its leader knew of later
+    /// entries that have since been overwritten. No real time has passed in such a jump, so the jump must not bring an
+    /// expiry nearer, and all sessions get a full timeout.
     pub(crate) fn apply_new_term(&mut self, entry: Entry) -> Code {
         let floors = self.sessions.floors_mut();
         match self.rules < Rules::READERS || entry.time > self.log_time {
@@ -30,9 +38,12 @@ impl Host {
         Code::Output
     }
 
-    /// The entry that was just applied continues the group after so many more forced recoveries. Refreshes and commands
-    /// may be lost before it. So the old sessions get a whole timeout, in which their clients find out that they are
-    /// cut off, and serial numbers go on above all that were lost.
+    /// Called after a configuration entry was applied, with the number of forced recoveries that the entry adds. In a
+    /// forced recovery, an operator lets the group continue without its quorum, so keep-alives and commands may have
+    /// been lost.
+    ///
+    /// All sessions therefore get a full timeout, in which their clients can find out that they are cut off. Serial
+    /// numbers continue in a higher range, above all those that were lost. Does nothing before `Rules::READERS`.
     pub fn on_recovered(&mut self, recoveries: usize) {
         if recoveries > 0 && self.rules >= Rules::READERS {
             self.sessions.floors_mut().refresh_all(self.log_time);
@@ -118,8 +129,9 @@ impl Host {
         Ok(Code::Output)
     }
 
-    /// Ends those of the listed sessions that still were not heard from: input that was committed
-    /// since the entry was proposed saves them.
+    /// Applies an expire entry. A listed session ends only if its timeout has elapsed at this entry, because a command
+    /// or keep-alive may have been committed since the expiry was proposed. An expire entry can instead encode the
+    /// owner of a session (`owning.rs`) or a revocation (`revoking.rs`).
     pub(crate) fn apply_expire(
         &mut self,
         entry: Entry,
@@ -150,7 +162,7 @@ impl Host {
         Ok(Code::Output)
     }
 
-    /// Ends the sessions that came with a backup. Their clients know only the group of before.
+    /// Ends all sessions of a group that was restored from a backup. Their clients know only the original group.
     pub(crate) fn end_all_sessions(
         &mut self,
         entry: Entry,
@@ -182,7 +194,8 @@ impl Host {
         Code::Output
     }
 
-    /// Ends the sessions that could not keep up with their events. What the machine publishes then may end more.
+    /// Ends the sessions whose event queues have overflowed during this entry. The machine may publish more events when
+    /// it is notified, which can end further sessions.
     pub(crate) fn end_overflowed(
         &mut self,
         entry: Entry,
@@ -191,7 +204,7 @@ impl Host {
         let mut position = 0;
         while let Some(&session) = answers.effects.side.publications.overflowed.get(position) {
             position += 1;
-            // The entry itself may have brought receipts since.
+            // Check again, because this entry may have acknowledged events after the overflow was noted.
             if let Some(slot) = self.sessions.find(session)
                 && !self.sessions.try_bound_events(slot, entry.time)
             {
@@ -220,7 +233,8 @@ impl Host {
         Ok(())
     }
 
-    /// Tells the attached client that its session has ended, and adds the end to the effect chain.
+    /// Adds an answer which notifies the connected client that its session has ended. Also writes the session's id to
+    /// the entry's output, so that it becomes part of the hash that replicas compare.
     fn on_ended(&mut self, entry: Entry, session: SessionId, code: Code, answers: &mut Answers) {
         assert!(
             self.sessions.find(session).is_none(),
@@ -238,7 +252,7 @@ impl Host {
         });
     }
 
-    /// Tells the machine.
+    /// Calls the state machine's `on_session`, unless the entry is skipped.
     fn notify_machine(
         &mut self,
         entry: Entry,
@@ -247,7 +261,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         if entry.mode == ApplyMode::Skip {
-            // What the machine does with this news is what was put out of the way.
+            // The purpose of skipping this entry is to avoid the machine's reaction to it.
             return Ok(());
         }
         let cause = CallbackCause::Session(session, change);

@@ -1,50 +1,54 @@
-//! Why a host applies nothing.
+//! Describes why a `Host` (the runner of a group's state machine) does not apply entries. Either it has failed, or it
+//! is a placeholder for a state that is not in memory yet.
 
 use alloc::string::String;
 use margay_types::{Index, OperationId};
 
-/// Why a host has stopped. It stays stopped until it is restored from a checkpoint.
+/// The reason why a host has stopped applying entries. It stays stopped until it is replaced, for example by a host
+/// that is restored from a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("applying stopped at {index}, {reason}: {message}")]
 pub struct Stopped {
-    /// The entry that could not be applied.
+    /// The index of the entry that could not be applied. If no entry caused the stop, this is the applied index or the
+    /// one after it.
     pub index: Index,
-    /// Its operation, if it is a command.
+    /// The operation id of the entry, if a command caused the stop.
     pub operation: Option<OperationId>,
     /// The kind of failure.
     pub reason: StopReason,
-    /// The panic's message; empty when there was none.
+    /// The message of the panic, or other details. It may be empty.
     pub message: String,
 }
 
-/// The message of a host that was made [`Host::without_state`](crate::Host::without_state).
+/// The message of a host that was created by [`Host::without_state`](crate::Host::without_state).
 pub(super) const AWAITS_STATE: &str = "its state has not arrived yet";
-/// The message of a host that was made [`Host::without_memory`](crate::Host::without_memory).
+/// The message of a host that was created by [`Host::without_memory`](crate::Host::without_memory).
 pub(super) const LACKS_MEMORY: &str = "its state is not in memory";
 
 impl Stopped {
-    /// The message of a host that was made [`Host::being_built`](crate::Host::being_built).
+    /// The message of a host that was created by [`Host::being_built`](crate::Host::being_built).
     pub const BEING_BUILT: &str = "its machine is being built from its checkpoint";
 
-    /// Is the node still reading the state, after its start?
+    /// Returns whether the node is still reading this replica's checkpoint after a start.
     #[must_use]
     pub fn is_being_built(&self) -> bool {
         self.reason == StopReason::Refused && self.message == Self::BEING_BUILT
     }
 
-    /// Does the replica get a machine by itself, if nothing goes wrong?
+    /// Returns whether the stop is temporary, because the state is still being received or read. If nothing goes wrong,
+    /// the replica gets a state machine without intervention.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         self.awaits_state() || self.is_being_built()
     }
 
-    /// Is this a new replica that only waits for the state of the others?
+    /// Returns whether this is a new replica that is only waiting to receive the state from another member.
     #[must_use]
     pub fn awaits_state(&self) -> bool {
         self.reason == StopReason::Refused && self.message == AWAITS_STATE
     }
 
-    /// Is the state only on disk, because the node has no memory for it?
+    /// Returns whether the state is only on disk, because the node lacks the memory for it.
     #[must_use]
     pub fn lacks_memory(&self) -> bool {
         self.reason == StopReason::Refused && self.message == LACKS_MEMORY
@@ -53,35 +57,39 @@ impl Stopped {
 
 /// The kinds of failures that stop a host.
 ///
-/// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new cause takes the
-/// variant with the same remedy, and names itself in [`Stopped::message`]. If code must tell it apart, give
-/// [`Host`](crate::Host) a method that returns a `non_exhaustive` type.
+/// Other programs match on this enum without a `_` arm, so it must get neither a new variant nor `non_exhaustive`.
+/// Report a new cause with the variant that has the same remedy, and describe it in [`Stopped::message`]. If code must
+/// distinguish the cause, give [`Host`](crate::Host) a method that returns a `non_exhaustive` type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
-    /// The machine panicked. An operator may have the entry skipped.
+    /// The state machine panicked. An operator can skip the call that panicked.
     #[error("the machine panicked")]
     Panicked,
-    /// The entry is a command that this machine does not have or cannot decode: the leader that
-    /// appended it has another binary.
+    /// This binary does not know the entry's command, or cannot decode the entry. The leader that appended it ran a
+    /// different binary.
     #[error("the machine has no such command")]
     Unfit,
-    /// The entry skips one that was applied here already. Rebuild from a checkpoint below that one.
+    /// The entry skips an earlier entry or callback that this host has already applied. The host must be restored from
+    /// a checkpoint that precedes the skipped entry.
     #[error("the entry skips one that was applied already")]
     SkipCameLate,
-    /// This binary cannot run the group, from its start or from a raised version on. Run one that can.
+    /// This binary cannot run the group, either at all or since an upgrade of the group. Run a binary that can.
+    /// Placeholders for a state that is not in memory also use this reason.
     #[error("this binary cannot run the group")]
     Refused,
-    /// The machine's state cannot be written down, or not be read again: there can be no checkpoint.
+    /// No valid checkpoint can be taken. The state cannot be serialised or read back, or the machine's handles of the
+    /// log entries that it keeps do not match the recorded set.
     #[error("the machine's state cannot be kept")]
     Unkept,
-    /// Most replicas went another way with the same entries.
+    /// The majority of the replicas computed different results from the same entries.
     #[error("the machine does not do what it does elsewhere")]
     Diverged,
-    /// The next entry is committed, and the disk does not give it back.
+    /// The next entry is committed, but cannot be read from the disk.
     #[error("a committed entry cannot be read")]
     Unreadable,
-    /// Log time or terms go back in what is committed. No leader writes that: members have forgotten what they had
-    /// acknowledged, as when an old copy of a data directory was put back.
+    /// The log time (the group's replicated clock) or the term decreases within the committed log. No leader writes
+    /// such a log. It means that members have forgotten entries that they had acknowledged, for example because an old
+    /// copy of a data directory was restored.
     #[error("the committed log goes back")]
     WentBack,
 }

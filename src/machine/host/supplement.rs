@@ -1,15 +1,20 @@
-//! The parts that checkpoints have in addition since format 3: events, timers, and skipped callbacks.
+//! Writes and reads the parts that checkpoints have since format 3: the unacknowledged events of sessions, the timers,
+//! and the calls into the state machine that an operator has skipped. `checkpoint.rs` shows the rest of the layout.
 //!
 //! ```text
-//!  behind each output     receivers: count u32 | since rules 12: digest of the command u32
-//!                         | if there are receivers: time u64, (session u64, number u64)*
-//!  behind each session    overflow u32 | since rules 9: flags u32 (revoked, owned) | events: count u64
-//!                         | if owned: principal u64 | (index u64, ordinal u64, the first time: time u64, bytes)*
-//!  behind all sessions    timers ever set u64 | timers: count u64, (key 16, deadline u64, period u64, creation u64)*
-//!                         | skipped callbacks: count u64, (index u64, number u64)*
+//!  after each cached output   count u32 of the sessions that must receive the command's events before its answer
+//!                             | digest of the command u32 (0 before cluster version 12)
+//!                             | if the count is not 0: time u64, (session u64, event number u64)*
+//!  after each session         overflow policy u32 | flags u32: revoked, owned (0 before cluster version 9)
+//!                             | count of events u64 | if owned: principal u64
+//!                             | (index u64, ordinal u64, at an event's first occurrence: time u64, bytes)*
+//!  after all sessions         number of timers ever set u64
+//!                             | timers: count u64, (key 16 bytes, deadline u64, period u64, creation u64)*
+//!                             | skipped callbacks: count u64, (index u64, number u64)*
 //! ```
 //!
-//! Index and ordinal name an event, so its payload is written once, however many sessions wait for it.
+//! An event is identified by the index of its entry and by its *ordinal*, which numbers the events of that entry. So
+//! its payload is written only once, however many sessions have yet to receive it.
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::encoding::trial;
@@ -27,9 +32,10 @@ use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, LogTime, Overflow, PrincipalId, SessionId};
 
-/// Marks a revoked session, in the upper half of the number of its policy.
+/// The flag for a session that an operator has revoked. The flags are the upper half of a `u64` whose lower half is the
+/// overflow policy.
 const REVOKED: u64 = 1 << 32;
-/// Marks one that belongs to a principal.
+/// The flag for a session that is owned by a principal (an authenticated identity).
 const OWNED: u64 = 1 << 33;
 
 /// The events that were written or read so far, by index and ordinal.
@@ -43,6 +49,7 @@ pub(super) struct KnownEvents {
 type ReadEvent = (LogTime, Arc<[u8]>);
 
 impl KnownEvents {
+    /// Writes the part that follows a session: its overflow policy, flags, owner and events.
     pub(super) fn write(
         &mut self,
         session: &Session,
@@ -64,7 +71,7 @@ impl KnownEvents {
         }
     }
 
-    /// Returns the owner of the session.
+    /// Reads the part that follows a session into `session`, and returns the session's owner.
     pub(super) fn read(
         &mut self,
         session: &mut Session,
@@ -86,7 +93,7 @@ impl KnownEvents {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(vacant) => {
                     let (time, payload) = (LogTime::new(bytes.u64()?), bytes.bytes()?);
-                    // A trial only needs to know that the event was read.
+                    // A trial only checks that the checkpoint can be decoded, so it does not keep the payload.
                     let kept = if trial::is_active() {
                         &payload[..0]
                     } else {
@@ -147,7 +154,7 @@ pub(super) fn read_output_trailer(
     }))
 }
 
-/// The part behind all sessions.
+/// The part of a checkpoint that follows all sessions: the timers and the skipped callbacks.
 #[derive(Default)]
 pub(super) struct Supplement {
     pub(super) timers: Option<Box<Timers>>,

@@ -1,11 +1,17 @@
-//! Reads a checkpoint back, in the formats that `checkpoint.rs` draws.
+//! Restores a `Host` (the runner of a group's state machine) from a checkpoint, which is a snapshot of the group's
+//! state. `checkpoint.rs` shows the formats.
+//!
+//! The state may be large, and decoding it must not block the group's thread. So there are two steps. The slow step
+//! reads the bytes piece by piece, on any thread. The quick step creates the machine from the decoded values.
 //!
 //! ```text
 //!   bytes ── ThawedHost::read, on any thread ──> ThawedHost ── restore, on the thread of the group ──> Host
 //! ```
 //!
-//! The state may be large, and comes in pieces. Making a machine of what was read is quick. One that keeps
-//! entries still lacks them then: see `kept_state.rs`.
+//! The *residual* is the last part of a checkpoint, which the machine serialises itself. A machine can also keep log
+//! entries as part of its state. The checkpoint only lists those, in the *live set*, and the machine gets them back
+//! after the restore (see `keeping.rs`). A *trial* decodes a checkpoint only to check that this is possible, and
+//! discards the values.
 
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::encoding::trial;
@@ -34,7 +40,7 @@ use alloc::sync::Arc;
 use margay_types::{ClientId, Index, LogTime, Rules, SequenceNumber, SessionId, Term};
 use zerocopy::FromBytes;
 
-/// A host whose state was read, and which only needs its machine.
+/// A decoded checkpoint, which can be sent to the group's thread and turned into a `Host` there.
 pub struct ThawedHost {
     name: Arc<str>,
     in_force: StoredSettings,
@@ -49,28 +55,30 @@ const _: () = {
 };
 
 impl Host {
-    /// Restores a host from a checkpoint, with the limits and options in it.
+    /// Restores a host from a checkpoint, including the limits and options that the checkpoint contains.
     ///
     /// # Errors
-    /// If this binary cannot run the group: see [`HostError`].
+    /// Returns a [`HostError`] if the checkpoint is damaged, or this binary cannot run the group.
     pub fn restore(registry: &Registry, bytes: &[u8]) -> Result<Self, HostError> {
         Self::restore_from(registry, &mut Stream::of(bytes.to_vec()))
     }
 
-    /// The same, of a checkpoint that comes in pieces.
+    /// Restores a host from a checkpoint that is read piece by piece.
     ///
     /// # Errors
-    /// As for [`Self::restore`].
+    /// Fails in the same cases as [`Self::restore`].
     pub fn restore_from(registry: &Registry, bytes: &mut Stream) -> Result<Self, HostError> {
         ThawedHost::read(registry, bytes)?.restore(registry)
     }
 
-    /// Reads a checkpoint only to check that it can be read, before the entries that it replaces are deleted. It keeps
-    /// nothing of the state. So it may refuse a good checkpoint if the code that reads it looks at earlier values, or
-    /// if an older version of the machine wrote it. Only [`Self::restore_from`] can tell whether those can be restored.
+    /// Checks that a checkpoint can be decoded, before the entries that it replaces are deleted.
+    ///
+    /// The decoded values are discarded immediately. So this check may reject a valid checkpoint if the state machine's
+    /// decoder looks at values that it has read earlier, or if an older version of the machine wrote the checkpoint.
+    /// Only [`Self::restore_from`] can determine whether such a checkpoint is valid.
     ///
     /// # Errors
-    /// As for [`Self::restore`].
+    /// Fails in the same cases as [`Self::restore`].
     pub fn try_checkpoint(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
         let (host, ..) = trial::run(|| CheckpointParts::read(registry, bytes))?;
         let mut tried = Ok(());
@@ -81,10 +89,11 @@ impl Host {
 }
 
 impl LiveSet {
-    /// Reads the kept entries of a checkpoint, whether or not this binary has its machine.
+    /// Reads from a checkpoint the set of log entries that its state machine keeps. This works even if this binary does
+    /// not have the machine.
     ///
     /// # Errors
-    /// If the checkpoint is damaged, or of a newer format.
+    /// Fails if the checkpoint is damaged, or has a newer format.
     pub fn of_checkpoint(bytes: &mut Stream) -> Result<Self, DecodeError> {
         let format = read_format(bytes)?;
         bytes.bytes()?;
@@ -104,10 +113,10 @@ impl Position {
 }
 
 impl ThawedHost {
-    /// Reads a checkpoint. This takes as long as the state is large, and any thread may do it.
+    /// Decodes a checkpoint. This takes time in proportion to the size of the state, and may run on any thread.
     ///
     /// # Errors
-    /// If this binary cannot run the group: see [`HostError`].
+    /// Returns a [`HostError`] if the checkpoint is damaged, or this binary cannot run the group.
     pub fn read(registry: &Registry, bytes: &mut Stream) -> Result<Self, HostError> {
         let (host, in_force, parts) = CheckpointParts::read(registry, bytes)?;
         let mut residual = None;
@@ -123,28 +132,28 @@ impl ThawedHost {
         })
     }
 
-    /// The index of the state.
+    /// Returns the index of the last entry that was applied to this state.
     #[must_use]
     pub fn index(&self) -> Index {
         self.parts.position.index
     }
 
-    /// The rules in force at that index.
+    /// Returns the rules (the cluster version) that the group used at the checkpoint.
     #[must_use]
     pub fn rules(&self) -> Rules {
         self.rules
     }
 
-    /// The entries that the machine keeps at that index.
+    /// Returns the set of log entries that the state machine kept at the checkpoint.
     #[must_use]
     pub fn live(&self) -> &LiveSet {
         &self.parts.live
     }
 
-    /// Makes the machine, on the thread that it stays on.
+    /// Creates the state machine and its host. Call this on the thread that will run them.
     ///
     /// # Errors
-    /// As for [`Self::read`].
+    /// Fails in the same cases as [`Self::read`].
     pub fn restore(self, registry: &Registry) -> Result<Host, HostError> {
         let Self {
             name,
@@ -184,7 +193,7 @@ impl ThawedHost {
 }
 
 impl StoredSettings {
-    /// Reads version, options, limits and rules.
+    /// Reads the group's settings as the given checkpoint format stores them.
     pub(super) fn read(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
         if format >= FORMAT_2 {
             return Ok(Self::Settings(bytes.bytes()?.to_vec()));
@@ -200,7 +209,7 @@ impl StoredSettings {
         })
     }
 
-    /// A host that goes by these settings and has no machine yet, if this binary can go by them.
+    /// Creates a host that has these settings but no machine yet. Fails if this binary does not support the settings.
     fn host(&self, registry: &Registry, name: &str) -> Result<Host, HostError> {
         let mut host = Host::of_registered(registry, name)?;
         match self {
@@ -229,14 +238,14 @@ impl StoredSettings {
     }
 }
 
-/// A checkpoint taken apart, up to the machine's residual.
+/// The decoded parts of a checkpoint between the settings and the residual.
 pub(super) struct CheckpointParts {
     pub(super) position: Position,
     pub(super) live: LiveSet,
     chain: [u8; 16],
     history: VecDeque<(Index, [u8; 16])>,
     skipped: shared::Map<u64, ()>,
-    /// In a trial, the open sessions are only counted.
+    /// The session table. In a trial it contains no open sessions, which are only counted.
     sessions: SessionTable,
     pub(super) session_count: usize,
     supplement: Supplement,
@@ -244,7 +253,7 @@ pub(super) struct CheckpointParts {
 }
 
 impl CheckpointParts {
-    /// Reads everything before the residual, and makes a host that has no machine yet.
+    /// Reads everything that precedes the residual, and creates a host that has no machine yet.
     fn read(
         registry: &Registry,
         bytes: &mut Stream,
@@ -270,7 +279,7 @@ impl CheckpointParts {
         }
         drop(live);
         if format == FORMAT_1 {
-            // The residual goes up to the end: its length says nothing more.
+            // Skip the length of the residual, which extends to the end of the checkpoint anyway.
             bytes.u64().map_err(damaged)?;
         }
         Ok((host, in_force, parts))
@@ -321,7 +330,7 @@ pub(super) fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
     }
 }
 
-/// Reads the position, and the entries that are kept there.
+/// Reads the position of the last applied entry, and the live set.
 fn read_position(format: u16, bytes: &mut Stream) -> Result<(Position, LiveSet), DecodeError> {
     let position = Position::read(bytes)?;
     let live = match format >= FORMAT_5 {
@@ -343,7 +352,8 @@ fn decode_history(bytes: &mut Stream) -> Result<VecDeque<(Index, [u8; 16])>, Dec
     }
 }
 
-/// Returns the table, and the number of open sessions. A trial checks each of those, and drops it.
+/// Decodes the session table, and returns it with the number of open sessions. A trial validates each open session, and
+/// then drops it.
 fn decode_sessions(
     bytes: &mut Stream,
     position: Position,
@@ -389,7 +399,8 @@ fn decode_sessions(
     Ok((table, count as usize))
 }
 
-/// Reads a session and checks what the host relies on, because the bytes come from a disk or from another node.
+/// Decodes an open session. Validates the invariants that the host relies on, because the bytes come from a disk or
+/// from another node.
 fn decode_session(
     bytes: &mut Stream,
     position: Position,

@@ -1,4 +1,7 @@
-//! What a host tells of its machine's types and gauges.
+//! Reports a state machine's gauges (its own metrics), and problems or changes in the machine's types.
+//!
+//! A group stores the *shape* of its machine's types, which describes how they are encoded. A newer binary may have
+//! additional commands or enum variants. The group accepts those only after a settings entry has stored the new shape.
 
 use crate::entries::settings::Settings;
 use crate::host::host::Host;
@@ -9,25 +12,29 @@ use alloc::vec::Vec;
 use margay_types::{LogTime, Rules};
 
 impl Host {
-    /// What the encoding cannot carry of the machine's types. The group runs all the same.
+    /// Returns the flaws of the state machine's types, which are the types that the encoding cannot represent
+    /// correctly. The group runs in spite of them.
     #[must_use]
     pub fn flaws(&self) -> &[Flaw] {
         self.type_state.own().map_or(&[], |it| it.flaws())
     }
 
-    /// What the types of this binary have beyond those that the group remembers, in words. It is not admitted yet.
+    /// Returns descriptions of the additions, such as commands or enum variants, that this binary's types have over
+    /// those that the group has stored. The group does not accept commands that use them yet.
     #[must_use]
     pub fn additions(&self) -> &[String] {
         self.type_state.additions()
     }
 
-    /// Whether the group could remember the types of this binary, and does not.
+    /// Returns whether the group could store the description of this binary's types, but has stored a different one or
+    /// none.
     #[must_use]
     pub fn has_older_types(&self) -> bool {
         self.rules >= Rules::TRUST && self.type_state.newer_shape(self.version).is_some()
     }
 
-    /// The settings in force with the types of this binary, as an entry says it. All replicas must offer them.
+    /// Returns the payload of a settings entry that stores the description of this binary's types, or `None` unless
+    /// `has_older_types` is true. Append it only if all replicas have these types.
     #[must_use]
     pub fn settings_with_own_types(&self) -> Option<Vec<u8>> {
         let shape = self
@@ -37,15 +44,15 @@ impl Host {
         Some(Settings::decode(&self.settings())?.encode_with_shape(Some(shape)))
     }
 
-    /// The gauges of the machine. `now` may be later than the last entry. A panic leaves only
-    /// `gauges_panicked`.
+    /// Returns the state machine's gauges at the log time `now`, which may be later than the last applied entry. If the
+    /// machine panics, the result contains only the gauge `gauges_panicked`.
     #[must_use]
     pub fn gauges(&self, now: LogTime) -> Gauges {
         let mut gauges = Gauges::at(now.max(self.log_time));
         if let Some(machine) = &self.machine
             && (self.guard)(&mut || machine.gauges(&mut gauges)).is_err()
         {
-            // A sum that lacks a part would mislead.
+            // Discard the gauges that were set before the panic, because an incomplete sum would be misleading.
             gauges = Gauges::default();
             gauges.add("gauges_panicked", 1.0);
         }

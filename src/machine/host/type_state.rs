@@ -1,6 +1,11 @@
-//! The types of one group: the shape that it remembers, and the operations that it admits because of that.
+//! Compares the types of this binary's state machine with those that a group has stored, and decides which operations
+//! the group accepts.
 //!
-//! Only admission looks at an operation. An entry that is committed is applied as it is.
+//! A group stores the *shape* of its machine's types, which describes how they are encoded. A newer binary may have
+//! additional commands or enum variants, which other replicas could not decode. Commands that use them are refused
+//! until the group has stored the new shape.
+//!
+//! Operations are checked only when they arrive from a client. A committed entry is applied without these checks.
 
 use crate::host::types::Types;
 use crate::types::comparison::Comparison;
@@ -12,13 +17,14 @@ use alloc::sync::Arc;
 
 #[derive(Debug, Default)]
 pub(crate) struct TypeState {
-    /// Those of this binary. `None` if it has not inspected the machine.
+    /// The types of this binary's machine. `None` if the machine was not inspected.
     own: Option<Arc<Types>>,
-    /// `None` until all replicas have offered one, for the version in force.
+    /// The shape that the group has stored for its current version of the machine. A group that was created without one
+    /// has `None` until all replicas have offered the same shape.
     shape: Option<Arc<[u8]>>,
-    /// What this binary has beyond that shape.
+    /// The differences between this binary's types and the stored shape, if there are any.
     difference: Option<Box<Comparison>>,
-    /// Whether an operation can fail to pass. For most machines none can.
+    /// Whether `admits` can refuse any operation. This is false for most machines.
     needs_checks: bool,
 }
 
@@ -39,7 +45,8 @@ impl TypeState {
         self.shape.as_deref()
     }
 
-    /// How the types of this binary differ from this shape of a version. `None` if they do not.
+    /// Compares this binary's types with a shape that was stored for the given version of the machine. Returns `None`
+    /// if the shapes are identical, or if the machine was not inspected.
     pub(crate) fn compare(&self, version: u32, shape: &[u8]) -> Option<Comparison> {
         let own = self.own().filter(|own| own.shape() != shape)?;
         Some(own.compare(version, shape))
@@ -55,12 +62,12 @@ impl TypeState {
             self.difference.is_some() || self.own().is_some_and(Types::has_risky_gate);
     }
 
-    /// What this binary has that the group does not admit yet, in words.
+    /// Returns descriptions of the additions in this binary's types that the group does not accept yet.
     pub(crate) fn additions(&self) -> &[String] {
         self.difference.as_ref().map_or(&[], |it| &it.additions)
     }
 
-    /// The shape of this binary, if the group should remember it in the place of its own.
+    /// Returns this binary's shape, if the group should store it in place of its current shape.
     pub(crate) fn newer_shape(&self, version: u32) -> Option<&[u8]> {
         let own = self
             .own()
@@ -68,7 +75,8 @@ impl TypeState {
         Some(own.shape()).filter(|it| Some(*it) != self.shape())
     }
 
-    /// Whether an operation may be decoded, and a command be appended. It runs the code of the machine.
+    /// Returns whether the encoded operation may be decoded and, if it is a command, appended to the log. This runs
+    /// code of the state machine, which may panic.
     #[inline]
     pub(crate) fn admits(&self, role: Role, bytes: &[u8]) -> bool {
         !self.needs_checks || self.own().is_none_or(|own| self.passes(own, role, bytes))

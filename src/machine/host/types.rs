@@ -1,4 +1,8 @@
-//! What a process knows of the types of a machine. It inspects them once.
+//! Holds the results of inspecting a state machine's types, which a process does once for each machine.
+//!
+//! The encoding has no field names, so a changed type could silently misread stored data, and some serde attributes do
+//! not work at all. The inspection therefore computes the *shape*, which describes how the types are encoded and can be
+//! compared with a stored shape. It also finds *flaws*, which are types that the encoding cannot represent correctly.
 
 use crate::encoding::pieces::Arena;
 use crate::guard::Guard;
@@ -11,22 +15,24 @@ use crate::types::shape::{Role, SHAPE_BYTES_MAX, Shape};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// What an inspection has found out about the types of a machine.
+/// The results of inspecting a state machine's types: a description of their encoding (the shape), and the problems
+/// that were found.
 #[derive(Debug)]
 pub struct Types {
     shape: Shape,
     pub(super) bytes: Arc<[u8]>,
     flaws: Vec<Flaw>,
-    /// Flaws that only make `testing::check` fail.
+    /// The hash maps and sets outside of outputs and events. They do not count as `flaws`, and at most make
+    /// `testing::check` fail.
     hints: Vec<Flaw>,
     pub(super) gates: Vec<Gate>,
     pub(super) version: u32,
-    /// From this version on, the state is written with the present type.
+    /// The first version of the machine that writes its state with the current type.
     state_since: u32,
 }
 
 impl Types {
-    /// Inspects a machine. Its code runs through `guard`.
+    /// Inspects the types of the state machine `M`. Its code is called through `guard`, which may catch panics.
     #[must_use]
     pub fn of<M: Operations>(guard: Guard) -> Self {
         let arena = Arena::default();
@@ -38,7 +44,8 @@ impl Types {
             gates,
             state_since,
         } = inspector.finish();
-        // The order of a map matters where replicas compare bytes.
+        // The iteration order of a hash map is a real flaw only in outputs and events, whose bytes the replicas
+        // compare.
         let (hints, flaws) = flaws.into_iter().partition(|it: &Flaw| {
             it.cause == FlawCause::Unordered
                 && !matches!(it.role, Some(Role::Output(_) | Role::Event))
@@ -55,13 +62,14 @@ impl Types {
         }
     }
 
-    /// What the encoding cannot carry. A server creates no keyspace of a machine with a flaw.
+    /// Returns the types that the encoding cannot represent correctly. A server refuses to create a keyspace for a
+    /// machine that has such a flaw.
     #[must_use]
     pub fn flaws(&self) -> &[Flaw] {
         &self.flaws
     }
 
-    /// The hash maps in the state. They make the checkpoints of replicas differ.
+    /// Returns the hash maps and sets in the state. Their iteration order makes the checkpoints of replicas differ.
     pub fn unordered_states(&self) -> impl Iterator<Item = &Flaw> {
         self.hints.iter().filter(|it| it.role == Some(Role::State))
     }
@@ -70,22 +78,22 @@ impl Types {
         self.gates.iter().any(Gate::is_risky)
     }
 
-    /// The encoded shape of the types.
+    /// Returns the encoded shape, which describes how the types are serialised.
     #[must_use]
     pub fn shape(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Whether the shape is small enough for a group to remember it.
+    /// Returns whether the shape is small enough for a group to store it in its settings.
     #[must_use]
     pub fn can_be_remembered(&self) -> bool {
         (1..=SHAPE_BYTES_MAX).contains(&self.bytes.len())
     }
 
-    /// How these types differ from a shape that this version of the machine had.
+    /// Compares these types with a shape that was stored for the given version of the machine.
     #[must_use]
     pub fn compare(&self, version: u32, shape: &[u8]) -> Comparison {
-        // The machine itself converts the options and the states of older versions.
+        // Older options and states are not compared, because the machine itself converts them.
         let is_compared = |role| {
             (role != Role::Options || version == self.version)
                 && (role != Role::State || version >= self.state_since)

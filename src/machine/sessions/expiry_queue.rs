@@ -1,47 +1,48 @@
-//! Which sessions to look at next, so that a leader finds the dead among 200,000 without a walk.
+//! Finds the sessions whose timeouts have elapsed, so that a leader does not have to scan up to 200,000 sessions.
 //!
-//! The queue has one reminder per session, at a time not later than its true deadline. A command
-//! moves a deadline but not the reminder: when that comes due, it moves to where the deadline is by
-//! then. So a session costs one step of a heap per timeout, and a command nothing.
+//! A heap holds one *reminder* for each session, at a time that is normally not later than the session's deadline. A
+//! command postpones the deadline, but leaves the reminder alone. When the reminder comes due, it is moved to the
+//! current deadline. So an active session costs one heap operation per timeout, and a command costs none.
 //!
-//! This is derived from the session table and not replicated: followers only fill it. Reminders of
-//! ended sessions go when they come due, or when they are more than the living.
+//! The queue is derived from the session table, and is not replicated. Followers fill it too, but only a leader
+//! processes the due reminders. The reminder of an ended session is removed when it comes due, or when such reminders
+//! outnumber the open sessions.
 
 use crate::sessions::session_table::SessionTable;
 use alloc::collections::BinaryHeap;
 use core::cmp::Reverse;
 use margay_types::{LogTime, SessionId};
 
-/// Old reminders are removed only if there are more than this.
+/// `prune` does nothing unless the queue has more reminders than this.
 const PRUNE_ABOVE_REMINDERS: usize = 1_024;
-/// A session that was reported and still lives is reported again after this part of its timeout:
-/// the entry that was to end it may be lost with its leader.
+/// A session that was reported as due, and is still open, is reported again after its timeout divided by this number.
+/// The entry that was to expire it may have been lost in a change of leader.
 const REPORT_AGAIN_DIVISOR: u64 = 4;
 
-/// Reminders of sessions, the earliest first.
+/// A min-heap of the times at which sessions must be checked for expiry.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryQueue {
     reminders: BinaryHeap<Reverse<(LogTime, SessionId)>>,
 }
 
 impl ExpiryQueue {
-    /// A session began; it lives until `deadline` if it is not heard from.
+    /// Adds a reminder to check `session` at `deadline`.
     pub(crate) fn on_opened(&mut self, session: SessionId, deadline: LogTime) {
         self.reminders.push(Reverse((deadline, session)));
     }
 
-    /// The time of the next reminder.
+    /// Returns the time of the earliest reminder.
     pub(crate) fn next_at(&self) -> Option<LogTime> {
         self.reminders.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// The sessions that it will come back to; some may have ended.
+    /// Returns the sessions that have a reminder. Some of them may have ended.
     pub(crate) fn reminded(&self) -> impl Iterator<Item = SessionId> {
         self.reminders.iter().map(|Reverse((_, session))| *session)
     }
 
-    /// The next session whose client has been silent for too long. It is reported again after a quarter of its timeout,
-    /// if it still exists then.
+    /// Returns the next session whose timeout has elapsed. If the session is still open a quarter of its timeout later,
+    /// and its client is still silent, it is returned again.
     pub(crate) fn next_due(&mut self, now: LogTime, sessions: &SessionTable) -> Option<SessionId> {
         loop {
             let id = self.take_due(now)?;
@@ -69,7 +70,7 @@ impl ExpiryQueue {
         Some(session)
     }
 
-    /// Drops reminders of ended sessions when they are the greater part.
+    /// Removes the reminders of ended sessions, if they are the majority of a large queue.
     pub(crate) fn prune(&mut self, sessions: &SessionTable) {
         if self.reminders.len() <= PRUNE_ABOVE_REMINDERS.max(2 * sessions.len()) {
             return;
@@ -84,7 +85,7 @@ impl ExpiryQueue {
         );
     }
 
-    /// Reminders for all sessions, after a rebuild.
+    /// Replaces all reminders with one for each open session. Called after a restore from a checkpoint.
     pub(crate) fn rebuild(&mut self, sessions: &SessionTable) {
         let deadlines = sessions.iter().map(|session| {
             let deadline = sessions.refreshed(session).plus_ns(session.timeout_ns);

@@ -1,27 +1,36 @@
-//! What gives all sessions of a group more time at once, without a visit to any of them.
+//! Postpones the expiry of all sessions of a group at once, in constant time.
 //!
-//! No client can be heard during an election, so a new term must give them time. But if each term gave a whole timeout,
-//! a dead client would keep its locks for as long as leaders keep changing.
+//! Clients cannot send keep-alives during an election, so a new term must give them more time. But if every term
+//! restarted all timeouts, a dead client would keep its locks for as long as the leader keeps changing. So there are
+//! two operations:
+//!
+//! * A *refresh* restarts the timeouts of all sessions.
+//! * An *extension* does the same, but moves the start of a session's timeout by at most one timeout beyond the
+//!   session's last refresh or activity.
+//!
+//! Each operation only sets a *floor*: a lower bound on the time from which timeouts count. Times are in log time,
+//! which is the group's replicated clock.
 
 use crate::sessions::session::Session;
 use margay_types::LogTime;
 use margay_types::mutant::{self, Mutant};
 
-/// Lower limits of the times from which the timeouts of sessions count.
+/// The lower bounds on the times from which the timeouts of a group's sessions count.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TimeoutFloors {
-    /// All sessions count as heard from at this time.
+    /// The time of the last refresh of all sessions. No timeout counts from an earlier time.
     pub(crate) refreshed: LogTime,
-    /// The same, but for each session at most one timeout after its last refresh.
+    /// The time of the last extension. A session's timeout counts from this time, but from no later than one timeout
+    /// after the session's last refresh or activity.
     pub(crate) extended: LogTime,
 }
 
 impl TimeoutFloors {
-    /// The log time from which the timeout of a session counts.
+    /// Returns the log time from which the timeout of `session` counts.
     pub(crate) fn refreshed(self, session: &Session) -> LogTime {
         let refreshed = session.refreshed.max(self.refreshed);
         if session.is_revoked {
-            // Nobody waits for its client to find the new leader.
+            // An operator has ended this session, so its client needs no time to find the new leader.
             return refreshed;
         }
         if mutant::is(Mutant::TermsExtendForEver) {
@@ -31,17 +40,18 @@ impl TimeoutFloors {
             .clamp(refreshed, refreshed.plus_ns(session.timeout_ns))
     }
 
-    /// Has the session used some of its extension?
+    /// Returns whether the timeout of `session` relies on an extension, because the session has had no refresh or
+    /// activity since.
     pub(crate) fn extends(self, session: &Session) -> bool {
         session.refreshed.max(self.refreshed) < self.extended
     }
 
-    /// When either was last raised.
+    /// Returns the later of the two floors.
     pub(crate) fn latest(self) -> LogTime {
         self.refreshed.max(self.extended)
     }
 
-    /// All sessions count as heard from.
+    /// Restarts the timeouts of all sessions at `now`.
     pub(crate) fn refresh_all(&mut self, now: LogTime) {
         assert!(self.latest() <= now, "{self:?} are later than {now}");
         if mutant::is(Mutant::NewTermRefreshesNobody) {
@@ -50,7 +60,8 @@ impl TimeoutFloors {
         self.refreshed = now;
     }
 
-    /// The same, as far as the extension of each session reaches.
+    /// Restarts the timeouts of all sessions at `now`, but each no later than one timeout after its last refresh or
+    /// activity.
     pub(crate) fn extend_all(&mut self, now: LogTime) {
         assert!(self.latest() <= now, "{self:?} are later than {now}");
         self.extended = now;

@@ -1,4 +1,5 @@
-//! The sessions of a group: the results of each client's commands, and when a silent client's session ends.
+//! Stores the client sessions of a group. A session caches the results of its client's commands, so that a retried
+//! command is applied only once. It also holds the events for the client, and expires if the client falls silent.
 
 pub(crate) mod expiry_queue;
 pub(crate) mod floors;

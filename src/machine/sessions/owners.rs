@@ -1,9 +1,11 @@
-//! The principals to which open sessions belong. A session that was opened without TLS has none.
+//! Records which principal (authenticated identity) owns each open session. A session that was opened without TLS has
+//! no owner.
 
 use crate::shared;
 use margay_types::{PrincipalId, SessionId};
 
-/// It lies beside the sessions, so that they stay small.
+/// The owner of each session, and the number of sessions of each owner. This is stored outside `Session` to keep that
+/// struct small.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Owners {
     by_session: shared::Map<SessionId, PrincipalId>,
@@ -19,7 +21,7 @@ impl Owners {
         self.counts.get(&owner).copied().unwrap_or(0)
     }
 
-    /// Gives a session to a principal, unless it has one.
+    /// Makes `owner` the owner of `session`, unless the session already has an owner.
     pub(crate) fn assign(&mut self, session: SessionId, owner: PrincipalId) {
         if self.of(session).is_none() {
             self.by_session.insert(session, owner);

@@ -1,13 +1,17 @@
-//! The events of a session that its client may still need.
+//! Stores a session's *pending events*: the notifications from the state machine that its client has not acknowledged
+//! yet.
+//!
+//! A client that reconnects may need these events again. The queue is bounded in count, size and age, so a slow client
+//! can lose the oldest ones:
 //!
 //! ```text
-//!   numbers   1 ... ─────────┬──────────────┬─────────────────┐
-//!                   received │ lost, if any │ kept here       │
-//!                     events_received                   event_counter
+//!   event numbers   1 ... ───────────┬──────────────┬─────────────┐
+//!                       acknowledged │ lost, if any │ stored here │
+//!                             events_received               event_counter
 //! ```
 //!
-//! The newest event stays until it is received, whatever the bounds say. So an event always follows a loss, and tells
-//! the client of it.
+//! The newest event is stored until it is acknowledged, even if it exceeds the bounds. So a loss is always followed by
+//! an event, whose number reveals the gap to the client.
 
 use crate::entries::limits::{EVENT_OVERHEAD_BYTES, PENDING_EVENTS_MAX};
 use crate::results::event::Event;
@@ -16,49 +20,51 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::{Index, LogTime};
 
-/// A buffer that is smaller than this is never shrunk.
+/// The buffer is never shrunk below this capacity.
 const SHRINK_ABOVE_BYTES: usize = 16 << 10;
 
-/// What the pending events of one session may be at present.
+/// The current limits on the size and age of one session's pending events.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) bytes_max: u64,
-    /// Events from before this time are too old.
+    /// Events that were published before this time are too old.
     pub(crate) since: LogTime,
 }
 
-/// An event without its bytes. It owns nothing, so any number of them are dropped without a look at them.
+/// An event without its payload. It has no destructor, so any number of headers can be dropped in constant time.
 #[derive(Clone, Copy, Debug)]
 struct EventHeader {
     index: Index,
     time: LogTime,
     ordinal: u64,
-    /// Where its bytes begin in the buffer, or which of the shared payloads they are.
+    /// The position of the payload: an index into `shared` if `is_shared`, and otherwise an offset into `buffer`. It
+    /// counts from the creation of the queue, so subtract `shared_from` or `buffer_from`.
     at: usize,
     length: u32,
     is_shared: bool,
 }
 
-/// The newest events of a session, oldest first.
+/// The pending events of one session, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingEvents {
     events: VecDeque<EventHeader>,
     bytes: u64,
-    /// The payloads that no other session shares, one after the other. They need no allocation.
+    /// The concatenated payloads of the events that are not shared. Copying them here avoids an allocation for each
+    /// event.
     buffer: Vec<u8>,
-    /// Bytes that have left the front of the buffer. The positions in the heads include them.
+    /// The number of bytes that were removed from the front of `buffer`.
     buffer_from: usize,
-    /// The payloads that all receivers of one call of `publish` share.
+    /// The reference-counted payloads, which all receivers of an event share.
     shared: VecDeque<Arc<[u8]>>,
-    /// Payloads that have left the front of those.
+    /// The number of payloads that were removed from the front of `shared`.
     shared_from: usize,
 }
 
-/// Some pending events with their numbers, oldest first.
+/// An iterator over pending events and their numbers, oldest first.
 pub(crate) struct PendingEventsIter<'a> {
     pending: Option<&'a PendingEvents>,
     next: usize,
-    /// The number of the event before all that are pending.
+    /// The number of the event that precedes the oldest pending event.
     before: u64,
 }
 
@@ -98,7 +104,7 @@ impl PendingEvents {
         self.events.len()
     }
 
-    /// The newest `count`, or all if they are fewer. The very newest has the number `last`.
+    /// Returns the newest `count` events, or all events if there are fewer. `last` is the number of the newest event.
     #[inline]
     pub(crate) fn newest(&self, count: u64, last: u64) -> PendingEventsIter<'_> {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
@@ -109,12 +115,13 @@ impl PendingEvents {
         }
     }
 
-    /// Their size, as it counts towards the limits.
+    /// Returns the total size of the events as it counts towards the limits, including overhead.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Adds an event, and returns its size. Its bytes are copied unless they are shared.
+    /// Appends an event, and returns the size that it counts towards the limits. The payload is copied unless `shared`
+    /// is given.
     #[inline]
     pub(crate) fn push(&mut self, event: &Event, shared: Option<&Arc<[u8]>>) -> u64 {
         let head = EventHeader {
@@ -137,7 +144,7 @@ impl PendingEvents {
         bytes_of(&head)
     }
 
-    /// Drops all but the newest `count`.
+    /// Drops all events except the newest `count`.
     pub(crate) fn keep_newest(&mut self, count: u64) {
         if count == 0 {
             self.events.clear();
@@ -152,14 +159,14 @@ impl PendingEvents {
         self.free_up_to(end);
     }
 
-    /// Are they too many, too large or too old?
+    /// Returns whether the events are too many, too large in total, or too old.
     pub(crate) fn exceeds(&self, bounds: Bounds) -> bool {
         let is_old = self.events.front().is_some_and(|it| it.time < bounds.since);
         let is_large = self.bytes > bounds.bytes_max && self.events.len() > 1;
         is_old || is_large || self.events.len() > PENDING_EVENTS_MAX
     }
 
-    /// Drops the oldest until the rest is within the bounds.
+    /// Drops the oldest events until the rest are within `bounds`, or only one is left.
     pub(crate) fn drop_oldest(&mut self, bounds: Bounds) {
         while self.events.len() > 1 && self.exceeds(bounds) {
             let end = self.pop();
@@ -167,7 +174,8 @@ impl PendingEvents {
         }
     }
 
-    /// Returns where its payload ended in the buffer, if it was there.
+    /// Removes the oldest event. Returns the position at which its payload ends in `buffer`, or `None` if the payload
+    /// is shared.
     fn pop(&mut self) -> Option<usize> {
         let oldest = self.events.pop_front().expect("there are too many");
         self.bytes -= bytes_of(&oldest);
@@ -179,7 +187,8 @@ impl PendingEvents {
         None
     }
 
-    /// Nothing in the buffer before `end` is needed. The rest moves to the front when it is the smaller part.
+    /// Frees the bytes of `buffer` before the position `end`, if they are at least half of its contents. This moves the
+    /// remaining bytes to the front.
     fn free_up_to(&mut self, end: Option<usize>) {
         let Some(end) = end else { return };
         let dead_bytes = end - self.buffer_from;

@@ -1,17 +1,20 @@
-//! One client's exactly-once context: which of its commands were applied, and what came of them.
+//! Holds the state of one client session: which of its commands were applied, their results, and its events.
+//!
+//! A client may retry a command, and must then get the first result instead of a second execution. So the client
+//! numbers its commands, and the session caches each output until the client acknowledges it:
 //!
 //! ```text
 //!   sequence numbers   1 ... ───────┬───────────────────┬─────────────
-//!                      output gone  │   output is kept  │ not applied
+//!                    output dropped │   output cached   │ not applied
 //!                           acknowledged_below       applied + 1
 //! ```
 //!
 //! Invariants:
-//! * `outputs` are those of `acknowledged_below..=applied`, without a hole: whatever took a number
-//!   has an output, were it only the code that says why there is none. So their count tells the
-//!   applied number.
-//! * Neither of the two ever goes back.
-//! * `cached_bytes` is the sum over `outputs`.
+//! * `outputs` has one element for each number in `acknowledged_below..=applied`. A command that used up its number
+//!   without producing an output, such as a skipped one, has an element with only a result code. So `applied` can be
+//!   computed from the length of `outputs`.
+//! * Neither `acknowledged_below` nor `applied` ever decreases.
+//! * `cached_bytes` is the total size of `outputs`.
 
 use crate::entries::command_digest::CommandDigest;
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
@@ -25,14 +28,14 @@ use margay_types::Overflow;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId};
 
-/// Outputs up to this size live inside the table.
+/// Outputs up to this size are stored inline, without an allocation.
 const INLINE_BYTES: usize = 32;
-/// What a kept output needs for each session that it waits for.
+/// The bytes that are counted for each session whose receipt of events a cached output waits for.
 const RECEIVER_BYTES: u64 = 16;
-/// A queue of outputs that is smaller than this is never shrunk.
+/// The queue of outputs is shrunk only if its capacity is above this number.
 const OUTPUTS_SHRINK_ABOVE: usize = 16;
 
-/// The bytes of a kept output.
+/// The bytes of a cached output.
 #[derive(Clone, Debug)]
 enum Bytes {
     Inline {
@@ -40,20 +43,21 @@ enum Bytes {
         bytes: [u8; INLINE_BYTES],
     },
     Shared(Arc<[u8]>),
-    /// The answer waits for these events, under any later leader, too.
+    /// The output of a linearizable command, with the events that must be received before it is answered. They are
+    /// stored here so that any later leader waits for them too.
     Awaiting(Arc<[u8]>, Arc<Awaited>),
 }
 
-/// The result of a command.
+/// The result of a command, cached until the client acknowledges it.
 #[derive(Clone, Debug)]
 pub(crate) struct CachedOutput {
-    /// The index of its entry.
+    /// The index of the command's entry.
     pub(crate) index: Index,
-    /// The session's event counter before it ran.
+    /// The number of events that had been published to the session before the command ran.
     pub(crate) event_counter: u64,
     /// The result code.
     pub(crate) code: Code,
-    /// That of its command. Unknown if the command was applied before rules 12.
+    /// The hash of the command. It is `UNKNOWN` if the command was applied before cluster version 12 (`Rules::GRACE`).
     pub(crate) digest: CommandDigest,
     bytes: Bytes,
 }
@@ -84,7 +88,7 @@ impl CachedOutput {
         }
     }
 
-    /// The same result, which is answered when these events are received.
+    /// Returns this result with the events that must be received before it is sent to the client.
     pub(crate) fn awaiting(self, awaited: Awaited) -> Self {
         let bytes = Bytes::Awaiting(Arc::from(self.bytes()), Arc::new(awaited));
         Self { bytes, ..self }
@@ -103,44 +107,46 @@ impl CachedOutput {
     }
 }
 
-/// The state of a sequence number in its session.
+/// The position of a sequence number relative to those that its session has applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SequenceStatus {
-    /// Applied already.
+    /// The number was already applied.
     Duplicate,
-    /// The one to be applied next.
+    /// The number is the next one to apply.
     Next,
-    /// One before it is missing.
+    /// The number is too high, because an earlier one has not been applied.
     Ahead,
 }
 
-/// A session's part of the table.
+/// The replicated state of one open session.
 ///
-/// The order of the fields is the order in memory: those that every command needs are in one cache line.
+/// The fields are laid out in declaration order, so that those which every command needs share one cache line.
 #[derive(Clone, Debug)]
 #[repr(C, align(64))]
 pub(crate) struct Session {
     outputs: VecDeque<CachedOutput>,
     acknowledged_below: SequenceNumber,
     cached_bytes: u64,
-    /// Log time of the last entry of its client. The start of a new term may count as a later sign.
+    /// The log time (the group's replicated clock) of the client's last logged activity. The timeout may count from a
+    /// later time, for example after a new term has begun (see `floors.rs`).
     pub(crate) refreshed: LogTime,
-    /// Events that were published to it.
+    /// The number of events that were published to the session.
     pub(crate) event_counter: u64,
-    /// The last event its client has received.
+    /// The number of the last event that the client has acknowledged.
     pub(crate) events_received: u64,
-    /// The index of the entry that opened it.
+    /// The session's id, which is the index of the entry that opened it.
     pub(crate) id: SessionId,
-    /// The client that opened it.
+    /// The client that opened the session.
     pub(crate) client: ClientId,
-    /// With which attempt.
+    /// The number of the client's attempt that opened the session.
     pub(crate) attempt: u64,
-    /// How long it lives without a sign of its client.
+    /// How long the session stays open while its client is silent.
     pub(crate) timeout_ns: u64,
-    /// The events that its client may still need; `None` if there are none.
+    /// The events that the client has not acknowledged. The queue is allocated on demand, and may be empty.
     pub(crate) pending: Option<Box<PendingEvents>>,
     pub(crate) overflow: Overflow,
-    /// An operator has ended it, at the time in `refreshed`: see `revoking.rs`.
+    /// Whether an operator has ended the session, at the time in `refreshed`. It stays in the table for one more
+    /// timeout (see `revoking.rs`).
     pub(crate) is_revoked: bool,
 }
 
@@ -169,22 +175,23 @@ impl Session {
         }
     }
 
-    /// The highest number that was applied.
+    /// Returns the highest sequence number that was applied.
     pub(crate) fn applied(&self) -> SequenceNumber {
         SequenceNumber::new(self.acknowledged_below.number() + self.outputs.len() as u64 - 1)
     }
 
-    /// The lowest number whose output is kept.
+    /// Returns the sequence number below which all outputs have been acknowledged and dropped.
     pub(crate) fn acknowledged_below(&self) -> SequenceNumber {
         self.acknowledged_below
     }
 
-    /// Size of its kept outputs in bytes.
+    /// Returns the total size of the cached outputs, in bytes.
     pub(crate) fn cached_bytes(&self) -> u64 {
         self.cached_bytes
     }
 
-    /// Size of the outputs that remain once those below `below` are dropped.
+    /// Returns the total size of the outputs that would remain if those with sequence numbers below `below` were
+    /// dropped.
     pub(crate) fn kept_bytes(&self, below: SequenceNumber) -> u64 {
         let gone = below
             .number()
@@ -201,12 +208,12 @@ impl Session {
         kept_bytes
     }
 
-    /// The kept outputs, from `acknowledged_below` up.
+    /// Returns the cached outputs, in ascending order from `acknowledged_below`.
     pub(crate) fn outputs(&self) -> impl ExactSizeIterator<Item = &CachedOutput> {
         self.outputs.iter()
     }
 
-    /// Begins to fetch the output that the next command acknowledges.
+    /// Prefetches the oldest cached output into the CPU cache, because the next command will probably acknowledge it.
     #[inline]
     pub(crate) fn prefetch_outputs(&self) {
         if let Some(oldest) = self.outputs.front() {
@@ -214,7 +221,8 @@ impl Session {
         }
     }
 
-    /// Puts a session back as a checkpoint has it. The outputs follow by `cache_output`.
+    /// Sets `acknowledged_below` of a session that is being restored from a checkpoint. The caller then adds the
+    /// outputs with `cache_output`.
     pub(crate) fn starting_at(mut self, acknowledged_below: SequenceNumber) -> Self {
         assert!(
             self.outputs.is_empty(),
@@ -230,7 +238,7 @@ impl Session {
         self
     }
 
-    /// The state of a sequence number.
+    /// Returns whether `sequence` is a duplicate, the next number to apply, or too high.
     pub(crate) fn sequence_status(&self, sequence: SequenceNumber) -> SequenceStatus {
         let applied = self.applied();
         if sequence <= applied {
@@ -242,7 +250,7 @@ impl Session {
         }
     }
 
-    /// The result of an applied command, unless the client has acknowledged it.
+    /// Returns the result of an applied command, unless the client has acknowledged it.
     pub(crate) fn output(&self, sequence: SequenceNumber) -> Option<&CachedOutput> {
         let position = sequence
             .number()
@@ -250,7 +258,7 @@ impl Session {
         self.outputs.get(usize::try_from(position).ok()?)
     }
 
-    /// The client was heard from.
+    /// Records activity of the client, which restarts the session's timeout.
     pub(crate) fn on_heard(&mut self, now: LogTime) {
         assert!(
             self.refreshed <= now,
@@ -261,7 +269,7 @@ impl Session {
         self.refreshed = now;
     }
 
-    /// The client has received the events up to this one.
+    /// Records that the client has received all events up to the number `received`, and drops them.
     pub(crate) fn on_received(&mut self, received: u64) {
         self.events_received = self.events_received.max(received.min(self.event_counter));
         if let Some(pending) = &mut self.pending {
@@ -269,23 +277,25 @@ impl Session {
         }
     }
 
-    /// Frees the queue of its events, if that is empty. A session that sends commands keeps it for the next ones.
+    /// Frees the event queue if it is empty. This is called for keep-alives but not for commands, so that a busy
+    /// session can reuse its queue.
     pub(crate) fn free_empty_queue(&mut self) {
         self.pending.take_if(|pending| pending.len() == 0);
     }
 
-    /// Size of its pending events in bytes.
+    /// Returns the total size of the unacknowledged events, in bytes.
     pub(crate) fn event_bytes(&self) -> u64 {
         self.pending.as_ref().map_or(0, |pending| pending.bytes())
     }
 
-    /// Is the event behind `number` lost, although the session would rather end than lose one?
+    /// Returns whether the event after `number` has been dropped, and the session's policy is to end rather than lose
+    /// an event.
     pub(crate) fn is_cut_off_at(&self, number: u64) -> bool {
         let kept = self.pending.as_ref().map_or(0, |it| it.len() as u64);
         self.overflow == Overflow::EndSession && kept > 0 && number < self.event_counter - kept
     }
 
-    /// Its pending events with numbers above `number`.
+    /// Returns the stored events whose numbers are above `number`.
     #[inline]
     pub(crate) fn events_after(&self, number: u64) -> PendingEventsIter<'_> {
         let count = self.event_counter.saturating_sub(number);
@@ -295,7 +305,7 @@ impl Session {
         })
     }
 
-    /// Drops the outputs below `below`, and says how many bytes that freed.
+    /// Drops the outputs with sequence numbers below `below`, and returns the number of bytes freed.
     #[inline(always)]
     pub(crate) fn acknowledge(&mut self, below: SequenceNumber) -> u64 {
         let below = if mutant::is(Mutant::OutputsDroppedEarly) {
@@ -303,7 +313,7 @@ impl Session {
         } else {
             below
         };
-        // An empty queue goes on shrinking.
+        // An empty queue does not return early, so that its capacity continues to shrink.
         if below <= self.acknowledged_below && !self.outputs.is_empty() {
             return 0;
         }
@@ -319,7 +329,8 @@ impl Session {
         }
         self.cached_bytes -= freed;
         if self.outputs.is_empty() {
-            // The next one is kept where the first one was: that memory is still near.
+            // Rewind the ring buffer. The next output then reuses the first slot, which is probably still in the CPU
+            // cache.
             self.outputs.clear();
         }
         let capacity = self.outputs.capacity();
@@ -329,7 +340,8 @@ impl Session {
         freed
     }
 
-    /// The next number was applied: keeps what came of it, and says how many bytes that took.
+    /// Caches the result of the session's next command, which advances the applied number. Returns the number of bytes
+    /// added to the cache.
     #[inline(always)]
     pub(crate) fn cache_output(&mut self, output: CachedOutput) -> u64 {
         let bytes = output.cached_bytes();

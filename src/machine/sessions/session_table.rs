@@ -1,4 +1,4 @@
-//! The sessions of a group: the open ones with their clients, and the reasons why recent ones ended.
+//! Stores the sessions of a group: the open ones with their clients, and the reasons why recent ones ended.
 //!
 //! ```text
 //!              open, higher attempt            close, expire
@@ -7,13 +7,15 @@
 //!                                  └──────── replaced ───────────────┘
 //! ```
 //!
-//! * A client has at most one open session. The same attempt opens the same session, a lower one is
-//!   refused, a higher one replaces the session before.
-//! * The first entry of a term extends all sessions, each by at most one timeout beyond its last refresh. A skip or a
-//!   recovery refreshes all. Either changes a single number: see `floors.rs`.
-//! * Ended sessions are remembered, so that a late client is told how its session ended and a late
-//!   repetition of its opening opens nothing. The longest ended are forgotten first.
-//! * The table is copied in (nearly) constant time, so a checkpoint can freeze it.
+//! * A client has at most one open session, and numbers its attempts to open one. Repeating the latest attempt returns
+//!   the same session, a lower attempt is refused, and a higher attempt replaces the previous session.
+//! * A session expires if its client is silent for the session's timeout, measured in log time (the group's replicated
+//!   clock). The first entry of a term extends all sessions, each by at most one timeout beyond its last refresh. All
+//!   timeouts restart when an operator skips a failed callback, or recovers the group after the loss of its quorum.
+//!   Both operations change only a single number (see `floors.rs`).
+//! * Ended sessions are remembered, so that a late client learns how its session ended, and a delayed duplicate of its
+//!   open request does not open a new session. The sessions that ended first are forgotten first.
+//! * The table can be cloned in nearly constant time, which keeps taking a checkpoint (a snapshot) cheap.
 
 use crate::encoding::digest::Digest;
 use crate::entries::limits::{
@@ -36,11 +38,11 @@ use margay_types::{ClientId, LogTime, SequenceNumber, SessionId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum End {
-    /// Its client closed it.
+    /// The client closed the session.
     Closed = 0,
-    /// Its client was not heard from.
+    /// The session expired, normally because its client was silent for too long.
     Expired = 1,
-    /// Its client opened another one.
+    /// The client opened another session, which replaced this one.
     Replaced = 2,
 }
 
@@ -63,7 +65,7 @@ impl End {
     }
 }
 
-/// The latest session of a client.
+/// A client's most recent session, which may have ended, and the attempt that opened it.
 #[derive(Clone, Copy, Debug)]
 struct LatestSession {
     attempt: u64,
@@ -82,46 +84,47 @@ pub(crate) struct EndedSession {
 /// The result of opening a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenResult {
-    /// A session begins; one of the same client may have ended by it.
+    /// A new session is to begin. `replaced` is the client's previous session, if the new one has ended it.
     New { replaced: Option<SessionId> },
-    /// The client has it already.
+    /// This attempt has already opened a session, which is still open.
     Same(SessionId),
-    /// No session, for this reason.
+    /// No session is opened. The code gives the reason.
     Refused(Code),
 }
 
 /// The sessions of one group.
 ///
-/// The order of the fields is the order in memory: those that every command needs come first.
+/// The fields are laid out in declaration order, so that those which every command needs come first.
 #[derive(Clone, Debug, Default)]
 #[repr(C)]
 pub(crate) struct SessionTable {
     cached_bytes: u64,
     floors: TimeoutFloors,
-    /// The session that was heard last. Its events and its next command usually look for it again.
+    /// The most recently active session and its slot. This saves a lookup, because the events of a command and the next
+    /// command usually concern the same session.
     last_heard: Option<(SessionId, Slot)>,
     open: SessionMap<Session>,
     clients: shared::Map<ClientId, LatestSession>,
     ended: shared::Map<SessionId, (u64, EndedSession)>,
     endings: shared::Map<u64, SessionId>,
     endings_count: u64,
-    /// Size of all pending events.
+    /// The total size of the unacknowledged events of all sessions.
     event_bytes: u64,
     pub(crate) owners: Owners,
 }
 
 impl SessionTable {
-    /// Ids of the open sessions, ascending.
+    /// Returns the ids of the open sessions, in ascending order.
     pub(crate) fn ids(&self) -> impl Iterator<Item = SessionId> {
         self.open.iter().map(|(id, _)| id)
     }
 
-    /// The open sessions, by ascending id.
+    /// Returns the open sessions, by ascending id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Session> {
         self.open.iter().map(|(_, session)| session)
     }
 
-    /// The same from this id on.
+    /// Returns the open sessions with ids from `first` on, in ascending order.
     pub(crate) fn iter_from(&self, first: SessionId) -> impl Iterator<Item = &Session> {
         self.open.values_from(first)
     }
@@ -130,12 +133,12 @@ impl SessionTable {
         self.open.len()
     }
 
-    /// Size of all kept outputs in bytes.
+    /// Returns the total size of the cached command outputs of all sessions, in bytes.
     pub(crate) fn cached_bytes(&self) -> u64 {
         self.cached_bytes
     }
 
-    /// Finds an open session. The slot holds until a session opens or ends.
+    /// Finds an open session. The slot stays valid until any session opens or ends.
     #[inline]
     pub(crate) fn find(&self, id: SessionId) -> Option<Slot> {
         match self.last_heard {
@@ -144,8 +147,8 @@ impl SessionTable {
         }
     }
 
-    /// One step of [`Host::prefetch`](crate::Host::prefetch). The next command is taken to be of the same session as
-    /// the last one.
+    /// Performs one step of [`Host::prefetch`](crate::Host::prefetch), assuming that the next command belongs to the
+    /// most recently active session.
     #[inline]
     pub(crate) fn prefetch(&self, step: u8) {
         let last = || self.last_heard.map(|(_, slot)| self.at(slot));
@@ -157,13 +160,14 @@ impl SessionTable {
         }
     }
 
-    /// Finds a session that its client can use.
+    /// Finds an open session, unless an operator has revoked it.
     #[inline]
     pub(crate) fn find_unrevoked(&self, id: SessionId) -> Option<Slot> {
         self.find(id).filter(|slot| !self.at(*slot).is_revoked)
     }
 
-    /// The timeout of a session begins for the last time.
+    /// Marks a session as ended by an operator, and restarts its timeout. Its client can no longer refresh it. Does
+    /// nothing if the session is already revoked.
     pub(crate) fn revoke(&mut self, slot: Slot, now: LogTime) {
         let session = self.open.at_mut(slot);
         if !core::mem::replace(&mut session.is_revoked, true) {
@@ -171,7 +175,7 @@ impl SessionTable {
         }
     }
 
-    /// The id of the session there, without a look at the session.
+    /// Returns the id of the session in `slot`, without accessing the session's own memory.
     pub(crate) fn id_at(&self, slot: Slot) -> SessionId {
         self.open.id_at(slot)
     }
@@ -181,18 +185,19 @@ impl SessionTable {
         self.open.at(slot)
     }
 
-    /// The open session of a client.
+    /// Returns the open session of a client, if it has one.
     pub(crate) fn of_client(&self, client: ClientId) -> Option<SessionId> {
         let latest = self.clients.get(&client)?;
         self.find(latest.session).map(|_| latest.session)
     }
 
-    /// Is there a place for a session of this client, its own included?
+    /// Returns whether the limit on sessions allows `client` to open one. Replacing its own open session is always
+    /// allowed.
     pub(crate) fn has_capacity_for(&self, client: ClientId, limits: &Limits) -> bool {
         (self.len() as u64) < u64::from(limits.sessions_max) || self.of_client(client).is_some()
     }
 
-    /// The reason why a session is not open for its client.
+    /// Returns the reason why a client cannot use the session `id`. A revoked session is reported as expired.
     pub(crate) fn why_missing(&self, id: SessionId) -> Code {
         if self.find(id).is_some_and(|slot| self.at(slot).is_revoked) {
             return Code::SessionExpired;
@@ -202,7 +207,7 @@ impl SessionTable {
             .map_or(Code::UnknownSession, |(_, ended)| ended.end.code())
     }
 
-    /// The log time from which the timeout of a session counts.
+    /// Returns the log time from which the timeout of `session` counts.
     pub(crate) fn refreshed(&self, session: &Session) -> LogTime {
         self.floors.refreshed(session)
     }
@@ -215,8 +220,8 @@ impl SessionTable {
         &mut self.floors
     }
 
-    /// Opens a session for a client. `id` is the index of the entry. `begin` starts a new session, after the client's
-    /// earlier one has ended.
+    /// Decides the result of an open entry, whose index is `id`, and ends the client's previous session if it is
+    /// replaced. If the result is `New`, the caller must then call `begin` to add the new session.
     pub(crate) fn on_open(&mut self, id: SessionId, open: &Open, limits: &Limits) -> OpenResult {
         let latest = self.clients.get(&open.client()).copied();
         let before = latest.filter(|latest| self.find(latest.session).is_some());
@@ -249,7 +254,7 @@ impl SessionTable {
         OpenResult::New { replaced }
     }
 
-    /// A session begins: it is listed from here on.
+    /// Adds a new open session to the table.
     pub(crate) fn begin(&mut self, id: SessionId, open: &Open, now: LogTime) {
         self.clients.insert(
             open.client(),
@@ -279,13 +284,13 @@ impl SessionTable {
         });
     }
 
-    /// Is it time to end this session?
+    /// Returns whether the session's timeout has elapsed at `now`.
     pub(crate) fn is_expired(&self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);
         now.since_ns(self.refreshed(session)) >= session.timeout_ns
     }
 
-    /// A keep-alive of this session was committed.
+    /// Applies a committed keep-alive of the session.
     pub(crate) fn on_refresh(&mut self, slot: Slot, refresh: &Refresh, now: LogTime) {
         self.on_heard(
             slot,
@@ -296,7 +301,8 @@ impl SessionTable {
         self.open.at_mut(slot).free_empty_queue();
     }
 
-    /// The client of this session was heard from.
+    /// Records activity of the session's client. Restarts the timeout, and drops the outputs and events that the client
+    /// has acknowledged.
     #[inline(always)]
     pub(crate) fn on_heard(
         &mut self,
@@ -317,7 +323,8 @@ impl SessionTable {
         self.free(freed);
     }
 
-    /// Gives a session its next event, and returns the event's number. Its bytes are copied unless they are shared.
+    /// Appends an event to the session's queue, and returns the event's number. The payload is copied unless `shared`
+    /// is given.
     #[inline]
     pub(crate) fn publish(&mut self, slot: Slot, event: &Event, shared: Option<&Arc<[u8]>>) -> u64 {
         let session = self.open.at_mut(slot);
@@ -326,7 +333,8 @@ impl SessionTable {
         session.event_counter
     }
 
-    /// Brings the pending events of a session within their bounds. Returns `false` if that goes against its policy.
+    /// Trims the session's unacknowledged events to their limits. Returns `false` if the session's policy is
+    /// `Overflow::EndSession`, and its events exceed the limits or an unacknowledged one was dropped earlier.
     #[inline]
     pub(crate) fn try_bound_events(&mut self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);
@@ -360,7 +368,8 @@ impl SessionTable {
                 true => PENDING_EVENT_BYTES_MAX.min(GROUP_EVENT_BYTES_MAX / self.len() as u64),
                 false => PENDING_EVENT_BYTES_MAX,
             },
-            // Receipts that are not logged are lost with their leader, so a new term resets the age of events.
+            // Acknowledgements that a leader has not logged are lost with that leader. So no event counts as too old
+            // until one timeout after a new term has begun.
             since: if self.floors.latest() < since {
                 since
             } else {
@@ -369,7 +378,7 @@ impl SessionTable {
         }
     }
 
-    /// Size of all pending events in bytes.
+    /// Returns the total size of the unacknowledged events of all sessions, in bytes.
     pub(crate) fn event_bytes(&self) -> u64 {
         self.event_bytes
     }
@@ -383,13 +392,13 @@ impl SessionTable {
         self.cached_bytes -= bytes;
     }
 
-    /// The next command of this session was applied, or decided otherwise for ever.
+    /// Caches the final result of the session's next command, which was either applied or skipped.
     #[inline(always)]
     pub(crate) fn cache_output(&mut self, slot: Slot, output: CachedOutput) {
         self.cached_bytes += self.open.at_mut(slot).cache_output(output);
     }
 
-    /// Adds what all of this says to a digest.
+    /// Adds the contents of the table to `digest`.
     pub(crate) fn digest(&self, digest: &mut Digest) {
         digest.number(self.floors.refreshed.number());
         digest.number(self.floors.extended.number());
@@ -424,7 +433,7 @@ impl SessionTable {
         }
     }
 
-    /// The ended sessions that are remembered, the longest ended first.
+    /// Returns the remembered ended sessions, in the order in which they ended.
     pub(crate) fn ended(&self) -> impl Iterator<Item = &EndedSession> {
         self.endings.iter().map(|(_, session)| {
             let (_, ended) = self
@@ -468,9 +477,11 @@ impl SessionTable {
     }
 }
 
-/// Restores a table from a checkpoint, in the order in which it was written.
+/// These methods restore a table from a checkpoint. They must be called in the order in which the sessions were
+/// written.
 impl SessionTable {
-    /// Puts an ended session back; before the open ones, since those are their clients' latest.
+    /// Restores an ended session. Ended sessions must be restored before open ones, because an open session is its
+    /// client's most recent one.
     pub(crate) fn restore_ended(&mut self, ended: EndedSession) {
         let latest = LatestSession {
             attempt: ended.attempt,
@@ -483,7 +494,7 @@ impl SessionTable {
         self.remember(ended);
     }
 
-    /// Restores an open session. Sessions come in ascending order of ids.
+    /// Restores an open session. Sessions must be restored in ascending order of their ids.
     pub(crate) fn restore_open(&mut self, session: Session) {
         let latest = LatestSession {
             attempt: session.attempt,

@@ -1,17 +1,28 @@
-//! Handles the answers to each kind of request: bind, command, close, keep-alive and map.
+//! Dispatches the responses of servers, and handles the responses to bind, command, close and keep-alive requests.
+//!
+//! A *bind* request opens a session at the leader of its group, or attaches an open session to a new connection. A
+//! server either answers a request or *refuses* it with a reason. The table shows how a session reacts when one of its
+//! commands is refused. It uses two terms:
+//!
+//! * The leader accepts a session's commands only in the order of their sequence numbers. A *skip* is a no-op that is
+//!   sent under the number of a command that is given up, so that later commands can proceed.
+//! * A session begins a new *epoch* whenever it rebinds or resends. Most refusals are ignored if they answer a
+//!   transmission of an earlier epoch.
 //!
 //! | refusal of a command | reaction |
 //! | --- | --- |
-//! | not the leader, leadership lost | find the leader, attach there, resend everything unanswered |
+//! | not the leader, leadership lost | find the leader, attach there, resend all unanswered commands |
 //! | not ready | wait, then resend from this command on |
-//! | overloaded, no space, window full, stopped | the same, with fewer at a time: see `congestion`, `overload` |
-//! | no space for a while, and later commands wait | the command is skipped, because those may free space |
-//! | next is n | resend from n on |
-//! | too large, bad operation, denied | the command completes with this refusal, and its number is skipped |
+//! | overloaded, no space, window full, stopped | wait, then resend fewer at a time (`congestion_window`) |
+//! | no space for a while, and later commands wait | skip the command, because the later ones may free space |
+//! | the next expected number is n | resend from n on |
+//! | too large, bad operation, denied | skip the command, which completes with this refusal |
 //! | no space, denied or the like, for a skip | wait, then resend from the skip on |
-//! | output gone, skipped, output too large | the command completes with this refusal, whatever its epoch |
+//! | output gone, skipped, output too large | complete the command with this refusal, whatever its epoch |
 //! | unknown attachment | attach again |
-//! | session unknown, expired, replaced, closed | the session is lost |
+//! | session unknown, expired, replaced, closed | report the session as lost |
+//!
+//! An overloaded leader also makes the sessions of its group send in turns: see `overload`.
 
 use super::Protocol;
 use super::completion::Completion;
@@ -25,10 +36,12 @@ use margay_types::SequenceNumber;
 use margay_wire::client::{self, Answer, Attachment, Response, ResponseHead};
 use margay_wire::{Code, Refusal, WireError};
 
-/// Number of immediate repetitions without progress. Further ones are delayed.
+/// How often a session resends immediately, without making progress, when the leader expects another sequence number.
+/// Further resends are delayed.
 const REPEATS_AT_ONCE: u32 = 3;
 
-/// A leader that was replaced without noticing learns it within about this time, unless it is cut off from the others.
+/// The delay before a session rebinds after it has reached a deposed leader. A deposed leader learns of its successor
+/// within about this time, unless it is cut off from the other members.
 const STALE_LEADER_PAUSE_NS: u64 = 50_000_000;
 
 impl Protocol {
@@ -113,14 +126,15 @@ impl Protocol {
             }
             Answer::Refused(refusal) => {
                 self.refused_count += 1;
-                // `NotReady` can also mean that only the output had to wait. In that case the command was applied.
+                // `NotReady` does not prove that the command was rejected. It can also mean that the command was
+                // applied, and only its output had to wait.
                 let is_not_taken =
                     refusal.is_known_not_applied() && refusal.code() != Code::NotReady;
                 if is_not_taken || refusal.ends_session() {
                     session.sequencer.on_not_taken(sequence);
                 }
-                // A decided outcome is final, whatever the epoch. Any other refusal applies only to the sending that it
-                // answers.
+                // A refusal that decides the command's outcome is final, whatever the epoch. Any other refusal counts
+                // only if it answers the latest transmission of the command.
                 let is_decided = Reaction::to_refusal(&refusal) == Reaction::Complete;
                 if is_decided {
                     session
@@ -135,7 +149,8 @@ impl Protocol {
         self.send_held_back(key);
     }
 
-    /// Each completed command frees a place on the wire, so commands that were held back can be sent.
+    /// Sends the session's unsent commands. Each completed command makes space in the congestion window, which may have
+    /// held them back.
     pub(super) fn send_held_back(&mut self, key: SessionKey) {
         let session = self.sessions.get(key);
         if session.is_some_and(|session| session.sequencer.has_unsent()) {
@@ -166,7 +181,8 @@ impl Protocol {
         self.complete_due(key);
     }
 
-    /// Completes the answered commands at the front, which no longer wait for an earlier one or for an event.
+    /// Delivers the session's answers and events that no longer wait for an earlier command or event. Then sends the
+    /// close request if the session is closing and has no commands left.
     pub(super) fn complete_due(&mut self, key: SessionKey) {
         self.deliver(key, StreamState::Open);
         let Some(session) = self.sessions.get(key) else {
@@ -182,7 +198,8 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        // Other nodes only say that they do not lead. That the leader's machine stopped explains more, so it is kept.
+        // Keep `StoppedMachine` as the reported obstacle. It explains more than a later "not the leader" from another
+        // node.
         let is_stopped = session.obstacle == Some(Refusal::StoppedMachine);
         if !is_stopped || refusal.leader_hint().is_none() {
             session.obstacle = Some(refusal);
@@ -194,7 +211,7 @@ impl Protocol {
         let blocks_later = lacks_space
             && session.shortage.is_lasting(self.now_ns)
             && session.sequencer.blocks_later(sequence);
-        // Nothing can take the place of a skip, so it is sent until it is accepted.
+        // A skip cannot itself be skipped, so it is resent until it is accepted.
         let is_skip = !session.is_keyed() && session.sequencer.is_skipping(sequence);
         let reaction = Reaction::to_refusal(&refusal);
         let must_repeat = is_skip && reaction == Reaction::Skip;
@@ -229,13 +246,14 @@ impl Protocol {
         }
     }
 
-    /// The leader expects this number next, so it lacks the commands from there on.
+    /// Handles the refusal `NextIs`: the leader expects sequence number `next`, so it lacks the commands from `next`
+    /// on.
     fn on_expected_sequence(&mut self, key: SessionKey, next: SequenceNumber) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         if next < session.sequencer.acknowledged_below() {
-            // The leader lacks commands that are completed. So it was replaced, and has not noticed yet.
+            // The node lacks commands that have already completed, so it is a deposed leader that has not noticed yet.
             self.rebind_later(key, STALE_LEADER_PAUSE_NS);
             return;
         }
@@ -264,15 +282,16 @@ impl Protocol {
             return self.leave_keyed(key, refusal);
         }
         session.sequencer.skip(identity.session, sequence, refusal);
-        // An unbound session sends everything when it is bound. Until then a new epoch would invalidate the answer to
-        // the bind request.
+        // An unbound session resends all its commands once it is bound. A new epoch before that would invalidate the
+        // answer to its bind request.
         if matches!(session.binding, Binding::Bound(..)) {
             session.begin_epoch();
             self.transmit(key);
         }
     }
 
-    /// Handles refusals that any request of a session can get: the session moves, waits, or is lost.
+    /// Handles a refusal that any request of a session can get. The session either ends, or rebinds immediately or
+    /// after a delay.
     pub(super) fn on_session_refused(&mut self, key: SessionKey, refusal: Refusal) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -320,7 +339,7 @@ impl Protocol {
         };
         let attached = client::attached(output)?;
         if attached.next < session.sequencer.acknowledged_below() {
-            // The leader lacks commands that are completed. So it was replaced, and has not noticed yet.
+            // The node lacks commands that have already completed, so it is a deposed leader that has not noticed yet.
             self.rebind_later(key, STALE_LEADER_PAUSE_NS);
             return Ok(());
         }
@@ -334,7 +353,8 @@ impl Protocol {
         });
         let group = session.group;
         let known = session.sequencer.acknowledged_below()..=session.sequencer.next();
-        // Another client may have sent the command of a key.
+        // The leader must expect a number that this client knows. The exception is the session of an idempotency key,
+        // whose command another client may already have sent.
         if !known.contains(&attached.next) && !session.is_keyed() {
             self.end_session(key, Refusal::UnknownSession);
             return Ok(());
@@ -352,14 +372,16 @@ impl Protocol {
         Ok(())
     }
 
-    /// When there are too many sessions, a session that is already open waits, because its commands may be in flight.
+    /// Handles a refused bind request. `TooManySessions` ends only a session that was never opened. An open session
+    /// retries, because its commands may be in flight.
     fn on_bind_refused(&mut self, key: SessionKey, refusal: Refusal) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let is_open = session.identity.is_some();
         if !is_open && refusal.ends_session() && !session.is_keyed() {
-            // The session was opened, but the answer was lost, and then the session ended. It never had a command.
+            // An earlier request opened the session, but its answer was lost, and the session has ended since. It never
+            // had a command, so the client can simply open a new session.
             session.attempt += 1;
             self.rebind_later(key, 0);
             return;

@@ -1,5 +1,12 @@
-//! Binds sessions to the leader of their group: gets the map and a link, opens or attaches, and repeats this after each
-//! change.
+//! Binds sessions to the leader of their group, sends their commands, and ends them.
+//!
+//! A session outlives its connections, but it can send commands only while it is *bound* to a connection to the leader.
+//! To bind, the session finds the leader in the *map* (the client's copy of the cluster's nodes and groups), waits for
+//! the *link* (the reusable state of a connection) to the leader's shard, and sends an open or attach request. It binds
+//! again when the leader changes or the connection breaks, and then resends all unanswered commands.
+//!
+//! Each bind request and each resend begins a new *epoch* of the session. Requests carry the epoch, so that stale
+//! responses can be ignored.
 
 use super::completion::{Completion, Outcome};
 use super::request_number::{RequestKind, RequestNumber};
@@ -14,18 +21,21 @@ use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber, ShardId, Term}
 use margay_wire::Refusal;
 use margay_wire::client::{Attach, Attached, Close, Command};
 
-/// Number of redirects in a row that are followed at once. Further ones are delayed.
+/// The number of consecutive redirects that a session follows immediately. Further redirects are followed after a
+/// delay.
 const REDIRECTS_AT_ONCE: u32 = 2;
 
-/// A binding or a connection that lasted this long was a success, and the next failure counts as the first one. Without
-/// this limit, a connection that breaks as soon as it is used would be retried without growing delays.
+/// A binding or a connection that has lasted this long counts as a success, so its backoff is reset when it fails. If
+/// every connection counted as a success, a connection that breaks on first use would be retried without growing
+/// delays.
 pub(super) const STABLE_AFTER_NS: u64 = 1_000_000_000;
 
-/// Shortest interval between keep-alives, even if the session timeout is shorter.
+/// The shortest interval between keep-alives, however short the configured timeouts are.
 const KEEP_ALIVE_NS_MIN: u64 = 500_000;
 
 impl Protocol {
-    /// Takes the next step for an unbound session: asks its leader, or waits for what is missing.
+    /// Tries to bind a session. Sends the bind request if the link to the presumed leader is ready. Otherwise requests
+    /// the missing map or connection, and lets the session wait.
     pub(super) fn bind(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -33,7 +43,7 @@ impl Protocol {
         session.binding = Binding::Unbound;
         session.paused_until_ns = None;
         if session.closing == CloseStage::Wanted && session.identity.is_none() {
-            // The caller no longer wants this session.
+            // The application closed the session before it was opened.
             self.close_unopened(key);
             return;
         }
@@ -72,7 +82,8 @@ impl Protocol {
             return;
         };
         if session.is_keyed() && !knows_keys {
-            // An older node would let another command with the same key replace the session.
+            // A node of an older version would replace the session if a different command arrived with the same
+            // idempotency key.
             return self.end_session(key, Refusal::BadRequest);
         }
         session.begin_epoch();
@@ -99,7 +110,8 @@ impl Protocol {
         });
     }
 
-    /// Unbinds a session and looks for its leader again: at once for the first hops, then with a delay.
+    /// Unbinds a session and looks for its leader again. The first few redirects are followed immediately, if
+    /// `least_ns` is zero and there is a map. Otherwise the session backs off for at least `least_ns`.
     pub(super) fn rebind_later(&mut self, key: SessionKey, least_ns: u64) {
         let bounds = self.retry_bounds();
         let Some(session) = self.sessions.get_mut(key) else {
@@ -115,7 +127,8 @@ impl Protocol {
         }
         session.binding = Binding::Unbound;
         session.begin_epoch();
-        // Binding resends everything. Until then nothing is on the wire, so no refusal can apply.
+        // All unanswered commands are resent once the session is bound. Until then they count as unsent, so refusals of
+        // their earlier transmissions are ignored.
         session.sequencer.rewind_all();
         session.redirects += 1;
         if session.redirects <= REDIRECTS_AT_ONCE && least_ns == 0 && self.router.map().is_some() {
@@ -126,20 +139,22 @@ impl Protocol {
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
-        // If nobody leads for long, the leader may have taken the place of a node that still answers here.
+        // If no leader is found for a long time, the map may be outdated: the leader may be a new member that has
+        // replaced a node which still answers this client.
         if session.redirects > REDIRECTS_AT_ONCE && session.redirects.is_power_of_two() {
             self.want_map();
         }
     }
 
-    /// Resends everything in flight. If there are several connections to the shard, uses the next one.
+    /// Resends all unanswered commands of a bound session. If the client uses several connections per shard, the
+    /// session first moves to the next connection.
     pub(super) fn resend_in_flight(&mut self, key: SessionKey) {
         let has_one_lane = self.options.connections_per_shard <= 1;
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         if !matches!(session.binding, Binding::Bound(..)) {
-            // Binding resends everything anyway, and a new epoch would invalidate the answer to the bind request.
+            // Binding resends all commands anyway, and a new epoch would invalidate the answer to the bind request.
             return;
         }
         if has_one_lane {
@@ -153,8 +168,8 @@ impl Protocol {
         }
     }
 
-    /// Follows a hint about the leader. If that node cannot be reached now, it will soon be replaced by an election, so
-    /// the client asks the members instead of waiting for it.
+    /// Records the leader that the node `asked` has named. If that leader is currently unreachable, an election will
+    /// soon replace it, so the client asks the other members instead of waiting for it.
     pub(super) fn follow_hint(
         &mut self,
         group: GroupId,
@@ -169,7 +184,8 @@ impl Protocol {
         }
     }
 
-    /// The node that was asked has no replica of the group: not yet, or not any more.
+    /// Called when the node `asked` has no replica of the group, either not yet or no longer. Moves on to another
+    /// member, and requests a new map.
     pub(super) fn on_group_absent(&mut self, group: GroupId, asked: Option<NodeId>) {
         self.router.on_hint(group, None, Term::default(), asked);
         self.want_map();
@@ -179,14 +195,14 @@ impl Protocol {
         self.has_link(node, group, |link| link.is_failing(self.now_ns))
     }
 
-    /// Whether the last connection to this group on this node failed and there is no new one.
+    /// Returns whether a link to the group's shard on this node has failed, and has no ready connection since.
     pub(super) fn has_failed(&self, node: NodeId, group: GroupId) -> bool {
         self.has_link(node, group, |link| {
             !link.is_ready() && link.backoff.failures() > 0
         })
     }
 
-    /// Whether a link to this group on this node meets the condition.
+    /// Returns whether any link to the group's shard on this node satisfies `predicate`.
     fn has_link(&self, node: NodeId, group: GroupId, predicate: impl Fn(&Link) -> bool) -> bool {
         let shard = self.router.shard(node, group);
         (0..self.options.connections_per_shard.max(1)).any(|lane| {
@@ -196,7 +212,8 @@ impl Protocol {
         })
     }
 
-    /// Pauses a session that stays bound. After the delay it resends everything unanswered.
+    /// Pauses a session, which stays bound, for a backoff delay of at least `least_ns`. The session continues sending
+    /// when the pause ends.
     pub(super) fn pause(&mut self, key: SessionKey, least_ns: u64) {
         let bounds = self.retry_bounds();
         let Some(session) = self.sessions.get_mut(key) else {
@@ -209,7 +226,7 @@ impl Protocol {
         self.timers.insert((due_ns, Timer::Session(key)));
     }
 
-    /// Continues a session whose pause is over.
+    /// Resumes a session whose pause has ended.
     pub(super) fn on_session_timer(&mut self, key: SessionKey, due_ns: u64) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -225,8 +242,8 @@ impl Protocol {
         }
     }
 
-    /// Sends the unsent commands of a bound session, in order. When none are left and the session should close, closes
-    /// it. Returns the number of requests sent.
+    /// Sends the unsent commands of a bound session in order, as far as its congestion window allows. Also sends the
+    /// close request if the session is closing and has no commands left. Returns the number of requests sent.
     pub(super) fn transmit_now(&mut self, key: SessionKey) -> u32 {
         let Some(session) = self.sessions.get_mut(key) else {
             return 0;
@@ -240,7 +257,8 @@ impl Protocol {
         }
         let template =
             RequestNumber::of_session(key, session, RequestKind::Command, SequenceNumber::new(0));
-        // Borrows the two fields separately, so that commands go directly from the session to the link.
+        // Borrow `links` separately from `sessions`, so that commands are copied directly from the session into the
+        // link's buffer.
         let Some(link) = self.links.get_mut(connection.link as usize) else {
             return 0;
         };
@@ -276,7 +294,8 @@ impl Protocol {
         sent
     }
 
-    /// Removes a session that is closed before any server knows it. This needs no request.
+    /// Removes a closing session that has not been opened and has no open request in flight. No close request is
+    /// needed.
     fn close_unopened(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -288,7 +307,8 @@ impl Protocol {
         }
     }
 
-    /// The session is bound. Resends everything unanswered, in order.
+    /// Called when the leader has accepted the bind request. Starts the session's keep-alives, events and renewals on
+    /// this connection, and sends its unanswered commands and its queries.
     pub(super) fn become_bound(
         &mut self,
         key: SessionKey,
@@ -320,7 +340,8 @@ impl Protocol {
         self.send_queries_of(key);
     }
 
-    /// The session is lost. Commands that were sent complete with an unknown outcome.
+    /// Removes a session that was closed, lost or never opened, and completes its commands and queries. A command that
+    /// may have been applied completes as `Unknown`, and the other commands as refused.
     pub(super) fn end_session(&mut self, key: SessionKey, refusal: Refusal) {
         self.deliver(key, StreamState::Ended);
         let Some(mut session) = self.sessions.remove(key) else {
@@ -365,7 +386,8 @@ impl Protocol {
         self.fail_queries_of(key, refusal);
     }
 
-    /// A quarter of the session timeout, or less if that is needed to notice a silent connection.
+    /// Returns the interval between keep-alives: a quarter of the session timeout, or less if that is needed to notice
+    /// a silent connection in time.
     pub(super) fn keep_alive_interval_ns(&self) -> u64 {
         let quarter_ns = u64::from(self.options.session_timeout_ms) * 1_000_000 / 4;
         quarter_ns
@@ -373,7 +395,7 @@ impl Protocol {
             .max(KEEP_ALIVE_NS_MIN)
     }
 
-    /// Continues everything that waited for a map.
+    /// Resumes the sessions and queries that were waiting for a map.
     pub(super) fn on_map(&mut self) {
         let unbound: Vec<_> = self
             .sessions

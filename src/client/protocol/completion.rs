@@ -1,6 +1,8 @@
-//! The events that a client reports to its application, in the order in which they happened.
+//! Defines the completions that a client reports to its application, and queues them in the order in which they
+//! occurred.
 //!
-//! Outputs are copied once, into a buffer that is reused when the application has taken everything in it.
+//! The bytes of outputs and events are copied into one shared buffer, which is reused once the application has taken
+//! all queued completions.
 
 use crate::protocol::keys::{QueryKey, SessionKey};
 use margay_types::{Index, SequenceNumber, SessionId};
@@ -10,17 +12,17 @@ use std::collections::VecDeque;
 /// The outcome of a command or a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome<'a> {
-    /// Applied or answered once, with this output.
+    /// The command was applied once, or the query was answered, with this output.
     Done(&'a [u8]),
-    /// Not applied, and never will be.
+    /// The request was not applied, and never will be.
     Refused(Refusal),
-    /// Applied, but the output is not available.
+    /// The command was applied, but its output is not available.
     NoOutput(Refusal),
-    /// The session was lost after this was sent. It may or may not have been applied.
+    /// The session was lost after the command was sent. The command may or may not have been applied.
     Unknown,
 }
 
-/// An event for the application.
+/// A notification from the protocol to the application, such as the outcome of a command or the end of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completion<'a> {
     /// The session is open, and accepts commands.
@@ -30,38 +32,38 @@ pub enum Completion<'a> {
         /// The id of the session in its group.
         id: SessionId,
     },
-    /// The session could not be opened. The key is no longer valid.
+    /// The session could not be opened. Its `SessionKey` is no longer valid.
     NotOpened {
         /// The session that was not opened.
         session: SessionKey,
-        /// Why it was refused.
+        /// The reason why the session was not opened.
         refusal: Refusal,
     },
-    /// The outcome of a command is known. Commands of one session complete in the order of their numbers.
+    /// The outcome of a command is known. The commands of one session complete in the order of their sequence numbers.
     Command {
         /// The session of the command.
         session: SessionKey,
         /// The command's sequence number.
         sequence: SequenceNumber,
-        /// Index of the command's entry; `ZERO` if it has none, or if it is unknown.
+        /// The index of the command's log entry, or `ZERO` if the command has no entry or the index is unknown.
         index: Index,
         /// What happened to the command, with its output if there is one.
         outcome: Outcome<'a>,
     },
-    /// The deadline of a command has passed. The command is still in flight, and will complete.
+    /// The deadline of a command has passed. The command is still in flight, and will complete later.
     Pending {
         /// The session of the command.
         session: SessionKey,
         /// The command's sequence number.
         sequence: SequenceNumber,
     },
-    /// A query was answered, or refused for good.
+    /// A query was answered, or was refused and will not be retried.
     Query {
         /// The query that was answered.
         query: QueryKey,
-        /// The index of the state on which the query ran.
+        /// The log index of the state on which the query ran.
         index: Index,
-        /// The outcome; never `Unknown`.
+        /// The outcome of the query. It is never `Unknown`.
         outcome: Outcome<'a>,
     },
     /// The deadline of a query has passed, and the query was abandoned.
@@ -69,34 +71,35 @@ pub enum Completion<'a> {
         /// The query that was abandoned.
         query: QueryKey,
     },
-    /// An event of the session, in order with its answers. Events are numbered from 1. If numbers are missing before
-    /// this one, those events are lost, because the client fell too far behind.
+    /// An event that the state machine published to the session. Events are delivered in order with the session's
+    /// answers, and are numbered from 1. A gap in the numbers means that events were lost, because the client fell too
+    /// far behind.
     Event {
         /// The session of the event.
         session: SessionKey,
         /// The number of the event.
         number: u64,
-        /// Index of the entry that published the event.
+        /// The index of the log entry that published the event.
         index: Index,
-        /// The encoded event of the machine.
+        /// The event, as the state machine encoded it.
         payload: &'a [u8],
     },
-    /// The session is lost. Before this, its sent commands completed as `Unknown`, and its unsent ones as refused for
-    /// the same reason. The key is no longer valid.
+    /// The session is lost, and its `SessionKey` is no longer valid. Its commands have completed before this
+    /// notification: as `Unknown` if they may have been applied, and otherwise as refused with the same `refusal`.
     Lost {
         /// The session that was lost.
         session: SessionKey,
-        /// Why it was lost.
+        /// The reason why the session was lost.
         refusal: Refusal,
     },
-    /// The session was closed as requested. The key is no longer valid.
+    /// The session has ended after the application asked to close it. Its `SessionKey` is no longer valid.
     Closed {
         /// The session that was closed.
         session: SessionKey,
     },
 }
 
-/// A completion. Its bytes, if any, are in the buffer.
+/// A queued completion. Its output or payload, if it has any, is stored in `Completions::buffer`.
 #[derive(Clone, Copy, Debug)]
 enum Record {
     Inline(Completion<'static>),
@@ -119,7 +122,7 @@ enum Record {
     },
 }
 
-/// The position of an output in the shared buffer.
+/// The location of an output or payload in `Completions::buffer`.
 #[derive(Clone, Copy, Debug)]
 struct BufferRange {
     start: usize,

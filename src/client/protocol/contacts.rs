@@ -1,8 +1,15 @@
-//! Keeps the client in touch with a cluster whose nodes change.
+//! Keeps the client connected to a cluster whose nodes change.
 //!
-//! A client stays connected to two nodes, and asks for the map when it loses a connection. So when one of the two
-//! leaves, the other one names the nodes that have come meanwhile, however fast they came. Beyond that, the map is read
-//! again only rarely: it may be large, and it wakes group 0.
+//! The client learns the nodes from the *map*, its copy of the cluster's nodes and groups. If all nodes that it knows
+//! were replaced before it read the map again, it could lose the cluster. So the client stays connected to two nodes,
+//! and requests the map when it loses a connection. When one of the two nodes leaves, the other reports the nodes that
+//! have joined meanwhile, however quickly they joined.
+//!
+//! Apart from that, the map is refreshed only rarely. It may be large, and reading it wakes group 0, the Raft group
+//! that holds the cluster's metadata.
+//!
+//! A *link* is the reusable state of a connection. An *endpoint* is an address that the user gave. A *hello* is the
+//! first message in each direction of a connection.
 
 use super::Protocol;
 use crate::protocol::keys::ConnectionId;
@@ -17,18 +24,19 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Number of nodes to which a client stays connected.
 const CONTACTS_MIN: usize = 2;
 
-/// How often the connections and the age of the map are checked. A client that ends sooner makes no extra connection.
+/// The interval at which the connections and the age of the map are checked. A client that exits before the first check
+/// makes no connection just to reach `CONTACTS_MIN`.
 pub(super) const CHECK_NS: u64 = 1_000_000_000;
 
-/// A map is read again at this age.
+/// The age at which the map is requested again.
 const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
 
-/// The same while the client depends on a single node, group 0 has not confirmed the map, or a session finds no replica
-/// to read at.
+/// The age at which a doubtful map is requested again. That is the case while the client is connected to fewer than
+/// `CONTACTS_MIN` nodes, while group 0 has not confirmed the map, and when a session finds no replica to read from.
 const DOUBTED_MAP_AGE_NS_MAX: u64 = 3_000_000_000;
 
 impl Protocol {
-    /// How well the client is in touch with its cluster now.
+    /// Returns which nodes the client has failed to reach, and whether its map of the cluster is unconfirmed.
     #[must_use]
     pub fn contact(&self) -> Contact {
         let connected = self.nodes_with(Link::is_ready);
@@ -53,9 +61,12 @@ impl Protocol {
         }
     }
 
-    /// The refusal of the last hello, when no connection is ready and every address that the user gave refuses hellos.
-    /// Another cluster, or none, now uses these addresses. `None` while an address is silent, because the cluster may
-    /// still be there. If the cluster is known to have left such an address, all nodes of its map must refuse, too.
+    /// Detects that the addresses which the user gave now belong to another cluster, or to no cluster.
+    ///
+    /// Returns the refusal from the last of these addresses if no connection is ready, and all of them have refused the
+    /// client's hello (the first message of a connection). Returns `None` while an address is silent, because the
+    /// cluster may still be there. If a node of the cluster is known to have left such an address, all nodes of the
+    /// cluster's map must have refused too.
     #[must_use]
     pub fn stranger(&self) -> Option<Refusal> {
         if self.is_connected() {
@@ -90,14 +101,15 @@ impl Protocol {
         }
     }
 
-    /// The map names no member that a session could read at. Nothing else tells a client that a group has a new one.
+    /// Requests the map unless it is recent. Called when the map lists no member that a session could read from. The
+    /// client has no other way to learn that the group has a new member.
     pub(super) fn refresh_stale_members(&mut self) {
         if self.now_ns - self.maps.received_ns >= DOUBTED_MAP_AGE_NS_MAX {
             self.want_map();
         }
     }
 
-    /// Dials the next node of the map that has no connection.
+    /// Dials the next node of the map that is neither connected nor being dialed.
     pub(super) fn want_another_node(&mut self) {
         let busy = self.nodes_with(|link| link.state != LinkState::Idle);
         let nodes = self.router.nodes();
@@ -112,20 +124,22 @@ impl Protocol {
         self.want_link(link);
     }
 
-    /// The nodes of the map to which there is such a link.
+    /// Returns the nodes of the map that have a link which satisfies `predicate`.
     fn nodes_with(&self, predicate: impl Fn(&Link) -> bool) -> BTreeSet<NodeId> {
         let links = self.links.iter().filter(|link| predicate(link));
         links.filter_map(|link| self.node_behind(link)).collect()
     }
 
-    /// The node of the map to which a link leads, as far as that is known.
+    /// Returns the node of the map to which a link leads, if that node is known.
     pub(super) fn node_behind(&self, link: &Link) -> Option<NodeId> {
         let mut nodes = self.router.nodes().iter();
         nodes.find(|node| link.leads_to(node)).map(|it| it.node)
     }
 
-    /// Follows the changes from these nodes to those of the present map. A node that is gone or replaced may still run,
-    /// and knows no leader, so it is left. A node that only has a new address keeps the connections that work.
+    /// Resets the links to the nodes that differ between `known` (the nodes of the previous map) and the current map.
+    ///
+    /// A node that was removed or replaced may still be running without knowing any leader, so the client disconnects
+    /// from it. A node that only has a new address keeps its ready connections.
     pub(super) fn on_nodes_changed(&mut self, known: &[MapNode]) {
         for old in known {
             let new = self.router.map().and_then(|map| map.node(old.node));
@@ -141,7 +155,8 @@ impl Protocol {
         }
     }
 
-    /// Ends what a link was doing, and forgets its failures: they were those of another address or data directory.
+    /// Closes the connection of a link, and rebinds the sessions that waited for it. Forgets the link's failures,
+    /// because they concerned another address or another data directory.
     fn reset_link(&mut self, number: u32) {
         let generation = self.links[number as usize].generation;
         let connection = ConnectionId {

@@ -1,12 +1,17 @@
-//! Reaches a node through an endpoint when its own address does not work from here, as with a forwarded port.
+//! Reaches a node through an *endpoint* (an address that the user gave) if the client cannot reach the node's own
+//! address.
+//!
+//! A node's own address comes from the cluster's map of nodes. It may be unreachable for the client, for example if the
+//! node is behind a forwarded port. The client then alternates between the two kinds of address:
 //!
 //! ```text
-//!   its own address ──the dial fails, or is slow──> the endpoint at which its data directory has answered
-//!          ^───────────────────────────the dial fails──┘
+//!   the node's own address ──the dial fails, or is slow──> the endpoint at which the node has answered
+//!             ^───────────────────the dial fails─────────────────┘
 //! ```
 //!
-//! The own address comes first, because an endpoint may be a proxy that costs time. An endpoint that leads to another
-//! node next time does no harm: the hello names the data directory that must answer.
+//! The node's own address is tried first, because an endpoint may be a proxy that adds latency. It is harmless if the
+//! endpoint leads to another node next time, because the client's hello (its first message) names the data directory
+//! that must answer.
 
 use super::Protocol;
 use crate::protocol::keys::ConnectionId;
@@ -14,11 +19,12 @@ use crate::protocol::state::link::{AddressKind, LinkState, Target};
 use crate::protocol::state::timer::Timer;
 use margay_types::NodeId;
 
-/// An address that has not accepted a connection after this time may drop all packets.
+/// A dial that takes longer than this counts as slow, because the address may be dropping all packets.
 const SLOW_DIAL_NS: u64 = 250_000_000;
 
 impl Protocol {
-    /// The address for the next dial of a link, and its kind. `None` if the map lacks its node.
+    /// Returns the address to dial for `target`, and the kind of that address. Falls back to the node's own address if
+    /// no endpoint is known to lead to the node. Returns `None` if the map lacks the node.
     pub(super) fn address_for(
         &self,
         target: Target,
@@ -42,7 +48,7 @@ impl Protocol {
         }
     }
 
-    /// The endpoint at which a node has answered, unless that is its own address.
+    /// Returns an endpoint at which the node has answered, and which differs from the node's own address.
     fn endpoint_of(&self, node: NodeId) -> Option<&String> {
         let node = self.router.map()?.node(node)?;
         let mut links = self.links.iter();
@@ -52,14 +58,15 @@ impl Protocol {
         found.map(|link| &link.address)
     }
 
-    /// The positions of the endpoints that the map does not name.
+    /// Returns the positions of the endpoints that are not the address of any node in the map.
     fn unmapped_endpoints(&self) -> Vec<usize> {
         let nodes = self.router.nodes();
         let is_unmapped = |at: &usize| nodes.iter().all(|it| it.address != self.endpoints[*at]);
         (0..self.endpoints.len()).filter(is_unmapped).collect()
     }
 
-    /// Dials the endpoints of which it is not known to which node they lead.
+    /// Dials the endpoints that the map does not list and whose node is still unknown, to learn which nodes they lead
+    /// to.
     pub(super) fn explore_endpoints(&mut self) {
         for position in self.unmapped_endpoints() {
             let number = self.link_to(Target::Endpoint(position));
@@ -69,7 +76,8 @@ impl Protocol {
         }
     }
 
-    /// The own address of a node is being dialed. If there may be another way, it does not get all the time.
+    /// Sets a timer for a dial of a node's own address, if some endpoint might be another route to the node. The timer
+    /// lets the client try that route before the dial times out.
     pub(super) fn watch_dial(&mut self, connection: ConnectionId) {
         if !self.unmapped_endpoints().is_empty() {
             let due_ns = self.now_ns + SLOW_DIAL_NS;

@@ -1,12 +1,20 @@
-//! Receives events, acknowledges them, and puts them in order with the answers of their session.
+//! Receives the events of sessions, acknowledges them, and delivers them in order with the sessions' answers.
+//!
+//! An *event* is a message from a state machine to a session. Events and answers can arrive out of order, for example
+//! from different replicas. For each log index, the application must see them in this order:
 //!
 //! ```text
-//!   at one index   events of timers │ the answer to the command │ its events │ answers to queries
+//!   events of timers │ the answer to the command │ the command's events │ answers to queries
 //! ```
 //!
-//! Each answer names the last event before it, and waits for that. An event waits for the commands that were in flight
-//! when it arrived, until each is completed or known to come after it. But it is acknowledged as soon as it arrives, so
-//! a command that waits for its own events gets its answer.
+//! Each answer carries the number of the last event that precedes it, and is held until that event is delivered. An
+//! event is held for the commands that were in flight when it arrived, until each of them has completed or is known to
+//! come after the event. The event is nevertheless acknowledged as soon as it arrives. Otherwise a command that waits
+//! for the receipt of its own events would not get its answer.
+//!
+//! A session receives events either from the leader or from another replica, its *read replica*. A `Listen` frame both
+//! subscribes to events and acknowledges them. It carries a *binding number*, and events are sent through the
+//! subscription with the greatest number.
 
 use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
@@ -21,15 +29,15 @@ use margay_types::{Index, NodeId, Rules, SequenceNumber};
 use margay_wire::client::{self, Answer, Attachment, Listen, Receipt, Response};
 use margay_wire::{AnyFrame, Refusal, WireError};
 
-/// Whether more can arrive for a session.
+/// Whether more answers and events can still arrive for a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum StreamState {
     Open,
-    /// Nothing waits any more for what is missing.
+    /// The session has ended, so delivery no longer waits for missing answers or events.
     Ended,
 }
 
-/// What a session passes to its program next.
+/// The kind of item that a session delivers to the application next.
 enum NextDelivery {
     Query,
     Command,
@@ -37,13 +45,14 @@ enum NextDelivery {
 }
 
 impl Protocol {
-    /// Whether a completed command of [`Self::submit_linearizable`] stopped waiting before all sessions had received
-    /// its events. Ask once for each such command.
+    /// Returns whether a completed command of [`Self::submit_linearizable`] stopped waiting before all sessions had
+    /// received its events. Call this once for each such command, because the call removes the record.
     pub fn take_unreceived(&mut self, key: SessionKey, sequence: SequenceNumber) -> bool {
         self.unreceived.remove(&(key, sequence))
     }
 
-    /// Begins a new binding for the events of a session. They go on after the last one that has arrived.
+    /// Subscribes to a session's events again, under a new binding number. The events continue after the last event
+    /// that has arrived.
     pub(super) fn listen_anew(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key).filter(|it| !it.is_keyed()) {
             session.bindings += 1;
@@ -51,7 +60,7 @@ impl Protocol {
         }
     }
 
-    /// Tells the leader, and the replica at which a session listens, what it has received.
+    /// Reports the last received event to the leader, and to the session's read replica if it has one.
     fn listen(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -64,7 +73,7 @@ impl Protocol {
         }
         if let Binding::Bound(connection, attachment) = binding {
             let listen = listen(attachment);
-            // A new leader knows of losses only from the client.
+            // A new leader learns of lost events only from the client.
             let has_loss = lost > Index::ZERO && self.supports(connection, Rules::READERS);
             let own = || self.node_of(connection).filter(|_| has_loss);
             let node = reader.map(|it| it.node).or_else(own);
@@ -75,12 +84,13 @@ impl Protocol {
         }
     }
 
-    /// Tells a replica that a session has left it, so that it sends no more events.
+    /// Tells a former read replica to send no more events to the session.
     pub(super) fn stop_listening(&mut self, key: SessionKey, left: ReadReplica) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        // On the connection to the leader, the new binding has replaced the old one.
+        // If the replica has become the session's leader, the new subscription on that connection has already replaced
+        // the old subscription.
         if session.connection() != Some(left.connection) {
             let (listen, number) = listen_request(key, session);
             let receipt = Receipt::new(listen(left.attachment), session.lost, NodeId::new(0));
@@ -88,7 +98,8 @@ impl Protocol {
         }
     }
 
-    /// Writes a frame that has no answer, so silence proves nothing.
+    /// Writes a frame that normally gets no response, and therefore does not start the connection's silence timer.
+    /// Writes nothing if the server is too old to support events.
     fn write_one_way(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
         let link = self.link_mut(connection);
         let Some(link) = link.filter(|link| link.protocol >= Rules::EVENTS.number()) else {
@@ -102,7 +113,7 @@ impl Protocol {
         }
     }
 
-    /// Acknowledges the events that have arrived together.
+    /// Acknowledges the events that have arrived since the last call, once for each session.
     pub(super) fn acknowledge_events(&mut self) {
         self.unacknowledged.sort_unstable();
         self.unacknowledged.dedup();
@@ -111,7 +122,8 @@ impl Protocol {
         }
     }
 
-    /// A node refused a session's request to listen, so the session may get no events.
+    /// Handles a refused `Listen` frame, after which the session might get no events. The session leaves its read
+    /// replica or rebinds to the leader, depending on which of them refused.
     pub(super) fn on_listen_refused(
         &mut self,
         connection: ConnectionId,
@@ -151,12 +163,14 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return Ok(());
         };
-        // An earlier binding on this connection may still send others.
+        // Accept only the next event, allowing for those that the server reports as lost. An earlier subscription on
+        // this connection may still send other events.
         let is_next = (event.number.saturating_sub(lost)..=event.number)
             .contains(&(session.events_received + 1));
         let is_next = is_next || mutant::is(Mutant::EventsTwice);
         if !is_next || event.number == u64::MAX {
-            // The one before it was dropped on its way, and would never be sent again.
+            // If there is a gap, the preceding event was dropped in transit. It is sent again only after a new
+            // subscription.
             let received = session.events_received;
             if event.number > received && session.gap_at.replace(received) != Some(received) {
                 self.listen_anew(key);
@@ -182,7 +196,7 @@ impl Protocol {
         Ok(())
     }
 
-    /// Passes on the answers and events of a session whose turn has come.
+    /// Delivers to the application those answers and events of a session that no longer have to wait.
     pub(super) fn deliver(&mut self, key: SessionKey, stream: StreamState) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -217,7 +231,8 @@ impl Protocol {
     }
 }
 
-/// What a session says when it listens through some attachment, and the number of that request.
+/// Returns a function that builds the session's `Listen` frame for a given attachment (the session's number on one
+/// connection), and the request number for that frame.
 fn listen_request(
     key: SessionKey,
     session: &Session,
@@ -258,7 +273,7 @@ fn next_delivery(session: &Session, stream: StreamState) -> Option<NextDelivery>
     (is_free || has_ended).then_some(NextDelivery::Event)
 }
 
-/// The completion of a command that is decided without an output.
+/// Returns the completion of a command whose outcome was decided without an output.
 fn refused(session: SessionKey, sequence: SequenceNumber, refusal: Refusal) -> Completion<'static> {
     let outcome = if refusal.is_known_not_applied() {
         Outcome::Refused(refusal)

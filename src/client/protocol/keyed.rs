@@ -1,11 +1,15 @@
-//! Sessions that stand for an idempotency key. Several clients may have one at once, and all send the same command 1.
+//! Opens and leaves *keyed* sessions, each of which represents one idempotency key.
 //!
-//! The session must answer the next client as it has answered this one. So it differs from others:
+//! An idempotency key lets any client repeat a command without applying it twice. The key identifies a session, and the
+//! command always has sequence number 1 in that session. Several clients may use the session at once.
 //!
-//! * It never acknowledges the output, and never skips the number. A command that is refused leaves the number free.
-//! * It does not listen. Events have no reader, and no answer waits for them.
-//! * Its attempt never changes, because that is the fingerprint of its command.
-//! * The client only leaves it. The group lets it expire.
+//! The session must give the next client the same answer as this client, so it differs from other sessions:
+//!
+//! * The client never acknowledges the output, so the group keeps it.
+//! * A refused command is not replaced by a no-op (a skip), so number 1 stays free.
+//! * The client does not subscribe to events, and no answer waits for them.
+//! * The attempt number in the open request never changes, because it holds the fingerprint of the command.
+//! * The client only detaches from the session, and does not end it. The group lets it expire.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber};
@@ -26,17 +30,18 @@ impl Protocol {
         key
     }
 
-    /// Was the command of this key applied before the client opened its session?
+    /// Returns whether the command of this keyed session had already been applied when this client opened the session.
     pub(crate) fn was_used(&self, key: SessionKey) -> bool {
         self.sessions.get(key).is_some_and(|it| it.was_used)
     }
 
-    /// Forgets the session of a key at once. Its command completes with `why`, unless a leader may have it.
+    /// Detaches from a keyed session and forgets it immediately. An unfinished command completes as refused with `why`,
+    /// or as `Unknown` if a leader may have accepted it.
     pub(super) fn leave_keyed(&mut self, key: SessionKey, why: Refusal) {
         if let Some(session) = self.sessions.get(key)
             && let Binding::Bound(connection, attachment) = session.binding
         {
-            // For such a session, this ends only the attachment.
+            // For a keyed session, `Close` only detaches the session from this connection.
             let number =
                 RequestNumber::of_session(key, session, RequestKind::Close, SequenceNumber::new(0));
             self.write(connection, |out| {

@@ -1,11 +1,12 @@
-//! Identifies connections, sessions and queries between the protocol and its driver.
+//! Defines the handles by which the protocol and its driver (the code that does the I/O) refer to connections, sessions
+//! and queries.
 
-/// Identifies a connection. Each dial of a link gets a new id.
+/// Identifies a connection. The client keeps one *link* for each destination, and each dial of a link gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId {
-    /// Number of the link.
+    /// The number of the link, which stays the same when the destination is dialed again.
     pub link: u32,
-    /// Counts the dials of this link.
+    /// The generation of the connection: the number of times that the link has been dialed.
     pub life: u32,
 }
 
@@ -17,7 +18,7 @@ pub struct SessionKey {
 }
 
 impl SessionKey {
-    /// A small number that no other open session has. Numbers are reused, so they can index a table.
+    /// Returns a small number that no other open session has. These numbers are reused, so they can index a table.
     #[must_use]
     pub const fn slot(self) -> usize {
         self.slot as usize
@@ -32,7 +33,7 @@ pub struct QueryKey {
 }
 
 impl QueryKey {
-    /// A small number that no other open query has. Numbers are reused, so they can index a table.
+    /// Returns a small number that no other unfinished query has. These numbers are reused, so they can index a table.
     #[must_use]
     pub const fn slot(self) -> usize {
         self.slot as usize

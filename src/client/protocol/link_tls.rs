@@ -1,7 +1,11 @@
-//! TLS of the links. It lies between the frames and the driver, so no driver knows of it.
+//! Encrypts and decrypts the traffic of connections with TLS.
+//!
+//! TLS sits between the protocol's frames and the *driver* (the code that does the socket I/O), so no driver has to
+//! implement it:
 //!
 //! ```text
-//!   frames ──> out ── next_unsent ──> records ── unsent ──> driver ── on_received ──> plain ──> frames
+//!   sending     frames ──> Link::out ── next_unsent ──> TLS records ── unsent ──> driver
+//!   receiving   driver ── on_received ──> Protocol::plain ──> frames
 //! ```
 
 use super::Protocol;
@@ -16,13 +20,15 @@ impl Protocol {
         self.tls = Some(tls.clone());
     }
 
-    /// Uses this TLS, or else that of the process, unless it has one.
+    /// Chooses the TLS configuration if the protocol has none yet: `tls` if given, and otherwise the default of the
+    /// process.
     pub(crate) fn complete_tls(&mut self, tls: Option<&Tls>) {
         let own = self.tls.take().or_else(|| tls.cloned());
         self.tls = own.or_else(Tls::default_of_process);
     }
 
-    /// Begins the handshake of a new connection, if it is to have one. Returns whether the connection goes on.
+    /// Begins the TLS handshake of a new connection, unless the connection uses plain text. Returns `false` if that
+    /// failed and the connection was closed.
     pub(super) fn begin_tls(&mut self, connection: ConnectionId) -> bool {
         let (Some(tls), Some(link)) = (self.tls.clone(), self.link_mut(connection)) else {
             return true;
@@ -51,7 +57,7 @@ impl Protocol {
                 self.unsent.extend(wants_send.then_some(connection));
                 self.on_plain(connection, &plain);
             }
-            // The alert leaves first, so that the node can log the cause.
+            // Send the TLS alert before closing the connection, so that the node can log the cause.
             Some(_) if wants_send && !self.may_fall_back(connection) => {
                 self.unsent.push_back(connection);
             }
@@ -63,7 +69,7 @@ impl Protocol {
         self.plain = plain;
     }
 
-    /// Ends a connection whose alert has left.
+    /// Closes a connection whose TLS has failed, once the alert has been sent.
     pub(super) fn end_if_alerted(&mut self, connection: ConnectionId) {
         if let Some(reason) = self.link(connection).and_then(Link::tls_failure)
             && self.unsent(connection).is_empty()
@@ -77,7 +83,7 @@ impl Protocol {
         secure.is_some_and(|it| it.channel.may_fall_back())
     }
 
-    /// Dials again at once, in plain text. Whoever waits for the link goes on waiting.
+    /// Redials the connection's link immediately, without TLS. The sessions that wait for the link keep waiting.
     pub(super) fn fall_back(&mut self, connection: ConnectionId) {
         if let Some(link) = self.link_mut(connection) {
             link.become_idle();

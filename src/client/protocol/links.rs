@@ -1,4 +1,13 @@
-//! Manages the connections: dials, hellos, and bytes in both directions.
+//! Manages the client's connections: dials them, exchanges hellos, passes bytes in both directions, and handles
+//! failures.
+//!
+//! The protocol does no I/O itself. Its *driver* polls the `next_*` functions for work, and reports the results through
+//! the `on_*` functions.
+//!
+//! A *link* is the state of one destination, and is reused for each new connection to that destination. The destination
+//! is either an *endpoint* (an address that the user gave) or a shard of a node in the *map* (the client's copy of the
+//! cluster's nodes and groups). Each side begins a connection with a *hello* message. The link is ready once the server
+//! has accepted the client's hello.
 
 use super::binding::STABLE_AFTER_NS;
 use super::probes::PROBE_AFTER_NS;
@@ -12,18 +21,20 @@ use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use margay_wire::{AnyFrame, AnyKind, Refusal};
 
 impl Protocol {
-    /// The next connection to dial. Report the result with `on_connected` or `on_closed`.
+    /// Returns the next connection to dial. Report the result with `on_connected` or `on_closed`.
     pub fn next_dial(&mut self) -> Option<Dial> {
         self.dials.pop_front()
     }
 
-    /// The next connection to close. The protocol has already forgotten it, so nothing needs to be reported.
+    /// Returns the next connection to close. The protocol has already forgotten the connection, so nothing needs to be
+    /// reported.
     pub fn next_hangup(&mut self) -> Option<ConnectionId> {
         self.hangups.pop_front()
     }
 
-    /// The next connection with bytes to send. It is returned only once, until it gets new bytes. With TLS, this is
-    /// when they are encrypted, so [`Self::unsent`] has them only afterwards.
+    /// Returns the next connection that has new bytes to send. A connection is not returned again merely because some
+    /// of its bytes are still unsent. With TLS, this call encrypts the new bytes, so [`Self::unsent`] includes them
+    /// only afterwards.
     pub fn next_unsent(&mut self) -> Option<ConnectionId> {
         let connection = self.unsent.pop_front()?;
         if let Some(link) = self.link_mut(connection) {
@@ -32,16 +43,16 @@ impl Protocol {
         Some(connection)
     }
 
-    /// The bytes to send on a connection; empty when it is gone.
+    /// Returns the bytes to send on a connection. The slice is empty if the connection has ended.
     #[must_use]
     pub fn unsent(&self, connection: ConnectionId) -> &[u8] {
         self.link(connection).map_or(&[], Link::unsent)
     }
 
-    /// Reports that this many bytes of [`Self::unsent`] were sent.
+    /// Reports that the first `bytes` bytes of [`Self::unsent`] were sent.
     ///
     /// # Panics
-    /// When there were fewer bytes.
+    /// Panics if fewer than `bytes` bytes were unsent.
     pub fn on_sent(&mut self, connection: ConnectionId, bytes: usize) {
         if let Some(link) = self.link_mut(connection) {
             link.on_sent(bytes);
@@ -72,7 +83,7 @@ impl Protocol {
         self.write(connection, |out| out.extend_from_slice(&hello.encode()));
     }
 
-    /// Reports that a dial failed or a connection ended. `reason` is a text for people.
+    /// Reports that a dial failed or a connection ended. `reason` is a human-readable description.
     pub fn on_closed(&mut self, connection: ConnectionId, now_ns: u64, reason: &str) {
         self.now_ns = self.now_ns.max(now_ns);
         if self.may_fall_back(connection) {
@@ -92,7 +103,8 @@ impl Protocol {
             link.asked_at_ns = None;
             return self.on_plain(connection, bytes);
         }
-        // Until the hello has come, the node still owes an answer.
+        // TLS handshake records are no answer. Until the server's hello has arrived, the connection still counts as
+        // silent.
         link.asked_at_ns = link.asked_at_ns.filter(|_| !link.is_ready());
         self.on_records(connection, bytes);
     }
@@ -184,7 +196,7 @@ impl Protocol {
         self.link(connection).is_some()
     }
 
-    /// Closes a connection whose other side does not serve this client.
+    /// Closes a connection whose server refuses to serve this client, and records the refusal in the link.
     pub(super) fn hang_up_refused(
         &mut self,
         connection: ConnectionId,
@@ -198,8 +210,8 @@ impl Protocol {
         self.end_sessions_if_cluster_gone();
     }
 
-    /// Loses all sessions when every address has belonged to another cluster for longer than the session timeout. By
-    /// then the sessions have expired, and their callers must learn it.
+    /// Ends all sessions if every endpoint has refused this client for longer than the session timeout, as when another
+    /// cluster has taken over the addresses. By then the sessions have expired, and the application must be notified.
     fn end_sessions_if_cluster_gone(&mut self) {
         let Some(refusal) = self.stranger() else {
             self.other_cluster_since_ns = None;
@@ -221,7 +233,7 @@ impl Protocol {
             .is_some_and(|session| session.binding == Binding::Waiting)
     }
 
-    /// The link to a target. Creates it if there is none.
+    /// Returns the number of the link to `target`. Creates the link if it does not exist.
     pub(super) fn link_to(&mut self, target: Target) -> u32 {
         if let Some(link) = self.link_of.get(&target) {
             return *link;
@@ -232,7 +244,7 @@ impl Protocol {
         number
     }
 
-    /// Dials a link now, or when its pause is over.
+    /// Dials an idle link, or sets a timer if the link is still backing off.
     pub(super) fn want_link(&mut self, number: u32) {
         let Some(link) = self.links.get(number as usize) else {
             return;
@@ -265,7 +277,7 @@ impl Protocol {
         self.arm_silence_timer(connection);
     }
 
-    /// Closes a connection from this side.
+    /// Closes a connection from the client's side, and handles that as a failure of its link.
     pub(super) fn hang_up(&mut self, connection: ConnectionId, reason: &str) {
         if self.link(connection).is_some() {
             self.hangups.push_back(connection);
@@ -273,7 +285,8 @@ impl Protocol {
         }
     }
 
-    /// The connection of a link has ended. Its users continue elsewhere.
+    /// Handles a failed dial or the end of a connection. Starts the link's backoff, and retries the sessions, queries
+    /// and map request that used the link.
     fn fail_link(&mut self, connection: ConnectionId, reason: &str) {
         self.dials.retain(|dial| dial.connection != connection);
         let (now_ns, bounds) = (self.now_ns, self.retry_bounds());
@@ -296,8 +309,8 @@ impl Protocol {
                 AddressKind::Endpoint => AddressKind::OwnSessionGuard,
             };
         }
-        // The node may have left, or have a new address, which the map would show. Asking for the map after each
-        // failure would never end, so this asks after 1, 2, 4, 8 ... failures.
+        // The node may have left or changed its address, which a new map would show. Requesting the map after every
+        // failure would never end, so it is requested after 1, 2, 4, 8 ... failures.
         let may_have_moved = link.backoff.failures().is_power_of_two();
         let waiting = core::mem::take(&mut link.waiting);
         match target {
@@ -330,13 +343,13 @@ impl Protocol {
         }
     }
 
-    /// Whether the server on a connection has the protocol of these rules.
+    /// Returns whether the protocol version negotiated on this connection is at least `rules`.
     pub(super) fn supports(&self, connection: ConnectionId, rules: Rules) -> bool {
         let link = self.link(connection);
         link.is_some_and(|link| link.protocol >= rules.number())
     }
 
-    /// These sessions waited for a link that will not become ready.
+    /// Rebinds sessions that were waiting for a link whose connection has failed.
     pub(super) fn rebind_waiting(&mut self, waiting: Vec<SessionKey>) {
         for key in waiting {
             if self.is_waiting(key) {
@@ -345,7 +358,7 @@ impl Protocol {
         }
     }
 
-    /// The node of a connection; `None` if the address came from the user and not from the map.
+    /// Returns the node that a connection was dialed for, or `None` if it was dialed for an endpoint or has ended.
     pub(super) fn node_of(&self, connection: ConnectionId) -> Option<NodeId> {
         match self.link(connection)?.target {
             Target::Endpoint(_) => None,
@@ -353,7 +366,8 @@ impl Protocol {
         }
     }
 
-    /// The link to the shard of a node. The slot determines the lane.
+    /// Returns the number of a link to a shard of a node. If there are several parallel links (lanes) to each shard,
+    /// `slot` selects one of them.
     pub(super) fn shard_link(&mut self, node: NodeId, shard: ShardId, slot: u32) -> u32 {
         let lanes = u32::from(self.options.connections_per_shard.max(1));
         let lane = u16::try_from(slot % lanes).expect("there are at most 65,535 lanes");
@@ -370,7 +384,7 @@ impl Protocol {
         (link.generation == connection.life && link.state != LinkState::Idle).then_some(link)
     }
 
-    /// The id of a link's present connection, if it is ready.
+    /// Returns the id of a link's current connection, if the link is ready.
     pub(super) fn ready(&self, number: u32) -> Option<ConnectionId> {
         let link = self.links.get(number as usize)?;
         link.is_ready().then_some(ConnectionId {
@@ -379,7 +393,7 @@ impl Protocol {
         })
     }
 
-    /// Appends frames to a connection with `write`.
+    /// Calls `write` to append request frames to a connection's output buffer.
     pub(super) fn write(&mut self, connection: ConnectionId, write: impl FnOnce(&mut Vec<u8>)) {
         let Some(link) = self.link_mut(connection) else {
             return;
@@ -389,8 +403,8 @@ impl Protocol {
         self.on_written(connection, before_bytes);
     }
 
-    /// Called after frames were appended to an output buffer that had `before_bytes`. They must be sent, and an answer
-    /// is expected.
+    /// Called after request frames were appended to an output buffer that held `before_bytes` bytes. Queues the
+    /// connection for sending, and starts to wait for an answer.
     pub(super) fn on_written(&mut self, connection: ConnectionId, before_bytes: usize) {
         if let Some(link) = self.link_mut(connection) {
             link.on_written(before_bytes);
@@ -401,7 +415,7 @@ impl Protocol {
         self.arm_silence_timer(connection);
     }
 
-    /// Starts to watch a connection for silence.
+    /// Starts the timer that detects a silent connection, unless it is already running.
     fn arm_silence_timer(&mut self, connection: ConnectionId) {
         let now_ns = self.now_ns;
         let Some(link) = self.link_mut(connection) else {

@@ -1,12 +1,20 @@
-//! Gets the map from the cluster, and tries other nodes when it does not arrive.
+//! Fetches the *map*, which lists the cluster's nodes, groups and keyspaces.
+//!
+//! The node that is asked may be down, or may have an outdated map. So the client tries other nodes until it has a
+//! usable map:
 //!
 //! ```text
-//!   wanted ──> asked at a ready connection ──> answered
-//!     ^            │ refused, lost, late, or not confirmed by group 0
+//!   wanted ──> requested on a ready connection ──> answered
+//!     ^            │ refused, connection lost, timed out, or unconfirmed
 //!     └── pause ───┘ try the next endpoint, and the next node of the map
 //! ```
 //!
-//! The first map decides which cluster the client belongs to. If a name is expected, a node is asked for that first.
+//! An *endpoint* is an address that the user gave. A map is *unconfirmed* if its node had no contact with a quorum of
+//! group 0, the Raft group that holds the cluster's metadata. Such a map may be arbitrarily old. Map requests are
+//! numbered, so that a caller can wait for a map that was requested after its call.
+//!
+//! The first map decides which cluster the client belongs to. If the application expects a certain cluster name, the
+//! client checks a node's cluster name before it requests that first map.
 
 use super::Protocol;
 use super::contacts::CHECK_NS;
@@ -18,35 +26,36 @@ use margay_wire::admin::{self, ClusterMap, Formation, MapFields, NodeInfoRequest
 use margay_wire::client::{Answer, Response};
 use margay_wire::{Refusal, WireError};
 
-/// While there is no connection, the next address is tried after this time: the first node may be frozen.
+/// While no connection is ready, the next address is dialed after this time, because the first node may be frozen.
 const NEXT_ADDRESS_NS: u64 = 200_000_000;
 
-/// How long callers wait for a confirmed map when there is an unconfirmed one. Not for ever: the other groups go on
-/// serving while group 0 has no quorum.
+/// How long callers wait for a confirmed map once an unconfirmed map has arrived. The wait is limited, because the
+/// other groups keep serving while group 0 has no quorum.
 const CONFIRMED_MAP_TIMEOUT_NS: u64 = 800_000_000;
 
-/// How long a client that starts waits for silent endpoints, if the node that has answered misses others.
+/// The longest time for which `cross_check` waits for endpoints that have not answered yet.
 const CROSS_CHECK_NS: u64 = 250_000_000;
 
-/// The number of a request for the name of the cluster.
+/// The request number that is used to ask a node for the name of its cluster.
 const NAME_REQUEST: RequestNumber = RequestNumber {
     sequence: 1,
     ..RequestNumber::plain(RequestKind::Map)
 };
 
 impl Protocol {
-    /// Uses only a cluster with this name: an endpoint of another cluster counts as one that refuses. Call it first.
+    /// Restricts the client to the cluster with this name. An address that belongs to another cluster is treated as if
+    /// it had refused the connection. Call this before the client connects.
     pub fn expect_cluster(&mut self, name: &str) {
         self.maps.expected_name = Some(name.to_owned());
     }
 
-    /// Asks for a newer map, which [`Self::map`] returns after it has arrived.
+    /// Requests a newer map of the cluster. [`Self::map`] returns that map once it has arrived.
     pub fn refresh_map(&mut self) {
         self.ask_for_map();
     }
 
-    /// Asks for a newer map and returns its number. [`Self::has_map`] says when it has arrived. A map that was
-    /// requested earlier does not count, because it may lack what the caller already knows.
+    /// Requests a newer map, and returns the number of the request, for use with [`Self::has_map`]. A request that is
+    /// already in flight does not count, because its map may lack changes that the caller already knows of.
     pub(crate) fn ask_for_map(&mut self) -> u64 {
         if self.maps.asked.is_some() {
             self.maps.is_wanted_again = true;
@@ -59,29 +68,32 @@ impl Protocol {
         }
     }
 
-    /// Whether the map with this number, or a later one, has arrived.
+    /// Returns whether the search for a map has finished with request `number` or a later request.
     pub(crate) const fn has_map(&self, number: u64) -> bool {
         self.maps.answered >= number
     }
 
-    /// The same, but an unconfirmed map counts at once.
+    /// Returns whether request `number` or a later request has received a map. Unlike in `has_map`, an unconfirmed map
+    /// counts immediately.
     pub(crate) const fn has_any_map(&self, number: u64) -> bool {
         self.maps.received >= number
     }
 
-    /// Whether a map was requested that has not arrived yet.
+    /// Returns whether the client is still waiting for a map that was requested.
     #[must_use]
     pub const fn is_map_wanted(&self) -> bool {
         self.maps.is_wanted
     }
 
-    /// The map is missing or wrong. Requests it on a ready connection, or dials one.
+    /// Requests the map on a ready connection, or dials a connection for that. Called when the map is missing or may be
+    /// outdated.
     pub(super) fn want_map(&mut self) {
         self.maps.is_wanted = true;
         self.ask_map();
     }
 
-    /// The map is missing, or lacks a group. Other nodes may have a newer one.
+    /// Requests the map like `want_map`. If the client already has a map, also dials an endpoint, whose node may have a
+    /// newer map. Called when the map is missing or lacks a group.
     pub(super) fn want_newer_map(&mut self) {
         if self.router.map().is_some() {
             self.want_next_endpoint();
@@ -96,7 +108,8 @@ impl Protocol {
         {
             return;
         }
-        // After a refusal, this asks on another connection, and also dials the next address.
+        // The cursor advances after a failed request, so the next request goes to another connection if there is any.
+        // Connections that last gave an unconfirmed map come last. After a failure, more addresses are dialed too.
         let count = self.links.len();
         let in_turn = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
         let ready = in_turn.filter_map(|number| self.ready(u32::try_from(number).ok()?));
@@ -127,7 +140,8 @@ impl Protocol {
         self.write(connection, |out| fields.write_request(out, number));
     }
 
-    /// The fields of the map that the server has. If the slots are not among them, no keyspace is spread.
+    /// Returns the optional fields of the map that this connection's server supports. If they do not include the slots
+    /// (the assignment of keys to groups), no keyspace is spread over several groups.
     fn map_fields(&self, connection: ConnectionId) -> MapFields {
         MapFields::of_protocol(self.link(connection).map_or(0, |link| link.protocol))
     }
@@ -137,8 +151,8 @@ impl Protocol {
         self.timers.insert((self.maps.late_ns, Timer::Map));
     }
 
-    /// Called when the pause is over, or when no map has arrived in time. In the second case, tries another address or
-    /// connection.
+    /// Called when the pause before the next request has ended, or when no map has arrived in time. In the second case,
+    /// moves on to another address or connection.
     pub(super) fn on_map_timer(&mut self) {
         if self.maps.is_wanted && self.maps.late_ns <= self.now_ns {
             self.endpoint_cursor += 1;
@@ -149,14 +163,14 @@ impl Protocol {
         self.ask_map();
     }
 
-    /// Dials the address whose turn it is, unless it is connected.
+    /// Dials the endpoint at the cursor, unless it is already connected or being dialed.
     fn want_next_endpoint(&mut self) {
         let position = self.endpoint_cursor % self.endpoints.len();
         let link = self.link_to(Target::Endpoint(position));
         self.want_link(link);
     }
 
-    /// No map arrived. Asks again after a delay.
+    /// Gives up the current map request, and sends the next request after a backoff delay.
     pub(super) fn pause_map(&mut self) {
         let bounds = self.retry_bounds();
         let pause_ns = self.maps.backoff.delay_ns(&mut self.random, bounds, 0);
@@ -224,7 +238,8 @@ impl Protocol {
                 self.timers
                     .insert((self.now_ns + CHECK_NS, Timer::Contacts));
             }
-            // A connection from before the first map was not checked by its hello.
+            // The hello (the first message) of a connection names the client's cluster only once the client has a map.
+            // So an earlier connection may lead to another cluster.
             Some(cluster) if cluster != received.map.cluster => {
                 let refusal = Refusal::OtherCluster;
                 return self.hang_up_refused(connection, Some(refusal), &refusal.to_string());
@@ -235,7 +250,8 @@ impl Protocol {
         let (now_ns, number) = (self.now_ns, self.maps.asked_count);
         let is_doubted = received.misses_nodes && self.maps.answered == 0;
         if !self.router.install(received) {
-            // The node may be cut off from the others, so the next request goes elsewhere.
+            // The map is not newer than the client's. The node may be cut off from the others, so the next request goes
+            // to another node.
             self.endpoint_cursor += 1;
         }
         if let Some(link) = self.link_mut(connection) {
@@ -262,8 +278,11 @@ impl Protocol {
         self.ask_map();
     }
 
-    /// The first map is from a node that misses others, and may have been given up. Another endpoint would know, so
-    /// the search goes on while one of them may still answer.
+    /// Asks the other endpoints before the first map is accepted. Called if the node that sent the map lacks a
+    /// connection to some other node.
+    ///
+    /// A forced recovery may have excluded that node from the cluster without its knowledge, which the map of another
+    /// endpoint would show. So the search continues for up to `CROSS_CHECK_NS` while some endpoint may still answer.
     fn cross_check(&mut self) {
         let until_ns = *self
             .maps
@@ -293,13 +312,14 @@ impl Protocol {
         }
     }
 
-    /// Takes the first map without asking the other endpoints. The simulator's seeds were kept without those dials.
+    /// Makes the client accept its first map without asking the other endpoints. The simulator uses this, because its
+    /// saved seeds were recorded without those dials.
     #[doc(hidden)]
     pub fn skip_cross_check(&mut self) {
         self.maps.cross_check_until_ns = Some(0);
     }
 
-    /// The callers get the present map.
+    /// Accepts the current map as the answer for the callers that wait for it.
     fn end_search(&mut self) {
         self.maps.asked = None;
         self.maps.answered = self.maps.asked_count;

@@ -1,29 +1,41 @@
-//! The client's protocol as a state machine: time and bytes in, bytes and completions out.
+//! Implements the client's protocol as a state machine without I/O. Its inputs are the time and received bytes, and its
+//! outputs are bytes to send and completions for the application.
 //!
-//! A driver calls these functions repeatedly, in any order and as often as it likes:
+//! A *driver* owns the sockets and the clock. It calls these functions repeatedly, in any order and as often as it
+//! likes:
 //!
 //! ```text
-//!   on_time(now)                            does what is due: retries, keep-alives, deadlines
-//!   next_dial() -> dial it                  then on_connected, or on_closed when it fails
-//!   next_hangup() -> close it               the protocol has forgotten it already
-//!   next_unsent(), unsent() -> send         then on_sent
-//!   on_received(connection, bytes)          bytes in
-//!   next_completion()                       events for the application
-//!   due_ns()                                the latest time for the next on_time
+//!   on_time(now)                     runs the retries, keep-alives and deadlines that are due
+//!   next_dial()                      a connection to dial; report on_connected, or on_closed if that fails
+//!   next_hangup()                    a connection to close; the protocol has already forgotten it
+//!   next_unsent(), unsent()          bytes to send; report on_sent
+//!   on_received(connection, bytes)   passes received bytes in
+//!   next_completion()                the next notification for the application
+//!   due_ns()                         the latest time for the next call of on_time
 //! ```
 //!
-//! Files in this folder: `links` (connections) and `link_tls` (their TLS),
-//! `binding` (sessions find their leader), `answers` and `reaction` (what
-//! a response means), `overload`, `events`, `query_submission`, `queries` and `replies`, `readers` (sessions at
-//! followers), `renewal` (whether a session lives), `positions` (for tokens), `maps`, `contacts` (nodes come and go),
-//! `endpoint_fallback` (forwarded ports), `keyed` (sessions of idempotency keys), `probes` (silent leaders) and
-//! `timers`. `request_number` packs into a request number what is needed to find the request of an answer. These files
-//! make the decisions; their data is in `state`.
+//! Commands are sent in a *session*, which numbers them so that each is applied once. A session belongs to one Raft
+//! group, and is *bound* to a connection to that group's leader. The client finds the leaders through the *map*, its
+//! copy of the cluster's nodes, groups and keyspaces. A command that is given up is replaced by a *skip*, a no-op with
+//! the same sequence number.
+//!
+//! The files of this folder make the decisions, and their data is in `state`:
+//!
+//! * Connections: `links`, `link_tls`, `endpoint_fallback` (forwarded ports) and `probes` (silent leaders).
+//! * The cluster: `maps` fetches the map, and `contacts` follows nodes that join and leave.
+//! * Sessions: `binding` finds the leader, `readers` binds a session to a follower for reading, `renewal` confirms that
+//!   a session is still open, and `keyed` handles the sessions of idempotency keys.
+//! * Commands and events: `answers` and `reaction` handle responses, `overload` applies backpressure, and `events`
+//!   orders events and answers.
+//! * Queries: `query_submission`, `queries` (routing), `replies`, and `positions` (the log indexes for consistency
+//!   tokens).
+//! * Shared parts: `completion`, `keys`, `timers`, and `request_number`, which matches responses to requests.
 //!
 //! Invariants:
-//! * Commands of a session are sent and complete in the order of their numbers.
-//! * A command that is resent has the same operation and bytes as before.
-//! * Each retry waits longer than the one before. Only the first redirects to a known leader do not wait.
+//! * The commands of a session are sent and complete in the order of their sequence numbers.
+//! * A resent command has the same operation and operation bytes as before, unless a skip has replaced it.
+//! * Retries back off exponentially, with jitter and up to a maximum. Only the first few retries, such as redirects to
+//!   a known leader, are immediate.
 
 mod answers;
 mod binding;
@@ -83,19 +95,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct Dial {
     /// Identifies the connection in all later calls.
     pub connection: ConnectionId,
-    /// `host:port`.
+    /// The address to dial, as `host:port`.
     pub address: String,
 }
 
-/// The whole client, without sockets or a clock.
+/// The complete logic of a client, as a state machine without sockets or a clock. The caller does the I/O and supplies
+/// the time.
 #[derive(Debug)]
 pub struct Protocol {
     options: Options,
     tls: Option<Tls>,
-    /// A buffer for what records of TLS say.
+    /// A reusable buffer for the plaintext of received TLS records.
     plain: Vec<u8>,
     client: ClientId,
-    /// Sessions opened so far. Each session gets its own client id.
+    /// The number of sessions opened so far. It is mixed into `client`, so that each session gets its own client id.
     opened_count: u64,
     random: Random,
     now_ns: u64,
@@ -106,45 +119,46 @@ pub struct Protocol {
     links: Vec<Link>,
     link_of: BTreeMap<Target, u32>,
     sessions: Sessions,
-    /// One for each group whose leader is overloaded.
+    /// The queue of waiting sessions for each group whose leader is overloaded.
     overload_queues: BTreeMap<GroupId, OverloadQueue>,
     queries: Queries,
     asked_count: usize,
     timers: BTreeSet<(u64, Timer)>,
-    /// Lower bound of the deadlines of all commands and queries.
+    /// A lower bound of the deadlines of all commands and queries.
     deadline_ns: u64,
     dials: VecDeque<Dial>,
     hangups: VecDeque<ConnectionId>,
-    /// Connections with bytes to send, each at most once.
+    /// The connections that have new bytes to send.
     unsent: VecDeque<ConnectionId>,
     completions: Completions,
-    /// Sessions that have received events, and not acknowledged them yet.
+    /// The sessions that have received events and have not acknowledged them yet.
     unacknowledged: Vec<SessionKey>,
-    /// Memory of an event that was passed on, for the next one that arrives.
+    /// The buffer of the last delivered event, kept for reuse by the next event that arrives.
     spare_payload: Vec<u8>,
-    /// Commands of level `Linearizable` whose events were not received by all.
+    /// The `Linearizable` commands that stopped waiting before all sessions had received their events.
     unreceived: BTreeSet<(SessionKey, SequenceNumber)>,
-    /// Number of answers that refused a command.
+    /// The number of responses that refused a command.
     refused_count: u64,
-    /// Why the last failed connection failed; `None` again once a connection is ready.
+    /// The reason for the most recent connection failure. It is reset when a connection becomes ready.
     last_failure: Option<String>,
-    /// Since when every address has belonged to another cluster.
+    /// The time since which every address has refused this client, as when it belongs to another cluster.
     other_cluster_since_ns: Option<u64>,
-    /// Sessions that were confirmed or suspended.
+    /// The sessions that were confirmed or suspended, and that `next_changed` has not returned yet.
     changed: BTreeSet<SessionKey>,
-    /// What the tokens demand that this client was given.
+    /// For each group, the recovery number and the log index that queries must reflect, as set by `at_least`.
     token_floors: BTreeMap<GroupId, (u32, Index)>,
-    /// What sessions had seen that have ended, and requests without a session.
+    /// For each group, the recovery number and the highest log index seen by ended sessions and by requests without a
+    /// session.
     seen_elsewhere: BTreeMap<GroupId, (u32, Index)>,
 }
 
 impl Protocol {
-    /// Creates a client of the cluster at these addresses. `client` must be random: if two clients had the same id,
-    /// their sessions would replace each other. `seed` determines the jitter. Call [`Self::on_time`] before anything
-    /// else, to set the clock.
+    /// Creates a client of the cluster at the addresses `endpoints`. `client` must be random: if two clients had the
+    /// same id, their sessions would replace each other. `seed` determines the jitter of retries. Call
+    /// [`Self::on_time`] before anything else, to set the clock.
     ///
     /// # Panics
-    /// When there is no address.
+    /// Panics if `endpoints` is empty.
     #[must_use]
     pub fn new(options: Options, endpoints: Vec<String>, client: ClientId, seed: u64) -> Self {
         assert!(
@@ -192,25 +206,26 @@ impl Protocol {
         }
     }
 
-    /// The newest map; `None` until the first one has arrived.
+    /// Returns the newest map of the cluster's nodes, groups and keyspaces, or `None` until the first map has arrived.
     #[must_use]
     pub const fn map(&self) -> Option<&Map> {
         self.router.map()
     }
 
-    /// The newest map with the slots of keyspaces, which say which group has a key.
+    /// Returns the newest map of the cluster together with the slots of its keyspaces, which determine the group that
+    /// holds each key. Returns `None` until the first map has arrived.
     #[must_use]
     pub fn slot_map(&self) -> Option<SlotMap> {
         self.router.slot_map()
     }
 
-    /// Why the last failed connection failed, as text; `None` if a connection became ready since.
+    /// Returns a description of the most recent connection failure, or `None` if a connection has become ready since.
     #[must_use]
     pub fn last_failure(&self) -> Option<&str> {
         self.last_failure.as_deref()
     }
 
-    /// Why the commands of a session get no answer at present, as text.
+    /// Returns a description of why the commands of a session currently get no answer, if a reason is known.
     #[must_use]
     pub fn obstacle(&self, key: SessionKey) -> Option<String> {
         let refusal = self.sessions.get(key).and_then(|session| session.obstacle);
@@ -222,37 +237,38 @@ impl Protocol {
         refusal.or_else(|| self.last_failure.clone())
     }
 
-    /// Whether a connection to some node is ready.
+    /// Returns whether a connection to any node is ready.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.links.iter().any(Link::is_ready)
     }
 
-    /// The timeout of its sessions.
+    /// Returns the timeout of this client's sessions, in milliseconds.
     #[must_use]
     pub const fn session_timeout_ms(&self) -> u32 {
         self.options.session_timeout_ms
     }
 
-    /// Largest payload of a command or a query, in bytes.
+    /// Returns the largest allowed payload of a command or a query, in bytes.
     #[must_use]
     pub const fn command_bytes_max(&self) -> usize {
         self.options.command_bytes_max
     }
 
-    /// Number of answers so far that refused a command, even if the command succeeded later. It grows quickly when the
-    /// cluster is overloaded.
+    /// Returns the number of responses so far that refused a command, including commands that succeeded later. The
+    /// number grows quickly when the cluster is overloaded.
     #[must_use]
     pub const fn refused_count(&self) -> u64 {
         self.refused_count
     }
 
-    /// Opens a session in a group. `Opened` or `NotOpened` reports the result later.
+    /// Opens a session in a group. The completion `Opened` or `NotOpened` reports the result later.
     pub fn open_session(&mut self, group: GroupId) -> SessionKey {
         self.open_session_with(group, Overflow::default())
     }
 
-    /// The same, with a policy for the case that the session cannot keep up with its events.
+    /// Opens a session in a group, like `open_session`. `overflow` decides what happens if the session cannot keep up
+    /// with its events.
     pub fn open_session_with(&mut self, group: GroupId, overflow: Overflow) -> SessionKey {
         let strategy = Strategy {
             overflow,
@@ -261,7 +277,8 @@ impl Protocol {
         self.open_session_as(group, strategy)
     }
 
-    /// The same, with all choices.
+    /// Opens a session in a group, like `open_session`. `strategy` decides where the session reads, how it is renewed,
+    /// and what happens if it cannot keep up with its events.
     pub fn open_session_as(&mut self, group: GroupId, strategy: Strategy) -> SessionKey {
         if let Some(key) = strategy.key {
             return self.open_keyed(group, key);
@@ -301,7 +318,7 @@ impl Protocol {
         self.transmit(key);
     }
 
-    /// Whether the session accepts another command now.
+    /// Returns whether the session is open and has the capacity to accept another command.
     #[must_use]
     pub fn has_room(&self, key: SessionKey) -> bool {
         self.sessions.get(key).is_some_and(|session| {
@@ -311,7 +328,7 @@ impl Protocol {
         })
     }
 
-    /// Number of commands of a session that are not completed.
+    /// Returns the number of the session's commands that have not completed.
     #[must_use]
     pub fn in_flight(&self, key: SessionKey) -> usize {
         self.sessions
@@ -319,20 +336,22 @@ impl Protocol {
             .map_or(0, |session| session.sequencer.len())
     }
 
-    /// Highest index that a session has seen. Another session that starts from it reads no older state.
+    /// Returns the highest log index that a session has seen. Another session that starts from this index reads no
+    /// older state.
     #[must_use]
     pub fn seen(&self, key: SessionKey) -> Option<Index> {
         self.sessions.get(key).map(|session| session.seen)
     }
 
-    /// How often an operator has recovered the group of a session. `None` while the session is not open.
+    /// Returns how many forced recoveries the session's group has gone through, or `None` while the session is not
+    /// open.
     #[must_use]
     pub fn recoveries(&self, key: SessionKey) -> Option<u32> {
         Some(self.sessions.get(key)?.identity?.incarnation)
     }
 
-    /// The request that attaches a session on a connection outside of this client. Test programs use it to send
-    /// commands a second time and check that they are not applied twice. `None` while the session is not open.
+    /// Returns the request that attaches a session to a connection outside of this client, or `None` while the session
+    /// is not open. Test programs use it to send commands a second time, and to check that they are not applied twice.
     #[must_use]
     pub fn attach_elsewhere(&self, key: SessionKey) -> Option<Attach> {
         let session = self.sessions.get(key)?;
@@ -346,11 +365,12 @@ impl Protocol {
         })
     }
 
-    /// Submits a command. `encode` appends the operation's bytes. When the deadline passes, the protocol only reports
-    /// `Pending`.
+    /// Submits a command, and returns its sequence number. `encode` appends the operation's bytes. When the deadline
+    /// passes, the protocol reports `Pending`, but does not cancel the command.
     ///
     /// # Errors
-    /// When the command was not accepted. Nothing has changed.
+    /// Fails if the session is not open or is closing, if it has too many commands or bytes in flight, or if the
+    /// command is too large. The command is then not submitted.
     pub fn submit(
         &mut self,
         key: SessionKey,
@@ -361,11 +381,11 @@ impl Protocol {
         self.submit_at(key, operation, Level::Sequential, deadline_ns, encode)
     }
 
-    /// Submits a command that completes when the events that it publishes are received, or when it has waited long
-    /// enough for that. [`Self::take_unreceived`] then says which.
+    /// Submits a command that completes only when the sessions have received the events that it publishes, or when the
+    /// wait for that has timed out. [`Self::take_unreceived`] then tells the two cases apart.
     ///
     /// # Errors
-    /// See [`Self::submit`].
+    /// Fails in the same cases as [`Self::submit`].
     pub fn submit_linearizable(
         &mut self,
         key: SessionKey,
@@ -417,24 +437,25 @@ impl Protocol {
         Ok(sequence)
     }
 
-    /// Cancels a command by skipping its number. The command still completes, and its outcome says whether the command
-    /// or the skip was applied. `Skipped` means that the command never will be.
+    /// Tries to cancel a command, by sending a skip (a no-op) under its sequence number. The command still completes,
+    /// and its outcome shows whether the command or the skip was applied. The refusal `Skipped` means that the command
+    /// never will be applied.
     pub fn give_up(&mut self, key: SessionKey, sequence: SequenceNumber) {
         self.cancel(key, sequence);
     }
 
-    /// Resends everything in flight, on another connection if there are several to the shard. Test programs use it to
-    /// create duplicates. Nothing is applied twice, and each command completes once.
+    /// Resends all unanswered commands of a session, on another connection if there are several to the shard. Test
+    /// programs use this to create duplicates. No command is applied twice, and each completes once.
     pub fn repeat_in_flight(&mut self, key: SessionKey) {
         self.resend_in_flight(key);
     }
 
-    /// The next event for the application.
+    /// Returns the next notification for the application, if there is any.
     pub fn next_completion(&mut self) -> Option<Completion<'_>> {
         self.completions.take()
     }
 
-    /// Whether a session is bound to a connection now, so that its commands are sent at once.
+    /// Returns whether a session is currently bound to a connection to its leader, on which it can send commands.
     #[must_use]
     pub fn is_bound(&self, key: SessionKey) -> bool {
         self.sessions

@@ -1,4 +1,10 @@
-//! Lets the sessions of a group send in turns while its leader is overloaded. See `overload_queue` for the reason.
+//! Handles backpressure from a group's leader, and cancels commands.
+//!
+//! While a leader is overloaded, the sessions of its group send in turns. `overload_queue` explains why.
+//!
+//! While the group's disks are full, a refused command blocks the later commands of its session, although these might
+//! free space. The client can then replace the command by a *skip*, a no-op with the same sequence number. A command
+//! that the application cancels is replaced in the same way.
 
 use super::Protocol;
 use crate::protocol::keys::SessionKey;
@@ -7,13 +13,15 @@ use crate::protocol::state::timer::Timer;
 use margay_types::{GroupId, OperationId, SequenceNumber};
 use margay_wire::{Code, Refusal};
 
-/// The most that a session sends again because one command is given up.
+/// `cancel` makes a session resend immediately only if the session has at most this many commands in flight, and at
+/// most `RESENT_BYTES_MAX` bytes.
 const RESENT_COMMANDS_MAX: usize = 16;
 const RESENT_BYTES_MAX: usize = 64 << 10;
 
 impl Protocol {
-    /// Gives a command up if the disks of its group are full and no leader can have it. It is then never applied, so
-    /// the refusal that is returned is its outcome. Its number is skipped when the session next sends.
+    /// Gives up a command if the session's last refusal was `NoSpace`, and no leader can have accepted the command. The
+    /// command is then never applied, so the returned refusal is its outcome. The skip is sent when the session next
+    /// sends. The session of an idempotency key is left instead.
     pub(crate) fn give_up_for_space(
         &mut self,
         key: SessionKey,
@@ -32,8 +40,11 @@ impl Protocol {
         })
     }
 
-    /// A command was submitted behind one that waits for space. If it is of another kind it may free some, so the first
-    /// is skipped now. Others wait for the next refusal, or two producers would fill the log with skips.
+    /// Skips the command that is blocked by a lasting lack of space, if the newly submitted `operation` differs from
+    /// that command's. A different operation may free space.
+    ///
+    /// The commands behind it are not skipped until the next refusal. Otherwise two producers would fill the log with
+    /// skips.
     #[cold]
     pub(super) fn skip_blocker_of(&mut self, key: SessionKey, operation: OperationId) {
         let Some(session) = self
@@ -54,8 +65,11 @@ impl Protocol {
         }
     }
 
-    /// A skip makes the session send all later commands again. With many of those, each of which may be given up next,
-    /// the command only becomes a skip: its first sending is answered, or else repeated as one.
+    /// Cancels a command by replacing it with a skip.
+    ///
+    /// Sending the skip immediately also resends all later commands. That is expensive if there are many, and each of
+    /// them may be cancelled next. So a busy session only replaces the stored command. Either the original transmission
+    /// is answered, or a later resend carries the skip.
     pub(super) fn cancel(&mut self, key: SessionKey, sequence: SequenceNumber) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -72,7 +86,8 @@ impl Protocol {
         }
     }
 
-    /// The leader of a group has refused a request because it has too many.
+    /// Called when the leader of a group has refused a request with `Overloaded`. Creates the group's queue if it has
+    /// none.
     pub(super) fn on_overloaded(&mut self, group: GroupId) {
         let queue = self.overload_queues.entry(group).or_insert_with(|| {
             let due_ns = self.now_ns + TOP_UP_NS;
@@ -82,7 +97,8 @@ impl Protocol {
         queue.on_refused(self.now_ns);
     }
 
-    /// Sends what a session has to send, at once or in its turn.
+    /// Sends a session's pending requests immediately, or queues the session if it must wait for its turn at an
+    /// overloaded leader.
     pub(super) fn transmit(&mut self, key: SessionKey) {
         if self.overload_queues.is_empty() {
             self.transmit_now(key);
@@ -101,7 +117,7 @@ impl Protocol {
         }
     }
 
-    /// Whether the session is in the waiting room of its group.
+    /// Returns whether the session is waiting in the overload queue of its group.
     pub(super) fn awaits_turn(&self, key: SessionKey) -> bool {
         self.sessions.get(key).is_some_and(|session| {
             let queue = self.overload_queues.get(&session.group);
@@ -111,7 +127,7 @@ impl Protocol {
         })
     }
 
-    /// The leader has answered a request, so it has room for another one.
+    /// Called when the leader has answered a request, and so has capacity for another. Lets queued sessions send.
     pub(super) fn on_leader_capacity_freed(&mut self, group: GroupId) {
         if let Some(queue) = self.overload_queues.get_mut(&group) {
             queue.on_answered();

@@ -1,4 +1,10 @@
-//! How far the client has seen the log of each group, and how far others have, whose tokens it was given.
+//! Tracks the log positions from which consistency tokens are made, and the positions that received tokens require.
+//!
+//! A *token* lets one client read what another has written: it lists how far its creator has seen the log of each
+//! group. A client that is given the token reads only states at or after those positions.
+//!
+//! A forced recovery of a group can discard entries and reuse their indexes. So a position consists of an index and a
+//! *recovery number*, which counts the group's forced recoveries.
 
 use super::Protocol;
 use crate::protocol::state::session::Session;
@@ -6,7 +12,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
 use std::collections::BTreeMap;
 
-/// For each group a recovery number and an index. A later history counts more than any index of an earlier one.
+/// The recovery number and the log index for each group. A higher recovery number outranks any index with a lower
+/// recovery number.
 type Positions = BTreeMap<GroupId, (u32, Index)>;
 
 fn raise(positions: &mut Positions, group: GroupId, to: (u32, Index)) {
@@ -25,13 +32,18 @@ fn note_seen(positions: &mut Positions, session: &Session) {
 }
 
 impl Protocol {
-    /// Queries of this group that are sent from now on are answered from a state at or after this index, until the
-    /// group is recovered. The index must exist in that history, or they are never answered: see [`Self::identify`].
+    /// Requires that the queries of this group which are sent from now on are answered from a state at or after
+    /// `index`.
+    ///
+    /// `recovery` is the number of forced recoveries that the group had gone through at that index. The requirement
+    /// ends when the group is recovered again. The index must exist in that version of the group's log, or the queries
+    /// are never answered. [`Self::identify`] can check that.
     pub fn at_least(&mut self, group: GroupId, recovery: u32, index: Index) {
         raise(&mut self.token_floors, group, (recovery, index));
     }
 
-    /// The recovery number and the greatest index that this client has seen or was given, for each group that exists.
+    /// Returns the highest log index that this client has seen or was given through `at_least`, for each group that
+    /// still exists. Each index is paired with the number of forced recoveries that its group had gone through.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
         let mut positions = self.seen_elsewhere.clone();
@@ -47,7 +59,8 @@ impl Protocol {
         positions
     }
 
-    /// Those of these groups that are later than all that the map knows of.
+    /// Returns those of `groups` that are newer than the client's map of the cluster: they are neither in the map nor
+    /// known to be deleted.
     pub(crate) fn unmapped(&self, mut groups: Vec<GroupId>) -> Vec<GroupId> {
         let is_in_map = |group| {
             self.router
@@ -58,18 +71,20 @@ impl Protocol {
         groups
     }
 
-    /// What a session has seen outlives it.
+    /// Remembers the position of a session that has ended.
     pub(super) fn keep_position(&mut self, ended: &Session) {
         note_seen(&mut self.seen_elsewhere, ended);
     }
 
-    /// A request without a session was answered. Such an answer names no history, so that of the map counts.
+    /// Records the index of an answer to a request without a session. Such an answer has no recovery number, so the
+    /// number in the cluster's map is used.
     pub(super) fn keep_answered(&mut self, group: GroupId, index: Index) {
         let recovery = self.recovery_in_map(group);
         raise(&mut self.seen_elsewhere, group, (recovery, index));
     }
 
-    /// The index that answers from a group must reflect. `recovery` is that of the asking session, if there is one.
+    /// Returns the index that answers from a group must reflect because of tokens. `recovery` is the recovery number of
+    /// the querying session, if there is a session.
     pub(super) fn floor(&self, group: GroupId, recovery: Option<u32>) -> Index {
         if mutant::is(Mutant::TokenIgnored) {
             return Index::ZERO;

@@ -1,12 +1,17 @@
-//! Leaves a silent leader as soon as its group has another one. A host that dies or freezes closes no connection.
+//! Abandons a silent leader as soon as its group has elected another leader.
+//!
+//! A host that dies or freezes does not close its connections, so the client would otherwise wait for the whole silence
+//! timeout. When a connection has been silent for a while, the client therefore *probes* another member of the group,
+//! to ask who leads:
 //!
 //! ```text
 //!   silent for a while ──> probe another member ─┬─ it names the same leader, or none ──> probe again
-//!                                                └─ it leads, or names a third node ────> hang up
+//!                                                └─ it leads, or names a third node ────> close the connection
 //! ```
 //!
-//! A probe attaches to a session that cannot exist, so it changes nothing, and servers of all versions answer it. A
-//! node that is only slow keeps its connection while it leads all groups that wait for it.
+//! A probe is a request to attach to a session that cannot exist. So it changes nothing, and servers of all versions
+//! answer it. Probes do not close the connection to a node that is merely slow, as long as the node leads all groups
+//! that wait for that connection.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber};
@@ -15,13 +20,15 @@ use crate::protocol::state::link::Target;
 use margay_types::{ClientId, GroupId, NodeId, SessionId, ShardId};
 use margay_wire::client::{Answer, Attach, Response};
 
-/// The silence before the first probe. No election with the default timeout ends sooner.
+/// How long a connection must be silent before the first probe. With the default election timeout, no election ends
+/// sooner.
 pub(super) const PROBE_AFTER_NS: u64 = 250_000_000;
-/// The pause between two probes, as a share of the silence so far.
+/// The pause between two probes is the duration of the silence so far, divided by this number.
 pub(super) const PROBE_PAUSE_SHARE: u64 = 8;
 
 impl RequestNumber {
-    /// It names the silent link and the group, as a query names its slot and its generation.
+    /// Returns the request number of a probe. The slot field holds the number of the silent link plus one. The group is
+    /// stored like the generation of a query.
     const fn of_probe(link: u32, group: GroupId) -> Self {
         Self {
             kind: RequestKind::Map,
@@ -35,7 +42,8 @@ impl RequestNumber {
 }
 
 impl Protocol {
-    /// Asks about one of the groups that wait for this connection. Groups and members take turns.
+    /// Probes for the leader of one of the groups that wait for the silent connection. Successive calls rotate through
+    /// the groups and their members.
     pub(super) fn probe(&mut self, silent: ConnectionId) {
         let Some(link) = self.link_mut(silent) else {
             return;
@@ -69,7 +77,8 @@ impl Protocol {
         self.write(connection, |out| probe.write(out, number));
     }
 
-    /// The groups whose sessions or queries wait for a connection, because they take its node for their leader.
+    /// Returns the groups whose sessions or queries wait for this connection, because the client believes that its node
+    /// is their leader.
     fn groups_at(&self, connection: ConnectionId, node: NodeId, shard: ShardId) -> Vec<GroupId> {
         let waiting = self.link(connection).map_or(&[][..], |it| &it.waiting);
         let waiting = waiting.iter().filter_map(|key| self.sessions.get(*key));
@@ -108,7 +117,7 @@ impl Protocol {
             Some((leader @ Some(_), term)) => {
                 self.router.on_hint(group, leader, term, Some(member))
             }
-            // Only a leader says that there is no such session.
+            // Only a leader answers that the session does not exist.
             None if refusal.ends_session() => {
                 self.router.on_leader(group, member, response.head.term)
             }

@@ -1,5 +1,11 @@
-//! Sends each query to a node that can answer it: over a connection of its session, to the leader of its group, or to
-//! another member.
+//! Chooses a node for each query, and sends the query there.
+//!
+//! A query of a session uses one of the session's connections: that to the leader, or that to the replica which the
+//! session reads from. A query without a session goes to the leader or to another member, depending on the options. The
+//! client finds these nodes in the *map*, its copy of the cluster's nodes and groups.
+//!
+//! Commands without a session (`QueryKind::Loose`) and `Identify` requests can be repeated too, so they take the same
+//! path.
 
 use super::readers::ReplicaChoice;
 use super::request_number::RequestNumber;
@@ -16,7 +22,7 @@ use margay_wire::client::{
     Attachment, Identify, LaterQuery, LooseCommand, Query, QueryLevel, RecentQuery,
 };
 
-/// The present destination of a query.
+/// Where a query can be sent at the moment, or why it cannot be sent.
 enum Route {
     On(ConnectionId, Attachment, Index),
     Wait,
@@ -26,14 +32,14 @@ enum Route {
 }
 
 impl Route {
-    /// The route of a query without a session.
+    /// Returns the route of a query without a session.
     const fn sessionless(connection: ConnectionId) -> Self {
         Self::On(connection, Attachment::NONE, Index::ZERO)
     }
 }
 
 impl Protocol {
-    /// Sends a query, or queues it until what is missing is there.
+    /// Sends a query, or lets it wait if its connection or its group's entry in the map is missing.
     pub(super) fn send_query(&mut self, key: QueryKey) {
         let Some(query) = self.queries.get_mut(key) else {
             return;
@@ -48,7 +54,7 @@ impl Protocol {
         let read_from = match (query.kind, read_at) {
             (QueryKind::Loose, _) => ReadFrom::Leader,
             (_, ReadAt::Leader) => self.options.read_from,
-            // Only the leader has a lease.
+            // This level relies on the leader lease, so only the leader can use it.
             _ if level == QueryLevel::BoundedLinearizable => ReadFrom::Leader,
             (_, ReadAt::Follower) => ReadFrom::Followers,
             (_, ReadAt::Nearest | ReadAt::Node(_)) => ReadFrom::Any,
@@ -75,7 +81,7 @@ impl Protocol {
             Route::On(connection, attachment, seen) => {
                 self.write_query(key, connection, attachment, seen)
             }
-            // The queries of a session are sent when it is bound, and in its turn.
+            // `send_queries_of` sends this query later, for example when the session is bound.
             Route::Wait if session.is_some() => {}
             Route::Wait => self.queries.waiting.push(key),
             Route::NoGroup if self.router.is_deleted(group) => {
@@ -100,7 +106,8 @@ impl Protocol {
             return;
         };
         let (kind, group, session) = (query.kind, query.group, query.session);
-        // A server that does not know a frame would close the connection.
+        // An older server would close the connection on a frame that it does not know. So such a request is refused
+        // here, or is sent as a query that the server knows.
         let level = match kind {
             QueryKind::Loose if !has_events => None,
             QueryKind::Identify(_) if !has_readers => None,
@@ -148,7 +155,8 @@ impl Protocol {
         }
     }
 
-    /// The last command that a query must see, if it is asked now; 0 for none.
+    /// Returns the sequence number of the last command that a query which is submitted now must reflect, or 0 if there
+    /// is none.
     pub(super) fn issued_before(
         &self,
         session: Option<SessionKey>,
@@ -168,7 +176,8 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return Route::Gone;
         };
-        // At a replica it would wait, too, in a place that the queries of other clients need.
+        // Hold the query while the command that it must reflect waits for its turn at an overloaded leader. A replica
+        // would have to hold the query too, which takes capacity from the queries of other clients.
         let is_held_back = session.sequencer.is_unsent(issued) && self.awaits_turn(key);
         let is_early = session
             .reading
@@ -202,8 +211,10 @@ impl Protocol {
             .map_or(Route::Wait, Route::sessionless)
     }
 
-    /// A newer map may have the group. The client asks for one at intervals, and not again as soon as one has arrived.
-    /// Otherwise a request would always be open, and callers could never tell that the map is up to date.
+    /// Lets a query wait for a map that contains its group.
+    ///
+    /// The client requests such a map at intervals, and not as soon as the previous map has arrived. Otherwise a
+    /// request would always be in flight, and callers could never tell that the map is up to date.
     fn await_group(&mut self, key: QueryKey) {
         self.queries.waiting.push(key);
         if self.queries.map_again_at_ns > self.now_ns {
@@ -215,8 +226,11 @@ impl Protocol {
         self.want_newer_map();
     }
 
-    /// Finds a member with a ready connection: the one whose turn it is, or the next one. The member that could not
-    /// answer comes last. Members without a connection are dialed and passed over.
+    /// Routes a query to the first member with a ready connection, starting at the member that `turn` selects. Members
+    /// without a ready connection are dialed and skipped.
+    ///
+    /// `last` names two members to avoid. The first has refused the query before, and is used as a last resort. The
+    /// second is the leader if it must not be asked.
     fn route_to_member(
         &mut self,
         group: GroupId,
@@ -230,7 +244,8 @@ impl Protocol {
         }
         let is_other = |node: &&NodeId| !last.contains(&Some(**node));
         let others = self.router.members(group).iter().filter(is_other).count();
-        // Only the last node that refused is passed over. Without this shift, two nodes could refuse in turns.
+        // Only the most recent node that refused is avoided. Without this shift, the query could alternate between two
+        // nodes that both refuse.
         let turn = turn.wrapping_add(tried / others.max(1));
         for at in 0..others {
             let position = turn.wrapping_add(at) % others;
@@ -245,7 +260,8 @@ impl Protocol {
             .map_or(Route::Wait, Route::sessionless)
     }
 
-    /// The leader, if it should not answer. `None` when all other members refused or cannot be reached.
+    /// Returns the leader if the query should go to a follower instead. Returns `None` once all other members have
+    /// refused or are unreachable.
     fn excluded_leader(&self, group: GroupId, read_from: ReadFrom, tried: usize) -> Option<NodeId> {
         let leader = match read_from {
             ReadFrom::Followers => self.router.leader(group)?,
@@ -257,7 +273,7 @@ impl Protocol {
         (is_left && tried + 1 < members.len()).then_some(leader)
     }
 
-    /// The connection to the group's shard on this node. Dials it if it is not ready.
+    /// Returns the ready connection to the group's shard on this node. If there is none, dials it and returns `None`.
     pub(super) fn connected_to(
         &mut self,
         node: NodeId,
@@ -273,7 +289,8 @@ impl Protocol {
         connection
     }
 
-    /// Sends the queries of a session that is now bound, or has had its turn.
+    /// Sends the waiting queries of a session, except those that are backing off. Called when the session is bound, has
+    /// had its turn at an overloaded leader, or stops waiting for the replica that it reads from.
     pub(super) fn send_queries_of(&mut self, session: SessionKey) {
         for key in self.queries.of_session(session) {
             if !self.queries.is_paused(key) {

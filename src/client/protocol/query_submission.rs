@@ -1,4 +1,4 @@
-//! Takes queries, and the other requests that may be repeated at any replica.
+//! Accepts queries from the application, and the other requests that are retried and completed in the same way.
 
 use super::Protocol;
 use crate::protocol::keys::QueryKey;
@@ -11,12 +11,13 @@ use margay_wire::Refusal;
 use std::time::Duration;
 
 impl Protocol {
-    /// Asks a query. `encode` appends its bytes. A query that is too large completes as refused.
+    /// Submits a query. `encode` appends the query's bytes. A query that is too large completes as refused.
     pub fn ask(&mut self, question: Question, encode: impl FnOnce(&mut Vec<u8>)) -> QueryKey {
         self.ask_as(question, Strategy::default(), encode)
     }
 
-    /// The same, with a bound on staleness and, if it has no session, the replica that should answer.
+    /// Submits a query, like `ask`. `strategy` can bound the staleness of the answer, or let the query wait for a newer
+    /// log entry. For a query without a session, it also chooses the replica that should answer.
     pub fn ask_as(
         &mut self,
         question: Question,
@@ -32,8 +33,8 @@ impl Protocol {
         self.ask_with(question, kind, strategy.read_at, encode)
     }
 
-    /// Asks a replica of a group for its [`Identity`](margay_wire::client::Identity). It completes like a query. The
-    /// index of the completion is below `index` only if the group has not got that far.
+    /// Asks a replica for its group's [`Identity`](margay_wire::client::Identity). The request completes like a query.
+    /// The index of the completion is below `index` only if the group's log has not reached `index`.
     pub fn identify(
         &mut self,
         (group, index): (GroupId, Index),
@@ -44,8 +45,8 @@ impl Protocol {
         self.ask_with(question, QueryKind::Identify(index), read_at, |_| {})
     }
 
-    /// Submits a command of level `None`: it has no session and no order, and is sent again until it is answered, so it
-    /// may be applied more than once. It completes like a query.
+    /// Submits a command without a session (consistency level `None`). The command is not ordered with other commands.
+    /// It is resent until it is answered, so it may be applied more than once. It completes like a query.
     pub fn submit_loose(
         &mut self,
         group: GroupId,

@@ -1,4 +1,4 @@
-//! The reaction of a session to a refused command: one rule, in one table.
+//! Decides how a session reacts when a server refuses one of its commands.
 
 use margay_types::SequenceNumber;
 use margay_wire::Refusal;
@@ -8,13 +8,14 @@ use margay_wire::Refusal;
 pub(crate) enum Reaction {
     /// Wait, then resend from this command on.
     Wait,
-    /// Resend from this number on.
+    /// Resend from this sequence number on.
     Repeat(SequenceNumber),
-    /// No group accepts the command. It completes with the refusal, and its number is skipped.
+    /// The group will never accept the command. Send a skip (a no-op) under its sequence number, and complete the
+    /// command with the refusal.
     Skip,
-    /// The outcome is final. The command completes with the refusal.
+    /// The outcome is final. Complete the command with the refusal.
     Complete,
-    /// Find the leader, or lose the session.
+    /// Look for the leader again, or end the session if the refusal says that it no longer exists.
     Move,
 }
 

@@ -1,6 +1,9 @@
-//! Binds sessions to the replica at which they read and listen, and leaves it when it fails them.
+//! Binds a session to a *read replica*: a replica other than the leader that answers the session's queries and sends
+//! its events. The code also calls it the session's `reader`.
 //!
-//! Whenever there is no such binding, the leader serves. So no call waits for a follower that is gone.
+//! The session stays bound to the leader as well, for its commands. It leaves the read replica if the replica refuses
+//! its requests, stays silent, or falls behind with events. The leader serves the session whenever it has no read
+//! replica, so no call waits for a follower that is gone.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
@@ -13,28 +16,31 @@ use margay_types::{GroupId, NodeId, Rules, SequenceNumber};
 use margay_wire::client::{self, Answer, Response};
 use margay_wire::{Code, WireError};
 
-/// How long the first queries of a session wait for its replica.
+/// How long the first queries of a session wait for its read replica, before they go to the leader.
 const HOLD_NS: u64 = 500_000_000;
 
-/// How long a replica may take with events that the leader has named.
+/// How long a read replica may send no event, although an answer has shown that more events exist.
 const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 
-/// How long a replica that has failed a session is left alone. Also the longest time between two attempts.
+/// How long a session avoids a read replica that it had to leave. Also the limit of the backoff between two attempts to
+/// find a replica, unless `retry_ns_max` is greater.
 const AVOID_NS: u64 = 1_000_000_000;
 
-/// A replica may say this often in a row that it is not ready, as it does until it has applied the opening.
+/// The number of failed attempts after which `NotReady` makes a session avoid the replica. A replica answers `NotReady`
+/// until it has applied the entry that opened the session.
 const NOT_READY_COUNT_MAX: u32 = 5;
 
 /// The result of looking for a replica.
 pub(super) enum ReplicaChoice {
     Node(NodeId, ConnectionId),
-    /// The connection to the best one is being made.
+    /// A connection to a candidate is still being established.
     Dialing,
     None,
 }
 
 impl Protocol {
-    /// The node at which a session reads and listens now; `None` if that is the leader.
+    /// Returns the node that currently answers a session's queries and sends its events, or `None` if the leader does
+    /// that.
     #[must_use]
     pub fn reads_at(&self, key: SessionKey) -> Option<NodeId> {
         Some(self.sessions.get(key)?.reader()?.node)
@@ -44,7 +50,8 @@ impl Protocol {
         self.sessions.get_mut(key)?.reading.as_deref_mut()
     }
 
-    /// A session is bound to a leader, which may be the replica that it reads at.
+    /// Called when a session has been bound to a leader. Leaves the read replica if that replica is now the leader, or
+    /// if the leader is too old to support read replicas. Then looks for a read replica if the session has none.
     pub(super) fn follow_leader(&mut self, key: SessionKey, leader: ConnectionId) {
         let (now_ns, node) = (self.now_ns, self.node_of(leader));
         let Some(reading) = self.reading(key) else {
@@ -94,7 +101,8 @@ impl Protocol {
         }
     }
 
-    /// Asks the replica that the strategy picks. An unbound session does that when it is bound again.
+    /// Chooses a read replica according to the session's `ReadAt`, and asks to attach there. Does nothing for an
+    /// unbound session, because `follow_leader` calls this again once the session is bound.
     fn seek_reader(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
             return;
@@ -140,7 +148,7 @@ impl Protocol {
         }
     }
 
-    /// The first queries wait, but not for ever.
+    /// Sets the timer that ends the wait of the session's first queries for a read replica.
     fn hold_queries(&mut self, key: SessionKey) {
         if let Some(due_ns) = self.reading(key).map(|it| it.holds_until_ns) {
             self.timers.insert((due_ns, Timer::Hold(key)));
@@ -154,7 +162,8 @@ impl Protocol {
         }
     }
 
-    /// Picks a member of a group that is not among `passed`, and dials the candidates. The slot determines the lane.
+    /// Chooses a member of the group according to `at`, except the nodes in `passed`, and dials the candidates. `turn`
+    /// selects the first candidate. `slot` selects one of the parallel connections to a shard.
     pub(super) fn choose_replica(
         &mut self,
         at: ReadAt,
@@ -189,7 +198,8 @@ impl Protocol {
         }
         let leader = self.router.leader(group);
         match best {
-            // The connection to the leader is only the oldest, not the fastest.
+            // The leader may be the best so far only because its connection was ready first, so wait for the other
+            // dials.
             Some((_, node, _)) if is_dialing && Some(node) == leader => ReplicaChoice::Dialing,
             Some((_, node, connection)) => ReplicaChoice::Node(node, connection),
             None if is_dialing => ReplicaChoice::Dialing,
@@ -252,7 +262,7 @@ impl Protocol {
                 reading.stage = Stage::AtLeader;
                 self.seek_reader_later(key);
             }
-            // Whether the session has ended is for the leader to say.
+            // The session does not end here, whatever the refusal says. Only the leader decides whether it has ended.
             Answer::Refused(refusal) => {
                 if refusal.code() == Code::UnknownGroup {
                     self.want_map();
@@ -263,8 +273,9 @@ impl Protocol {
         Ok(())
     }
 
-    /// An answer has named the session's events up to this one. A replica that is stopped or stuck says nothing, so
-    /// this is how the client finds out.
+    /// Records that an answer has shown that the session has events up to `number`, and sets a timer if the read
+    /// replica has not sent them yet. A stopped or stuck replica reports nothing, so this timer is how the client
+    /// detects it.
     pub(super) fn expect_events(&mut self, key: SessionKey, number: u64) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -283,7 +294,8 @@ impl Protocol {
         }
     }
 
-    /// The leader serves the session again, until another replica is found. Unanswered queries go there.
+    /// Leaves the read replica. The leader serves the session until another replica is found, and gets the unanswered
+    /// queries.
     pub(super) fn leave_reader(&mut self, key: SessionKey) {
         let Some(connection) = self.reading(key).and_then(|it| it.connection()) else {
             return;

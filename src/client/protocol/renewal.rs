@@ -1,11 +1,16 @@
-//! Lets a session know how it stands.
+//! Renews sessions, so that the application knows whether a session is certainly still open.
+//!
+//! A deposed leader still answers keep-alives, so they prove nothing. A *renewal* is a keep-alive that the leader
+//! confirms only after a log entry has refreshed the session. A session without a recent confirmation is *suspended*,
+//! which means that it may expire at any moment:
 //!
 //! ```text
-//!   open ── no confirmation of a request sent within 9/10 of the timeout ──> suspended ── a confirmation ──> open
+//!   open ── no request sent in the last 9/10 of the timeout is confirmed ──> suspended ── confirmation ──> open
 //! ```
 //!
-//! Time counts from the *sending* of a request, because its answer may have waited anywhere. Only a server can say
-//! that a session has ended: without a leader, its time stands still.
+//! The time counts from when the request was *sent*, because its answer may have been delayed anywhere. The client does
+//! not conclude from a missing confirmation that the session has ended, because the group's clock stands still while
+//! the group has no leader.
 
 use super::Protocol;
 use super::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
@@ -19,8 +24,10 @@ use margay_wire::client::{self, Answer, Open, Renew, Response};
 use margay_wire::{Code, Refusal, WireError};
 
 impl Protocol {
-    /// The group cannot expire the session before its own clock has counted one session timeout from this time. `None`
-    /// unless the session is open and has a [`Renewal`].
+    /// Returns when the client sent the newest request that the group has confirmed for this session. The group cannot
+    /// expire the session until its own clock has counted one session timeout from that time.
+    ///
+    /// Returns `None` unless the session is open and has a [`Renewal`].
     #[must_use]
     pub fn confirmed_ns(&self, key: SessionKey) -> Option<u64> {
         let session = self.sessions.get(key)?;
@@ -28,19 +35,20 @@ impl Protocol {
         Some(session.renewals.as_ref()?.confirmed_ns())
     }
 
-    /// From this time on the session is suspended, unless it is confirmed again. `None` as for [`Self::confirmed_ns`].
+    /// Returns the time from which the session is suspended, unless it is confirmed again. A suspended session may
+    /// expire at any moment. Returns `None` in the same cases as [`Self::confirmed_ns`].
     #[must_use]
     pub fn suspension_ns(&self, key: SessionKey) -> Option<u64> {
         let timeout_ms = self.options.session_timeout_ms;
         Some(suspension_ns(self.confirmed_ns(key)?, timeout_ms))
     }
 
-    /// The next session that was confirmed, or has just been suspended.
+    /// Returns the next session that has been confirmed or suspended since it was last returned.
     pub fn next_changed(&mut self) -> Option<SessionKey> {
         self.changed.pop_first()
     }
 
-    /// A session has opened. Its renewals go on until it ends.
+    /// Starts the periodic renewals of a newly opened session. They continue until the session ends.
     pub(super) fn begin_renewing(&mut self, key: SessionKey) {
         self.watch_suspension(key);
         self.renew_later(key);
@@ -65,7 +73,7 @@ impl Protocol {
         }
     }
 
-    /// Asks the leader of a bound session for a confirmation.
+    /// Sends a renewal to the leader, if the session is bound, uses renewals, and is not closing.
     pub(super) fn renew(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -78,7 +86,8 @@ impl Protocol {
         let renew = Renew::new(attachment, renewals.pace == Renewal::Eager);
         let count = SequenceNumber::new(renewals.on_sent(self.now_ns, SEQUENCE_MASK));
         let number = RequestNumber::of_session(key, session, RequestKind::KeepAlive, count).pack();
-        // An older server confirms a session, too, when it is asked to open it again. That takes an entry each time.
+        // An older server does not know `Renew`, but repeating the open request confirms the session too. That costs a
+        // log entry each time.
         let (again, overflow) = (session.open(), session.overflow);
         let is_known = self.supports(connection, Rules::READERS);
         self.write(connection, |out| match is_known {
@@ -108,7 +117,8 @@ impl Protocol {
             let known = self.sessions.get(key).and_then(|it| it.identity);
             let known = known.map(|it| (it.session, it.incarnation));
             if known != Some((opened.session, opened.incarnation)) {
-                // The group had forgotten the session. The new one expires, because nobody keeps it alive.
+                // The group had forgotten the session, so the repeated open request created a new session. That session
+                // will expire, because it gets no keep-alives.
                 self.end_session(key, Refusal::UnknownSession);
                 return Ok(());
             }
@@ -129,7 +139,7 @@ impl Protocol {
         Ok(())
     }
 
-    /// After a refusal that a later request may not get, the next renewal simply tries again.
+    /// Handles a refused renewal. A temporary refusal is ignored, because the next renewal tries again anyway.
     fn on_renewal_refused(
         &mut self,
         key: SessionKey,

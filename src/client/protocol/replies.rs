@@ -1,4 +1,7 @@
-//! What becomes of a query that was sent: it is answered, in order with its session, or asked again elsewhere.
+//! Handles the responses to queries, and the deadlines of queries.
+//!
+//! An answer completes its query, but in a session it may first have to wait for the session's earlier commands and
+//! events. After a temporary refusal or a lost connection, the query is retried, possibly at another node.
 
 use super::Protocol;
 use super::completion::{Completion, Outcome};
@@ -24,7 +27,7 @@ impl Protocol {
             slot: number.slot,
             generation: number.query_generation(),
         };
-        // A query that has moved on is answered where it is now.
+        // Ignore the response if the query has since been withdrawn from this connection.
         let query = self.queries.get_mut(key);
         let Some(query) = query.filter(|it| it.sent_on == Some(connection)) else {
             return;
@@ -39,7 +42,8 @@ impl Protocol {
                 if !matches!(kind, QueryKind::Identify(_)) {
                     self.keep_answered(group, response.head.index);
                 }
-                // Any member answers, so nothing else tells such a client which one to spare.
+                // To avoid the leader, the client must know it. Any member answers such a query without naming the
+                // leader, so the client looks it up in the cluster's map.
                 if read_at == ReadAt::Follower
                     && self.router.claim_leader_lookup(group, response.head.term)
                 {
@@ -96,7 +100,8 @@ impl Protocol {
         {
             return self.leave_reader(session);
         }
-        // A command may be what has stopped the machine. Each copy of it would need a skip.
+        // If the state machine has stopped, a query is retried, but a command without a session (`Loose`) is not. That
+        // command may have stopped the machine, and each copy of it in the log would have to be skipped.
         let is_transient = match refusal.code() == Code::StoppedMachine {
             true => self
                 .queries
@@ -129,7 +134,8 @@ impl Protocol {
         } else if refusal.code() == Code::UnknownGroup {
             self.on_group_absent(group, node);
         }
-        // The index of a token is never reached if the group was recovered, which a newer map would show.
+        // The replica may be waiting for an index that a consistency token requires. That index is never reached if a
+        // forced recovery has discarded it, which a newer map of the cluster would show.
         if refusal.code() == Code::NotReady && self.token_floors.contains_key(&group) {
             self.want_map();
         }
@@ -148,7 +154,8 @@ impl Protocol {
         self.repeat_query_later(key, least_ns);
     }
 
-    /// The session of a query that was sent to the replica at which that session reads.
+    /// Returns the session of a query, if the query was sent to that session's read replica (a replica other than the
+    /// leader that serves its queries).
     fn reader_of(&mut self, key: QueryKey) -> Option<SessionKey> {
         let query = self.queries.get_mut(key)?;
         let (session, sent_on) = (query.session?, query.sent_on?);
@@ -170,7 +177,7 @@ impl Protocol {
         self.queries.pause(key, self.now_ns + delay_ns);
     }
 
-    /// Sends the queries whose pause is over.
+    /// Resends the queries whose backoff has ended.
     pub(super) fn send_due_retries(&mut self) {
         while let Some(key) = self.queries.take_due_retry(self.now_ns) {
             self.send_query(key);
@@ -187,7 +194,7 @@ impl Protocol {
         self.queries.remove(key);
     }
 
-    /// A connection is gone. Its unanswered queries are sent elsewhere.
+    /// Retries the unanswered queries of a connection that has ended.
     pub(super) fn on_query_link_lost(&mut self, connection: ConnectionId) {
         for key in self.queries.keys() {
             let was_there = self
@@ -201,7 +208,7 @@ impl Protocol {
         self.send_waiting_queries();
     }
 
-    /// A session is lost. Its queries are refused for the same reason.
+    /// Completes all queries of an ended session with the refusal that ended the session.
     pub(super) fn fail_queries_of(&mut self, session: SessionKey, refusal: Refusal) {
         for key in self.queries.of_session(session) {
             self.finish_query_refused(key, refusal);

@@ -1,19 +1,26 @@
-//! Packs into the number of a request what is needed to find the request when its answer arrives, so that no table is
-//! needed.
+//! Encodes the origin of a request in its 64-bit request number. The response repeats the number, so the client needs
+//! no table of requests in flight.
 //!
 //! ```text
 //!   63   61 60      39 38      31 30     23 22       0
 //!   │ kind │   slot    │ generation │ epoch │  sequence │
 //! ```
 //!
-//! Kinds: bind, command, close, query, keep-alive, map, listen. With a sequence number, a bind is one for reading, and
-//! a keep-alive is a renewal. The sequence number of a listen is that of its binding. With a slot, a map is a
-//! probe.
+//! The *slot* and the *generation* identify a session or a query: the slot is its position in a table, and the
+//! generation counts the reuses of that slot. The *epoch* of a session changes whenever the session rebinds or resends,
+//! so that stale refusals can be ignored. The *sequence* is the sequence number of a command.
 //!
-//! Only the low bits of generations and sequence numbers fit,
-//! which is enough: far fewer are in flight at a time. The slot of a query, however, may be reused hundreds of times
-//! while a slow node still works on its answer. So the number of a query has its whole generation, which also takes the
-//! place of the epoch and the sequence number.
+//! Some kinds of request use the fields differently:
+//!
+//! * `Bind` with a nonzero sequence attaches a session to a replica for reading, and not to the leader.
+//! * `KeepAlive` with a nonzero sequence is a renewal, which the leader confirms through the log.
+//! * `Listen` subscribes to events, and its sequence is the number of that subscription.
+//! * `Map` with a nonzero slot is a probe, which asks who leads a group.
+//!
+//! Only the low bits of generations and sequence numbers fit. That is enough for sessions, because far fewer values are
+//! in flight at a time. The slot of a query, however, may be reused hundreds of times while a slow node still works on
+//! an old answer. So the number of a query holds its whole generation, which extends into the epoch and sequence
+//! fields.
 
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::session::Session;
@@ -52,7 +59,7 @@ const _: () = assert!(
 );
 
 impl RequestNumber {
-    /// The number of a session's request.
+    /// Returns the number for a request of a session.
     pub(super) fn of_session(
         key: SessionKey,
         session: &Session,
@@ -97,13 +104,13 @@ impl RequestNumber {
         }
     }
 
-    /// The whole generation of a query, from its three fields.
+    /// Reassembles the whole generation of a query from the generation, epoch and sequence fields.
     pub(crate) fn query_generation(self) -> u32 {
         let rest = u32::try_from(self.sequence & 0xffff).unwrap_or_default();
         rest << 16 | u32::from(self.epoch) << 8 | self.generation
     }
 
-    /// Unpacks a number; `None` if this client cannot have created it.
+    /// Unpacks a request number. Returns `None` if its kind is invalid, so that this client cannot have created it.
     pub(crate) fn unpack(number: u64) -> Option<Self> {
         let kind = match number >> 61 {
             1 => RequestKind::Bind,

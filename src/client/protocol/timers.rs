@@ -1,7 +1,7 @@
-//! Timers for retries, keep-alives, silent connections and deadlines.
+//! Runs the timers for retries, keep-alives, silent connections and deadlines.
 //!
-//! Commands have many deadlines, which rarely pass, so they have no timers. Instead, one lower bound says when to check
-//! all of them, and each check computes the next bound.
+//! Commands and queries have many deadlines, which rarely pass, so they get no individual timers. Instead, one lower
+//! bound says when to check all deadlines, and each check computes the next bound.
 
 use super::Protocol;
 use super::completion::Completion;
@@ -13,7 +13,7 @@ use crate::protocol::state::timer::Timer;
 use margay_wire::client::{Attachment, KeepAlive, KeepAliveItem};
 
 impl Protocol {
-    /// The latest time for the next call of [`Self::on_time`]; `u64::MAX` for never.
+    /// Returns the latest time for the next call of [`Self::on_time`], or `u64::MAX` if nothing is scheduled.
     #[must_use]
     pub fn due_ns(&self) -> u64 {
         let timer_ns = self.timers.first().map_or(u64::MAX, |(due_ns, _)| *due_ns);
@@ -22,7 +22,7 @@ impl Protocol {
             .min(self.queries.next_retry_ns())
     }
 
-    /// Sets the clock, and does everything that is due.
+    /// Sets the clock, and runs the retries, keep-alives and deadline checks that are due.
     pub fn on_time(&mut self, now_ns: u64) {
         self.now_ns = self.now_ns.max(now_ns);
         while let Some((due_ns, timer)) = self.timers.first().copied() {
@@ -92,12 +92,12 @@ impl Protocol {
             return;
         };
         if now_ns - fires_ns > silence_ns / 2 && link.asked_at_ns.is_some() {
-            // This timer is late, for example because the process was stopped. Bytes that arrived meanwhile are not
-            // read yet, so the silence is measured from now on.
+            // This timer is late, for example because the process was stopped. Bytes that arrived meanwhile have not
+            // been read yet, so the silence is measured from now on.
             link.asked_at_ns = Some(now_ns);
         }
         let Some(asked_at_ns) = link.asked_at_ns else {
-            // Something has arrived since, but perhaps not all answers.
+            // Bytes have arrived since the timer was set, but other answers may still be outstanding.
             let is_awaited = self.is_awaited(connection);
             if let Some(link) = self.link_mut(connection) {
                 link.asked_at_ns = is_awaited.then_some(now_ns);
@@ -124,8 +124,9 @@ impl Protocol {
         ));
     }
 
-    /// Whether an answer is expected on a connection on which nothing more may be written. Bound sessions do not count,
-    /// because they write keep-alives there.
+    /// Returns whether a map request, a query or a session's bind request waits for an answer on this connection. Such
+    /// a connection must stay watched, because no further write may restart its silence timer. Bound sessions do not
+    /// count, because their keep-alives restart the timer.
     fn is_awaited(&self, connection: ConnectionId) -> bool {
         let is_asked = |key| {
             let session = self.sessions.get(key);
@@ -136,7 +137,8 @@ impl Protocol {
             || self.sessions.keys().any(is_asked)
     }
 
-    /// A session is bound to this connection. Keep-alives go on as long as one is.
+    /// Starts the keep-alives of a connection, unless they are already running. They continue as long as a session is
+    /// bound to the connection.
     pub(super) fn begin_keep_alives(&mut self, connection: ConnectionId) {
         let due_ns = self.now_ns + self.keep_alive_interval_ns();
         if let Some(link) = self.link_mut(connection)
@@ -174,7 +176,8 @@ impl Protocol {
         self.timers.insert((due_ns, Timer::KeepAlive(connection)));
         let number = RequestNumber::plain(RequestKind::KeepAlive).pack();
         self.write(connection, |out| {
-            // Sessions that only listen here need to know that the node still answers.
+            // Sessions that only receive answers and events here need to know that the node still responds, so send an
+            // empty keep-alive.
             if items.is_empty() {
                 KeepAlive::write(out, number, core::iter::empty());
             }

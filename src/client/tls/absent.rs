@@ -1,4 +1,5 @@
-//! Stands for TLS without the feature: there is no value of these types, so the code that uses them needs no `cfg`.
+//! Replaces the TLS module when the feature `tls` is off. These types have no values, so the code that uses them needs
+//! no `cfg` attributes.
 
 #[derive(Clone, Debug)]
 pub(crate) enum Tls {}

@@ -1,4 +1,4 @@
-//! The certificates of a client, and the TLS of one of its connections.
+//! Holds a client's TLS configuration (`Tls`), and the TLS state of one of its connections (`Channel`).
 
 use margay_tls::{FileError, Files, Store, Stream, Usage};
 use std::path::PathBuf;
@@ -6,35 +6,37 @@ use std::sync::{Arc, Mutex};
 
 static DEFAULT: Mutex<Option<Tls>> = Mutex::new(None);
 
-/// Chooses the TLS of all clients that are made from now on without one of their own, and of operators' requests.
+/// Sets the default TLS configuration of the process. It applies to all clients that are created from now on without a
+/// configuration of their own, and to the requests of the module `operator`.
 pub fn set_default(tls: Option<Tls>) {
     *DEFAULT.lock().expect("nobody panics with it") = tls;
 }
 
-/// The files of that choice, for a server that is a client and watches over their expiry.
+/// Returns the certificate store of the default configuration. A server that also acts as a client uses it to monitor
+/// the expiry of its certificates.
 #[doc(hidden)]
 #[must_use]
 pub fn default_store() -> Option<Arc<Store>> {
     Tls::default_of_process().map(|it| it.store)
 }
 
-/// The certificate of a client, and the authorities that it trusts. It is cheap to clone.
+/// The certificate of a client, and the certificate authorities that it trusts. It is cheap to clone.
 ///
-/// The files are read again for each new connection, so they can be replaced while the program runs. If they are not
-/// fit then, the old ones stay in use.
+/// The files are read again for each new connection, so they can be replaced while the program runs. If the new files
+/// are invalid, the old contents stay in use.
 #[derive(Clone, Debug)]
 pub struct Tls {
     store: Arc<Store>,
-    /// Whether nobody else reads the files again.
+    /// Whether `channel` reloads the files. It is `false` if the owner of the store reloads them.
     reloads: bool,
     is_optional: bool,
 }
 
 impl Tls {
-    /// Reads the files, which are in PEM.
+    /// Reads the trusted authorities, the client's certificate and its private key from PEM files.
     ///
     /// # Errors
-    /// The first file that is not fit, and why.
+    /// Fails if a file is unreadable or invalid. The error names the first such file, and the reason.
     pub fn new(
         authorities: impl Into<PathBuf>,
         certificate: impl Into<PathBuf>,
@@ -48,7 +50,8 @@ impl Tls {
         })
     }
 
-    /// For a node that asks others: it decides itself which of its files are fit.
+    /// Creates the configuration for a node that acts as a client of other nodes. The node itself decides when to
+    /// reload the files, and whether they are valid.
     #[doc(hidden)]
     #[must_use]
     pub const fn of_node(store: Arc<Store>) -> Self {
@@ -59,8 +62,8 @@ impl Tls {
         }
     }
 
-    /// The same, but it speaks plain text with nodes that have no TLS: for the time in which a cluster changes to it.
-    /// Whoever can change the traffic can make it do so with any node.
+    /// Returns a configuration that falls back to plain text with nodes that have no TLS. Use it while a cluster
+    /// migrates to TLS. An attacker who can modify the traffic can force that fallback with any node.
     #[must_use]
     pub fn or_plain(self) -> Self {
         Self {
@@ -73,7 +76,7 @@ impl Tls {
         DEFAULT.lock().expect("nobody panics with it").clone()
     }
 
-    /// Begins a connection to `host:port`.
+    /// Creates the TLS state for a new connection to `address`, which is `host:port`.
     pub(crate) fn channel(&self, address: &str) -> Result<Channel, String> {
         if self.reloads {
             self.store.reload();
@@ -87,22 +90,25 @@ impl Tls {
     }
 }
 
-/// The TLS of one connection.
+/// The TLS state of one connection.
 #[derive(Debug)]
 pub(crate) struct Channel {
     stream: Stream,
     is_optional: bool,
-    /// Whether the other side is no node. It gets nothing of what has waited for the handshake.
+    /// Whether the server's certificate is not that of a Margay node. Such a server gets none of the data that was
+    /// queued during the handshake.
     is_impostor: bool,
 }
 
 impl Channel {
-    /// Appends what received bytes say to `plain`. After an error, `send` may have an alert for the node.
+    /// Decrypts received bytes, and appends the plaintext to `plain`. After an error, `send` may have a TLS alert for
+    /// the node.
     pub(crate) fn receive(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), String> {
         let (was_handshaking, before) = (self.is_handshaking(), plain.len());
         let received = self.stream.receive(bytes, plain);
         if was_handshaking && !self.is_handshaking() {
-            // A door or a web server on the same host has a certificate for it, too.
+            // Checking the host name is not enough. An etcd proxy or a web server on the same host also has a
+            // certificate for that name.
             self.is_impostor = !self.stream.remote().is_ok_and(|it| it.cluster().is_some());
         }
         if self.is_impostor {
@@ -115,7 +121,7 @@ impl Channel {
         received.map_err(|failure| failure.to_string())
     }
 
-    /// Appends the records that are due, and those for `plain`.
+    /// Appends the pending TLS records to `records`, followed by the records that encrypt `plain`.
     pub(crate) fn send(&mut self, plain: &[u8], records: &mut Vec<u8>) {
         if !self.is_impostor {
             self.stream.send(plain, records);
@@ -130,7 +136,8 @@ impl Channel {
         self.stream.is_handshaking()
     }
 
-    /// Whether the node, having ended this connection, is to be tried in plain text.
+    /// Returns whether to retry in plain text after this connection has ended. That requires `or_plain`, and that the
+    /// node has sent no TLS data.
     pub(crate) const fn may_fall_back(&self) -> bool {
         self.is_optional && !self.stream.has_received()
     }

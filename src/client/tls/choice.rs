@@ -1,4 +1,4 @@
-//! What a user says about TLS, by options and by the environment, in the same way for every program.
+//! Turns a user's TLS options and environment variables into a TLS configuration, in the same way for every program.
 
 use super::channel::Tls;
 use margay_tls::FileError;
@@ -10,11 +10,11 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mode {
-    /// Never, even if files are named.
+    /// Never use TLS, even if certificate files are given.
     Off,
-    /// Unless a node has none: see [`Tls::or_plain`].
+    /// Use TLS, except with nodes that have none: see [`Tls::or_plain`].
     Prefer,
-    /// Always. This is the default if files are named.
+    /// Always use TLS. This is the default if certificate files are given.
     Require,
 }
 
@@ -31,37 +31,38 @@ impl FromStr for Mode {
     }
 }
 
-/// Why a choice gives no [`Tls`].
+/// The reason why a `Choice` cannot be turned into a [`Tls`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChoiceError {
-    /// `MARGAY_TLS` has this value.
+    /// The variable `MARGAY_TLS` has this invalid value.
     #[error("MARGAY_TLS is `{0}`: it must be require, prefer or off")]
     Mode(String),
-    /// This option and its variable are missing.
+    /// A required file is not given. The fields are the names of its option and of its environment variable.
     #[error("TLS needs {0}, or {1}")]
     Missing(&'static str, &'static str),
-    /// A file is not fit.
+    /// A file is unreadable or invalid.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// The options of a user. `Choice::default().or_environment()?.resolve()?` goes by the environment alone.
+/// The TLS options that a user has given. To use only the environment, write
+/// `Choice::default().or_environment()?.resolve()?`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Choice {
-    /// `--tls`, or `MARGAY_TLS`.
+    /// Whether to use TLS, from `--tls` or `MARGAY_TLS`.
     pub mode: Option<Mode>,
-    /// `--tls-ca`, or `MARGAY_TLS_CA`.
+    /// The file of the trusted certificate authorities, from `--tls-ca` or `MARGAY_TLS_CA`.
     pub authorities: Option<PathBuf>,
-    /// `--tls-cert`, or `MARGAY_TLS_CERT`.
+    /// The file of the client's certificate, from `--tls-cert` or `MARGAY_TLS_CERT`.
     pub certificate: Option<PathBuf>,
-    /// `--tls-key`, or `MARGAY_TLS_KEY`.
+    /// The file of the client's private key, from `--tls-key` or `MARGAY_TLS_KEY`.
     pub key: Option<PathBuf>,
 }
 
 impl Choice {
-    /// The variables of the mode and of the three files.
+    /// The names of the environment variables for the mode, the authorities, the certificate and the key.
     pub const VARIABLES: [&str; 4] = [
         "MARGAY_TLS",
         "MARGAY_TLS_CA",
@@ -69,10 +70,10 @@ impl Choice {
         "MARGAY_TLS_KEY",
     ];
 
-    /// Fills in what is missing from the environment. An empty variable counts as missing.
+    /// Fills in the missing options from the environment. An empty variable counts as unset.
     ///
     /// # Errors
-    /// If `MARGAY_TLS` is no mode.
+    /// Fails if the mode is taken from `MARGAY_TLS`, and that variable is not a valid mode.
     pub fn or_environment(self) -> Result<Self, ChoiceError> {
         let [mode, authorities, certificate, key] =
             Self::VARIABLES.map(|name| var_os(name).filter(|it| !it.is_empty()));
@@ -89,10 +90,11 @@ impl Choice {
         })
     }
 
-    /// Reads the files. `None` for plain text.
+    /// Reads the files, and returns the TLS configuration. Returns `None`, which means plain text, if the mode is `Off`
+    /// or no option is set.
     ///
     /// # Errors
-    /// If a file is not named, or not fit.
+    /// Fails if one of the three files is not given, or is unreadable or invalid.
     pub fn resolve(&self) -> Result<Option<Tls>, ChoiceError> {
         if self.mode == Some(Mode::Off) || *self == Self::default() {
             return Ok(None);

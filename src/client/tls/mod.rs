@@ -1,4 +1,4 @@
-//! TLS for clients and operators, with the feature `tls`.
+//! TLS for clients and for operators' requests. This module requires the feature `tls`.
 //!
 //! ```no_run
 //! use margay_client::tls::Tls;
@@ -9,7 +9,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! After [`set_default`], all other ways to connect use TLS, too, and so do the functions of
+//! After a call of [`set_default`], all other ways to connect use TLS too, and so do the functions of
 //! [`operator`](crate::operator).
 
 mod channel;
@@ -20,7 +20,8 @@ pub use channel::{Tls, default_store, set_default};
 pub use choice::{Choice, ChoiceError, Mode};
 pub use margay_tls::FileError;
 
-/// Whether the reason in an error says that one side has refused the TLS of the other. Trying again does not help.
+/// Returns whether the reason text of an error reports a TLS failure, in which one side has rejected the other.
+/// Retrying does not help in that case.
 #[must_use]
 pub fn is_refusal(reason: &str) -> bool {
     reason.contains(margay_tls::PREFIX)

@@ -1,8 +1,8 @@
-//! Computes the delay before the next attempt. Delays grow and have jitter, so that clients do not all return at once
-//! after a leader is gone.
+//! Computes the delay before the next attempt. Delays grow and have jitter, so that clients do not all retry at once
+//! after a leader has failed.
 //!
-//! The n-th delay is drawn from `[d/2, d)` with `d = min · 2^n`, up to a maximum. If the server names a time
-//! (`retry after`), the delay is at least that long.
+//! After `n` earlier failures, the delay is drawn from `[d/2, d)`, where `d = min · 2^n`, up to a maximum. If the
+//! server has named a time (`retry after`), the delay is at least that long.
 
 use margay_types::Random;
 

@@ -1,7 +1,7 @@
-//! Reuses the buffers of payloads, so that a command needs no allocation.
+//! Pools the buffers of payloads, so that submitting a command or a query usually needs no allocation.
 //!
-//! Large buffers are freed. Otherwise large payloads would enlarge one buffer after the other, until the pool holds a
-//! window full of mebibytes.
+//! Large buffers are freed instead of pooled. Otherwise occasional large payloads would enlarge one buffer after
+//! another, until the pool held a mebibyte for every command that can be in flight.
 
 /// Buffers with a larger capacity are freed. At this size, filling a buffer costs more than allocating it.
 const KEPT_BYTES_MAX: usize = 16 << 10;
@@ -15,12 +15,12 @@ impl Buffers {
         Self(Vec::new())
     }
 
-    /// An empty buffer.
+    /// Takes an empty buffer from the pool, or creates a new buffer if the pool is empty.
     pub(crate) fn take(&mut self) -> Vec<u8> {
         self.0.pop().unwrap_or_default()
     }
 
-    /// Returns a buffer whose content is no longer needed.
+    /// Puts a buffer back into the pool, or frees it if it is large.
     pub(crate) fn put(&mut self, mut buffer: Vec<u8>) {
         if buffer.capacity() <= KEPT_BYTES_MAX {
             buffer.clear();

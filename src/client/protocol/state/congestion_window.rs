@@ -1,30 +1,31 @@
-//! Limits the commands of a session on the wire, depending on earlier refusals.
+//! Limits how many commands a session has on the wire, depending on earlier refusals.
+//!
+//! After an overloaded leader has refused a command, it accepts none of the session's commands that were sent after it.
+//! All of them must be resent, and may be refused again. So a session adapts its window, much as TCP does:
 //!
 //! ```text
-//!   places    window ─┐            ┌─ grows a little with each round of answers
-//!                     └── half ────┘
-//!                       refused: the leader is overloaded
+//!   window size    ──────┐            ┌─ grows a little with each round of answers
+//!                        └── half ────┘
+//!                        refused: the leader is overloaded
 //! ```
 //!
-//! After an overloaded leader has refused a command, it accepts nothing that was sent after it. All of that must be
-//! resent, and may be refused again. So after a refusal a session sends half as much, but at least one command, and
-//! more again as answers arrive. Together the sessions find the load that the leader can handle, and few refusals
-//! remain.
+//! A refusal halves the window, down to one command, and the window grows again as answers arrive. Together, the
+//! sessions converge on the load that the leader can handle, and few commands are refused.
 
-/// With each round of answers the places grow by one, and by one more for every `GROWTH_DIVISOR` places.
-/// Test: `a_refusal_halves_what_is_sent_down_to_one`.
+/// After each round (as many answers as the window's size), the window grows by `1 + size / GROWTH_DIVISOR`. Test:
+/// `a_refusal_halves_what_is_sent_down_to_one`.
 const GROWTH_DIVISOR: u32 = 16;
 
-/// The places on the wire of one session.
+/// The limit on the number of commands that one session has on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CongestionWindow {
     size: u32,
-    /// Answers since the places last grew.
+    /// The number of answers since `size` last changed.
     answered: u32,
 }
 
 impl CongestionWindow {
-    /// Starts without a limit, because nothing was refused yet.
+    /// Creates a window without a limit, because no command has been refused yet.
     pub(crate) const fn new() -> Self {
         Self {
             size: u32::MAX,
@@ -32,19 +33,22 @@ impl CongestionWindow {
         }
     }
 
-    /// Whether another command may be sent while `on_wire` are on the wire.
+    /// Returns whether another command may be sent while `on_wire` commands are on the wire.
     pub(crate) fn has_capacity(self, on_wire: u64) -> bool {
         on_wire < u64::from(self.size)
     }
 
-    /// The leader was overloaded. `on_wire` commands were sent before the one that it refused.
+    /// Shrinks the window after a refusal. `on_wire` is the number of commands on the wire ahead of the refused
+    /// command.
     pub(crate) fn on_refused(&mut self, on_wire: u64) {
         let on_wire = u32::try_from(on_wire).unwrap_or(u32::MAX);
         self.size = (self.size.min(on_wire) / 2).max(1);
         self.answered = 0;
     }
 
-    /// A command was answered. `window` is the limit of the group, which always applies.
+    /// Counts an answer, and grows the window after a full round of answers. `window` is the group's own limit on
+    /// commands in flight, which always applies. Once the congestion window reaches that limit, it becomes unlimited
+    /// again.
     pub(crate) fn on_answered(&mut self, window: u32) {
         if self.size == u32::MAX {
             return;

@@ -1,20 +1,24 @@
-//! The events of a session that have arrived and wait for their turn, and the answers to queries that wait for them.
+//! Holds a session's events and query answers until they can be delivered to the application in order.
+//!
+//! An event (a message from the state machine to the session) may have to wait for the answer to an earlier command.
+//! The answer to a query may have to wait for earlier events and commands.
 
 use crate::protocol::keys::QueryKey;
 use margay_types::{Index, SequenceNumber};
 use std::collections::VecDeque;
 
-/// Bytes of the events of a session that wait for a slow command. Beyond that, the program loses the oldest.
-/// Test: `events_behind_a_slow_command_are_bounded`.
+/// The most bytes of events that a session holds while they wait for a slow command. Beyond that, the oldest events are
+/// dropped. Test: `events_behind_a_slow_command_are_bounded`.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
-/// What an event counts in addition to its payload.
+/// The bytes that each event counts towards `HELD_BYTES_MAX` in addition to its payload.
 const OVERHEAD_BYTES: usize = 64;
 
-/// Memory that a payload may leave unused.
+/// The most unused capacity that a reused buffer may have.
 const UNUSED_BYTES_MAX: usize = 16;
 
-/// A copy of a payload. It takes the memory of `spare` if that is about as large, so the bound of an inbox still holds.
+/// Returns a copy of `payload`. Reuses the buffer `spare` only if its capacity is close to the payload's size, so that
+/// `HELD_BYTES_MAX` still bounds the memory of an inbox.
 pub(crate) fn copy_in(spare: &mut Vec<u8>, payload: &[u8]) -> Vec<u8> {
     if !(payload.len()..=payload.len() + UNUSED_BYTES_MAX).contains(&spare.capacity()) {
         return payload.to_vec();
@@ -23,29 +27,31 @@ pub(crate) fn copy_in(spare: &mut Vec<u8>, payload: &[u8]) -> Vec<u8> {
     std::mem::take(spare)
 }
 
-/// An event that has arrived.
+/// An event that has arrived, but has not been delivered yet.
 #[derive(Debug)]
 pub(crate) struct HeldEvent {
     pub(crate) number: u64,
     pub(crate) index: Index,
     pub(crate) payload: Vec<u8>,
-    /// Commands from this number on were submitted after it arrived, so they come after it.
+    /// The session's next sequence number when the event arrived. Commands from this number on were submitted later, so
+    /// they come after the event.
     pub(crate) before: SequenceNumber,
 }
 
-/// The answer to a query that has seen events or commands which the program has not.
+/// The answer to a query, held because it reflects events or commands that the application has not received yet.
 #[derive(Debug)]
 pub(crate) struct HeldAnswer {
     pub(crate) query: QueryKey,
     pub(crate) index: Index,
-    /// The last event before it.
+    /// The number of the last event that must be delivered before this answer.
     pub(crate) events: u64,
-    /// The last command before it. One of level `Linearizable` may be answered later than the query.
+    /// The last command that must complete before this answer. The answer to a `Linearizable` command may arrive later
+    /// than the answer to the query.
     pub(crate) behind: SequenceNumber,
     pub(crate) output: Vec<u8>,
 }
 
-/// What waits in one session.
+/// The held events and query answers of one session.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     events: VecDeque<HeldEvent>,

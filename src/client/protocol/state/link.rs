@@ -1,13 +1,19 @@
-//! The link to one shard: its connection, the hello, frames in both directions, and the sessions that use it.
+//! Holds the state of a *link*: the client's connection to one destination, with its buffers and the sessions that use
+//! it.
+//!
+//! Each side begins a connection with a *hello* message. After a failure, the link backs off before it is dialed again:
 //!
 //! ```text
-//!   Idle ──want──> Dialing ──connected──> Greeting ──hello back──> Ready
-//!    ▲                │                      │                       │
-//!    └────────────────┴── closed, refused, silent ───────────────────┘   (each with a longer pause)
+//!   Idle ──dial──> Dialing ──connected──> Greeting ──server's hello──> Ready
+//!    ▲                │                      │                           │
+//!    └────────────────┴── closed, refused, silent ───────────────────────┘
 //! ```
 //!
-//! A link exists as long as the client. Each dial starts a new life of the link, so that late reports of a driver about
-//! an earlier connection are recognised.
+//! A link exists as long as the client. Each dial increments the link's *generation*, so that late reports about an
+//! earlier connection can be recognised. Such reports come from the *driver*, the code that does the socket I/O.
+//!
+//! The *map* is the client's copy of the cluster's nodes and groups. An *attachment* is the number of a session on one
+//! connection.
 
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::backoff::Backoff;
@@ -18,7 +24,8 @@ use margay_wire::hello::{HELLO_BYTES, Hello};
 use margay_wire::{Checksums, Refusal, Splitter};
 use std::collections::BTreeMap;
 
-/// Sent bytes stay in the buffer up to this limit, so that the bytes after them need not be moved each time.
+/// Sent bytes stay in the output buffer at least until they exceed this size, so that the unsent bytes need not be
+/// moved after each partial write.
 const COMPACT_BYTES: usize = 256 << 10;
 
 /// The destination of a link.
@@ -37,13 +44,13 @@ pub(crate) enum Target {
 /// The kind of address that a link dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddressKind {
-    /// The address of the node in the map.
+    /// The node's own address, as listed in the map.
     OwnSessionGuard,
     /// An address that the user gave.
     Endpoint,
 }
 
-/// The stage of a link.
+/// The state of a link's current connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkState {
     Idle,
@@ -52,13 +59,13 @@ pub(crate) enum LinkState {
     Ready,
 }
 
-/// The TLS of a link's connection.
+/// The TLS state of a link's connection.
 #[derive(Debug)]
 pub(crate) struct LinkTls {
     pub(crate) channel: Channel,
-    /// Bytes for the driver to send, in the place of [`Link::out`].
+    /// The encrypted bytes, which the driver sends instead of [`Link::out`].
     records: Vec<u8>,
-    /// Why the connection ends, once its alert has left.
+    /// The reason why TLS failed. The connection is closed once the TLS alert has been sent.
     pub(crate) failure: Option<String>,
 }
 
@@ -72,7 +79,7 @@ impl LinkTls {
     }
 }
 
-/// The state of a link.
+/// The client's connection to one destination, and the state that outlasts each connection.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) target: Target,
@@ -80,22 +87,24 @@ pub(crate) struct Link {
     pub(crate) generation: u32,
     /// The address of the last dial.
     pub(crate) address: String,
-    /// The kind of that address. After a dial has failed, the kind to try next.
+    /// The kind of `address`. After a failed dial, this is the kind to try next.
     pub(crate) address_kind: AddressKind,
-    /// The data directory that last accepted a hello.
+    /// The identity of the data directory whose node last accepted a hello on this link.
     pub(crate) answerer: Option<Incarnation>,
-    /// Whether the map has shown that the node that last answered is gone, or elsewhere.
+    /// Whether the map has shown that the node which last answered has left the cluster, or has moved.
     pub(crate) has_node_left: bool,
-    /// Why the last connection or dial failed, until a connection is ready.
+    /// The reason why the last connection or dial failed. It is reset when a connection becomes ready.
     pub(crate) failure: Option<String>,
-    /// The number of the request for the last map from here, if that was unconfirmed. Otherwise 0.
+    /// The number of the request that got the last map from this link, if that map may be outdated (`is_unconfirmed` or
+    /// `is_doubted` in `on_map_received`). Otherwise 0.
     pub(crate) unconfirmed_map: u64,
-    /// Bytes for the driver to send.
+    /// The frames to send, in plain text.
     pub(crate) out: Vec<u8>,
-    /// Number of bytes in `out`, or in the records of `tls`, that were already sent.
+    /// The number of bytes that were already sent from `out`, or with TLS from `LinkTls::records`.
     out_sent: usize,
     pub(crate) tls: Option<Box<LinkTls>>,
-    /// The life that goes without TLS, because the node has none. Otherwise an earlier one.
+    /// The generation that connects without TLS, because the node seems to have none. Unless the link is falling back
+    /// to plain text, this is an earlier generation.
     pub(crate) plain_generation: u32,
     /// The part of the server's hello that has arrived.
     pub(crate) hello: Vec<u8>,
@@ -103,29 +112,30 @@ pub(crate) struct Link {
     pub(crate) backoff: Backoff,
     /// The link is not dialed before this time.
     pub(crate) retry_at_ns: u64,
-    /// When the hello was sent.
+    /// The time at which the client's hello was written.
     pub(crate) greeted_ns: u64,
-    /// How long its answer took.
+    /// The time that the server took to answer the hello.
     pub(crate) greeting_ns: u64,
     /// When the connection became ready.
     pub(crate) ready_ns: u64,
-    /// When the client began to wait for an answer; `None` if something has arrived since.
+    /// The time at which the client began to wait for an answer, or `None` if bytes have arrived since.
     pub(crate) asked_at_ns: Option<u64>,
     /// Whether a silence timer exists for this connection.
     pub(crate) is_silence_armed: bool,
-    /// Counts the probes that its silences have caused.
+    /// The number of probes (requests to other nodes about the leader) that were attempted because this link was
+    /// silent.
     pub(crate) probes: u16,
-    /// The newest protocol that both sides support, known after the hellos.
+    /// The newest protocol version that both sides support. It is known once the hellos are exchanged.
     pub(crate) protocol: u16,
-    /// Whether frames leave with checksums.
+    /// Whether outgoing frames get checksums.
     has_checksums: bool,
-    /// Why the last hello was refused, if the last dial ended that way.
+    /// The server's refusal, if the last connection ended because the server refused this client.
     pub(crate) refused: Option<Refusal>,
     /// When the next keep-alive is due.
     pub(crate) keep_alive_at_ns: u64,
     /// The sessions bound to this connection, by attachment number.
     pub(crate) attachments: BTreeMap<u32, SessionKey>,
-    /// The sessions that only read and listen on it, by attachment number.
+    /// The sessions that use this connection only for queries and events, by attachment number.
     pub(crate) readers: BTreeMap<u32, SessionKey>,
     /// The sessions that wait for this link to become ready.
     pub(crate) waiting: Vec<SessionKey>,
@@ -175,7 +185,8 @@ impl Link {
         matches!(self.target, Target::Endpoint(_))
     }
 
-    /// Whether the link is meant for this node, or is to an endpoint at which it has last answered.
+    /// Returns whether the link targets a shard of this node, or targets an address at which this node was the last to
+    /// answer.
     pub(crate) fn leads_to(&self, map_node: &MapNode) -> bool {
         match self.target {
             Target::Endpoint(_) => self.answerer == Some(map_node.incarnation),
@@ -183,7 +194,7 @@ impl Link {
         }
     }
 
-    /// Lets the next dial begin at once, at the node's own address.
+    /// Resets the backoff, so that the next dial begins immediately and uses the node's own address.
     pub(crate) fn forget_failures(&mut self) {
         self.backoff.reset();
         self.retry_at_ns = 0;
@@ -192,12 +203,12 @@ impl Link {
         self.refused = None;
     }
 
-    /// Whether the last dial failed, and the next one must still wait.
+    /// Returns whether the link is backing off after a failure.
     pub(crate) fn is_failing(&self, now_ns: u64) -> bool {
         self.state == LinkState::Idle && self.retry_at_ns > now_ns
     }
 
-    /// Starts a new life of the link.
+    /// Starts a dial, in a new generation of the link.
     pub(crate) fn become_dialing(&mut self, address: String, address_kind: AddressKind) {
         assert!(
             self.state == LinkState::Idle,
@@ -209,7 +220,7 @@ impl Link {
         self.state = LinkState::Dialing;
     }
 
-    /// The server has accepted the hello.
+    /// Marks the link as ready, after the server has accepted the client's hello.
     pub(crate) fn become_ready(&mut self, hello: &Hello, now_ns: u64) {
         self.state = LinkState::Ready;
         self.protocol = hello.common_version().unwrap_or_default();
@@ -222,7 +233,8 @@ impl Link {
         self.failure = None;
     }
 
-    /// Ends this life of the link. Unsent bytes are dropped, and the users of the link must find another one.
+    /// Discards the state of the current connection, including its unsent bytes. The sessions that used the connection
+    /// must bind again.
     pub(crate) fn become_idle(&mut self) {
         self.state = LinkState::Idle;
         self.out.clear();
@@ -238,7 +250,8 @@ impl Link {
         self.readers.clear();
     }
 
-    /// Collects the server's hello. When it is complete, returns it with the bytes after it.
+    /// Collects the bytes of the server's hello. Once the hello is complete, returns it together with the remaining
+    /// bytes.
     pub(crate) fn take_hello<'a>(
         &mut self,
         bytes: &'a [u8],
@@ -250,14 +263,15 @@ impl Link {
         Some((hello, behind))
     }
 
-    /// Frames were appended to [`Self::out`], which had `before_bytes`.
+    /// Adds checksums, if the connection uses them, to the frames that were appended to [`Self::out`] after its first
+    /// `before_bytes` bytes.
     pub(crate) fn on_written(&mut self, before_bytes: usize) {
         if self.has_checksums {
             Checksums::behind(before_bytes).add(&mut self.out);
         }
     }
 
-    /// With TLS, turns the frames that were written into records.
+    /// Encrypts the frames in `out` into TLS records. Does nothing without TLS.
     pub(crate) fn seal(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.channel.send(&self.out, &mut tls.records);
@@ -269,13 +283,13 @@ impl Link {
         self.tls.as_ref()?.failure.clone()
     }
 
-    /// The bytes for the driver.
+    /// Returns the bytes that the driver has yet to send.
     pub(crate) fn unsent(&self) -> &[u8] {
         let out = self.tls.as_ref().map_or(&self.out, |it| &it.records);
         &out[self.out_sent..]
     }
 
-    /// The driver has sent this many bytes.
+    /// Records that the driver has sent the first `bytes` of the unsent bytes.
     pub(crate) fn on_sent(&mut self, bytes: usize) {
         let out = self
             .tls
@@ -293,7 +307,8 @@ impl Link {
     }
 }
 
-/// A client has few connections, so each may reserve a whole answer at once. That spares copies of large ones.
+/// Returns a frame splitter that reserves the memory for a whole frame at once, which avoids copying large answers. A
+/// client can afford that, because it has few connections.
 fn splitter() -> Splitter {
     let mut splitter = Splitter::default();
     splitter.trust();

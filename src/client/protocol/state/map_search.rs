@@ -1,4 +1,7 @@
-//! The search for a newer map of the cluster.
+//! Holds the state of the search for a newer *map*, which lists the cluster's nodes, groups and keyspaces.
+//!
+//! A search may ask several nodes, because a map can be *unconfirmed*: its node had no contact with a quorum of the
+//! group that holds the cluster's metadata. `maps.rs` has the logic.
 
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::backoff::Backoff;
@@ -8,10 +11,11 @@ use crate::protocol::state::backoff::Backoff;
 pub(crate) struct MapSearch {
     pub(crate) is_wanted: bool,
     pub(crate) asked: Option<ConnectionId>,
-    /// Number of requests so far, and the number of the last one that was answered.
+    /// The number of map requests so far, which also numbers them. `answered` is the request with which the last search
+    /// ended.
     pub(crate) asked_count: u64,
     pub(crate) answered: u64,
-    /// A caller needs a map that is requested after the present request.
+    /// Whether a caller needs a map from a later request than the request in flight.
     pub(crate) is_wanted_again: bool,
     /// If no map has arrived by this time, another node is asked.
     pub(crate) late_ns: u64,
@@ -20,13 +24,14 @@ pub(crate) struct MapSearch {
     pub(crate) paused_until_ns: u64,
     /// When the last map arrived.
     pub(crate) received_ns: u64,
-    /// The number of the last request that got a map, even one with which the search goes on.
+    /// The number of the last request that got a map, even if the search continued afterwards.
     pub(crate) received: u64,
-    /// Since when all maps were unconfirmed.
+    /// The time since which all received maps have been unconfirmed.
     pub(crate) unconfirmed_since_ns: Option<u64>,
-    /// Until when the first search waits for the maps of all endpoints, once it does.
+    /// The time until which the first search waits for the maps of the other addresses that the user gave. It is set
+    /// when that wait begins.
     pub(crate) cross_check_until_ns: Option<u64>,
-    /// The position in the map of the node that was last dialed for a map.
+    /// The position, in the map's list of nodes, of the node that `want_another_node` dialed last.
     pub(crate) node_cursor: usize,
     /// The name that the cluster must have.
     pub(crate) expected_name: Option<String>,

@@ -1,11 +1,17 @@
-//! The data of the protocol, with the rules for each part. The files in the folder above make the decisions.
+//! Holds the data structures of the client's protocol, each with its local rules. The files of the parent folder make
+//! the decisions.
 //!
-//! * `link` is a connection to a shard. `session` is a session and its binding, with its `sequencer` (numbers, and
-//!   commands that may be resent) and its `congestion_window` (how much may be on the wire). `query` has the queries.
-//! * `read_binding` is the binding of a session to a follower, and `renewals` what the log has confirmed of its life.
-//! * `overload_queue` has the sessions that wait for their turn at an overloaded leader.
-//! * `router` has the map and the leaders, and `map_search` the search for a newer map.
-//! * `timer` says what is due. `backoff` and `buffers` are used by all of them.
+//! * `link` is a connection to one destination.
+//! * `session` is a session and its binding to the leader. Its `sequencer` numbers the commands and keeps them for
+//!   resending, and its `congestion_window` limits how many are on the wire. Its `inbox` holds events and answers until
+//!   they can be delivered in order. Its `space_shortage` tracks how long it has been refused for lack of space.
+//! * `read_binding` binds a session to a follower for reading. `renewals` tracks when the group last confirmed that a
+//!   session is open.
+//! * `query` holds the unanswered queries.
+//! * `overload_queue` holds the sessions that wait for their turn at an overloaded leader.
+//! * `router` holds the map of the cluster and the known leaders, and `map_search` the search for a newer map.
+//!   `contact` is the report on connectivity for the application.
+//! * `timer` lists the kinds of timers. `backoff` and `buffers` are shared helpers.
 
 pub(crate) mod backoff;
 pub(crate) mod buffers;

@@ -1,14 +1,15 @@
-//! The sessions of one group that wait for their turn, while its leader is overloaded.
+//! Queues the sessions of one group, so that they send in turns while the group's leader is overloaded.
 //!
-//! A session's `allowance` never falls below one command. With tens of thousands of sessions that is still too much,
-//! and the leader would spend its time refusing them. So the sessions of a group then send in turns: one command for
-//! each answer, and a few more as time passes. Those few find out whether the leader can take more, and keep the
-//! sessions going when no answers come.
+//! A session's congestion window never falls below one command. With tens of thousands of sessions that is still too
+//! much, and the leader would spend its time refusing commands. So the sessions share a *credit* of commands that they
+//! may send. Each answer earns one command, and a periodic *top-up* adds a few more. The top-ups test whether the
+//! leader can take more load, and keep the sessions going when no answers arrive.
 //!
-//! After each refusal, a few answers let no session send. That leaves room at the leader for other clients.
+//! After each refusal, a few answers are *forfeited*: they earn no credit. That leaves capacity at the leader for other
+//! clients.
 //!
-//! A round gives one turn to each session that waited at its start, in the order of their ids. The servers store
-//! sessions in that order, so this saves cache misses.
+//! A *round* gives one turn to each session that was waiting at its start, in the order of the session ids. The servers
+//! store sessions in that order, so this saves cache misses.
 
 use crate::protocol::keys::SessionKey;
 use margay_types::SessionId;
@@ -16,25 +17,28 @@ use std::collections::BTreeSet;
 
 /// Time between two top-ups.
 pub(crate) const TOP_UP_NS: u64 = 10_000_000;
-/// Commands that each top-up allows. Test: `without_answers_a_few_go_on_as_time_passes`.
+/// The credit that each top-up adds, in commands. Test: `without_answers_a_few_go_on_as_time_passes`.
 pub(crate) const TOP_UP_COMMANDS: u32 = 32;
-/// Answers that give no turn after a refusal. Test: `a_refusal_costs_the_turns_of_a_few_answers`.
+/// The number of answers that earn no credit after a refusal. Test: `a_refusal_costs_the_turns_of_a_few_answers`.
 pub(crate) const FORFEITS_PER_REFUSAL: u32 = 8;
-/// Upper limit of `forfeits`: an eighth of the leader's queue.
+/// The upper limit of `forfeits`. It is an eighth of the size of the leader's queue.
 const FORFEITS_MAX: u32 = 2_048;
-/// Forfeits end this long after a refusal. A client with few commands under way would pay for too long otherwise.
+/// Remaining forfeits are cancelled this long after the last refusal. Otherwise a client with few commands in flight
+/// would be slowed down for too long.
 const FORFEITS_NS_MAX: u64 = 100_000_000;
-/// The room stays open at least this long after a refusal, so that refused sessions can retry.
+/// The queue exists at least this long after the last refusal, so that it is still there when the refused sessions
+/// retry.
 const OPEN_NS_MIN: u64 = 1_000_000_000;
 
-/// The waiting sessions of one group. Each is in one of the two rounds.
+/// The waiting sessions of one group. Each session is in either the current or the next round.
 #[derive(Debug)]
 pub(crate) struct OverloadQueue {
     round: BTreeSet<(SessionId, SessionKey)>,
     next_round: BTreeSet<(SessionId, SessionKey)>,
-    /// Commands that may be sent. A session sends all that it has in its turn, so this may be negative.
+    /// The number of commands that may be sent. It can become negative, because a session may send several commands in
+    /// its turn.
     credit: i64,
-    /// So many of the next answers give no turn.
+    /// The number of upcoming answers that earn no credit.
     forfeits: u32,
     refused_ns: u64,
 }
@@ -54,12 +58,12 @@ impl OverloadQueue {
         self.round.is_empty() && self.next_round.is_empty()
     }
 
-    /// Whether a session may send without waiting.
+    /// Returns whether a session may send without waiting.
     pub(crate) fn is_free(&self) -> bool {
         self.credit > 0 && self.is_empty()
     }
 
-    /// Whether the overload has passed.
+    /// Returns whether the overload has passed, so that the queue can be removed.
     pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         self.is_empty() && now_ns - self.refused_ns >= OPEN_NS_MIN
     }
@@ -74,7 +78,7 @@ impl OverloadQueue {
         }
     }
 
-    /// Takes the session whose turn is next, if it may send now.
+    /// Removes and returns the session whose turn is next, if there is credit left.
     pub(crate) fn pop_due(&mut self) -> Option<SessionKey> {
         if self.credit <= 0 {
             return None;
@@ -85,7 +89,7 @@ impl OverloadQueue {
         self.round.pop_first().map(|(_, key)| key)
     }
 
-    /// Drops saved credit, which would allow another burst.
+    /// Records a refusal. Adds forfeits, and drops most of the saved credit, which would allow another burst.
     pub(crate) fn on_refused(&mut self, now_ns: u64) {
         self.refused_ns = now_ns;
         self.credit = self.credit.min(i64::from(TOP_UP_COMMANDS));
@@ -103,7 +107,7 @@ impl OverloadQueue {
         }
     }
 
-    /// Adds credit. Negative credit is reset first, because refused commands earn none.
+    /// Adds the periodic credit. Negative credit is reset first, because refused commands never earn their credit back.
     pub(crate) fn top_up(&mut self, now_ns: u64) {
         if now_ns - self.refused_ns >= FORFEITS_NS_MAX {
             self.forfeits = 0;

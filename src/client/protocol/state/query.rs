@@ -1,4 +1,4 @@
-//! The queries that are not answered yet. They change nothing, so they can be sent again to any node until their
+//! Stores the queries that have no answer yet. A query changes nothing, so it can be resent to any node until its
 //! deadline.
 
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
@@ -9,26 +9,27 @@ use margay_types::{GroupId, Index, NodeId, OperationId, SequenceNumber};
 use margay_wire::client::QueryLevel;
 use std::collections::BTreeSet;
 
-/// Pauses end at multiples of this.
+/// The end of a query's backoff is rounded up to a multiple of this time.
 const RETRY_STEP_NS: u64 = 5_000_000;
 
-/// A query for a group.
+/// The parameters of a query, without its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// The session that asks. Its queries never see an older state than it has already seen.
+    /// The session of the query, if it has any. The queries of a session never see an older state than the session has
+    /// already seen.
     pub session: Option<SessionKey>,
     /// The group that answers.
     pub group: GroupId,
-    /// The query's id in the group's machine.
+    /// The id of the query's operation in the group's state machine.
     pub operation: OperationId,
     /// How fresh the answer must be.
     pub level: QueryLevel,
-    /// When to abandon the query; `u64::MAX` for never.
+    /// The time at which the query is abandoned, or `u64::MAX` for never.
     pub deadline_ns: u64,
 }
 
 impl Question {
-    /// A question without a session, of the default level.
+    /// Returns a question without a session, and with the default consistency level.
     pub(crate) fn sessionless(group: GroupId, operation: OperationId, deadline_ns: u64) -> Self {
         Self {
             session: None,
@@ -40,7 +41,7 @@ impl Question {
     }
 }
 
-/// The frame that is sent. All may be repeated, so all are kept as queries.
+/// The kind of request to send. Requests of all these kinds may be repeated, so all are stored as queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueryKind {
     Query,
@@ -48,9 +49,10 @@ pub(crate) enum QueryKind {
     Recent(u32),
     /// A query that waits briefly for an entry after this index.
     Later(Index),
-    /// A command of level `None`.
+    /// A command without a session (consistency level `None`).
     Loose,
-    /// The question to which history the group belongs, and whether it has reached this index.
+    /// A request for the group's identity and recovery history. The answer also shows whether the group has reached
+    /// this index.
     Identify(Index),
 }
 
@@ -61,16 +63,17 @@ pub(crate) struct PendingQuery {
     pub(crate) group: GroupId,
     pub(crate) level: QueryLevel,
     pub(crate) kind: QueryKind,
-    /// Where it is answered, if it has no session.
+    /// The replica that should answer, if the query has no session.
     pub(crate) read_at: ReadAt,
     pub(crate) operation: OperationId,
     pub(crate) payload: Vec<u8>,
     pub(crate) deadline_ns: u64,
-    /// The number of this query in the client. It determines which member is asked first.
+    /// The value of the client's query counter for this query. It determines which member is asked first.
     pub(crate) turn: usize,
-    /// The connection on which it was sent; `None` while it waits.
+    /// The connection on which the query was sent, or `None` while it waits to be sent.
     pub(crate) sent_on: Option<ConnectionId>,
-    /// The last command of its session whose answer must come before this one. It is fixed when the program asks.
+    /// The last command of the session that must complete before this query, or 0. It is fixed when the query is
+    /// submitted.
     pub(crate) behind: SequenceNumber,
     /// The last node that could not answer. Other nodes are asked first.
     pub(crate) passed_over: Option<NodeId>,
@@ -87,12 +90,12 @@ pub(crate) struct Queries {
     buffers: Buffers,
     /// The queries of sessions, by session.
     of_sessions: BTreeSet<(SessionKey, QueryKey)>,
-    /// The queries without a session that wait for a connection or a map.
+    /// The queries without a session that wait for a connection, or for a newer map of the cluster.
     pub(crate) waiting: Vec<QueryKey>,
-    /// The queries that pause after a refusal, by the end of the pause. Ends are rounded, so that a thousand queries do
-    /// not wake the driver a thousand times.
+    /// The queries that are backing off, ordered by the end of their pause. The ends are rounded, so that a thousand
+    /// queries do not cause a thousand wake-ups.
     paused: BTreeSet<(u64, QueryKey)>,
-    /// While the map lacks a group that a query needs, no newer map is requested before this time.
+    /// While the cluster's map lacks the group of a query, no newer map is requested for that reason before this time.
     pub(crate) map_again_at_ns: u64,
 }
 
@@ -109,7 +112,7 @@ impl Queries {
         }
     }
 
-    /// An empty buffer for a payload.
+    /// Returns an empty buffer for a payload.
     pub(crate) fn buffer(&mut self) -> Vec<u8> {
         self.buffers.take()
     }
@@ -131,7 +134,7 @@ impl Queries {
         key
     }
 
-    /// The queries of a session.
+    /// Returns the keys of a session's queries.
     pub(crate) fn of_session(&self, session: SessionKey) -> Vec<QueryKey> {
         let first = QueryKey {
             slot: 0,
@@ -163,7 +166,7 @@ impl Queries {
         }
     }
 
-    /// Pauses a query until about this time.
+    /// Pauses a query until `until_ns`, rounded up to a multiple of `RETRY_STEP_NS`.
     pub(crate) fn pause(&mut self, key: QueryKey, until_ns: u64) {
         let until_ns = until_ns.next_multiple_of(RETRY_STEP_NS);
         if let Some(query) = self.get_mut(key) {
@@ -172,22 +175,22 @@ impl Queries {
         }
     }
 
-    /// Whether the query pauses.
+    /// Returns whether the query is paused.
     pub(crate) fn is_paused(&self, key: QueryKey) -> bool {
         let known = self.slots.get(key.slot as usize);
         let query = known.and_then(|(_, query)| query.as_ref());
-        // The slot may already have a new query. If that one pauses, it does so under its own key.
+        // The slot may already hold a newer query. If that query is paused, its entry in `paused` has another key.
         query.is_some_and(|query| self.paused.contains(&(query.retry_at_ns, key)))
     }
 
-    /// When the next pause ends; `u64::MAX` for never.
+    /// Returns when the next pause ends, or `u64::MAX` if no query is paused.
     pub(crate) fn next_retry_ns(&self) -> u64 {
         self.paused
             .first()
             .map_or(u64::MAX, |(until_ns, _)| *until_ns)
     }
 
-    /// The next query whose pause is over.
+    /// Unpauses and returns the next query whose pause has ended.
     pub(crate) fn take_due_retry(&mut self, now_ns: u64) -> Option<QueryKey> {
         let (until_ns, key) = self.paused.first().copied()?;
         if until_ns > now_ns {
@@ -197,19 +200,19 @@ impl Queries {
         Some(key)
     }
 
-    /// Whether any query waits for an answer on this connection.
+    /// Returns whether any query waits for an answer on this connection.
     pub(crate) fn are_sent_on(&self, connection: ConnectionId) -> bool {
         let mut queries = self.slots.iter().filter_map(|(_, query)| query.as_ref());
         queries.any(|query| query.sent_on == Some(connection))
     }
 
-    /// The group of each query, and the connection on which it was sent.
+    /// Returns the group of each query, and the connection on which the query was sent.
     pub(crate) fn groups(&self) -> impl Iterator<Item = (GroupId, Option<ConnectionId>)> {
         let queries = self.slots.iter().filter_map(|(_, query)| query.as_ref());
         queries.map(|query| (query.group, query.sent_on))
     }
 
-    /// All keys, in order of their slots.
+    /// Returns the keys of all queries, in the order of their slots.
     pub(crate) fn keys(&self) -> Vec<QueryKey> {
         (0_u32..)
             .zip(&self.slots)

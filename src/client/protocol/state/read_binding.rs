@@ -1,4 +1,7 @@
-//! The second binding of a session: to the replica at which it reads and listens, if that is not the leader.
+//! Holds the state of a session's binding to its *read replica*: a replica other than the leader that answers the
+//! session's queries and sends its events.
+//!
+//! The session stays bound to the leader as well, for its commands. `readers.rs` has the logic.
 //!
 //! ```text
 //!   AtLeader ── a replica is chosen and connected ──> Asked ── answer ──> Bound
@@ -11,17 +14,17 @@ use crate::strategy::ReadAt;
 use margay_types::NodeId;
 use margay_wire::client::Attachment;
 
-/// How far the binding is.
+/// The progress of binding a session to a read replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The leader answers queries and sends events.
     AtLeader,
-    /// The same, while another replica is asked.
+    /// An attach request to a replica is in flight on this connection. The leader still serves the session.
     Asked(ConnectionId),
     Bound(ReadReplica),
 }
 
-/// The replica that serves a session.
+/// The replica that answers a session's queries and sends its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadReplica {
     pub(crate) connection: ConnectionId,
@@ -29,25 +32,27 @@ pub(crate) struct ReadReplica {
     pub(crate) node: NodeId,
 }
 
-/// Where a session reads.
+/// The state of a session that should read from a chosen replica.
 #[derive(Debug)]
 pub(crate) struct ReadBinding {
     pub(crate) at: ReadAt,
     pub(crate) stage: Stage,
-    /// Counts the requests to attach. Only the answer to the last one counts.
+    /// The number of the latest attach request. Answers to earlier requests are ignored.
     pub(crate) asked_count: u64,
-    /// Decides which follower is next.
+    /// A counter that selects which member is tried next.
     pub(crate) turn: usize,
-    /// A node that has failed the session, and until when it is not asked again.
+    /// The node that the session last had to leave, and the time until which that node is not asked again.
     pub(crate) avoided: Option<(NodeId, u64)>,
     pub(crate) backoff: Backoff,
-    /// When the binding is looked at next. It also identifies the valid timer.
+    /// The time of the next check of this binding. A timer with another time is outdated.
     pub(crate) check_at_ns: u64,
-    /// The first queries wait until this time for the binding, so that they are answered where the program wants.
+    /// The session's first queries wait for the binding until this time, so that they are answered where the
+    /// application wants. It is 0 once the wait is over.
     pub(crate) holds_until_ns: u64,
-    /// The last event that an answer has named.
+    /// The highest event number that any answer has shown to exist.
     pub(crate) announced_event: u64,
-    /// The number of events received when an answer named later ones, if no event has come since.
+    /// The number of events that had been received when the replica was found to lag behind `announced_event`. The
+    /// session leaves the replica if no more have arrived by the next check.
     pub(crate) stalled_at: Option<u64>,
 }
 
@@ -67,7 +72,7 @@ impl ReadBinding {
         }
     }
 
-    /// The connection on which the session is bound or asked to be.
+    /// Returns the connection to the read replica, including while the attach request is in flight.
     pub(crate) const fn connection(&self) -> Option<ConnectionId> {
         match self.stage {
             Stage::AtLeader => None,

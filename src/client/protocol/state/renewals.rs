@@ -1,4 +1,7 @@
-//! What the log has confirmed of a session's life, by the clock of the client.
+//! Tracks when a session was last confirmed to be open, by the client's clock.
+//!
+//! A *renewal* is a keep-alive that the leader confirms only after a log entry has refreshed the session. A session
+//! without a recent confirmation is *suspended*: its group may expire it at any moment.
 
 use crate::clock::reliable_until_ns;
 use crate::strategy::Renewal;
@@ -6,10 +9,11 @@ use margay_types::mutant::{self, Mutant};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Requests whose time is remembered. An answer to an older one could not end a suspension anyway.
+/// The number of unanswered renewals whose send time is remembered. The confirmation of an older renewal would come too
+/// late to end a suspension anyway.
 const SENT_MAX: usize = 16;
 
-/// Returns when a session that was confirmed at `confirmed_ns` is suspended, because its group may have expired it.
+/// Returns the time from which a session that was confirmed at `confirmed_ns` is suspended.
 pub(crate) fn suspension_ns(confirmed_ns: u64, timeout_ms: u32) -> u64 {
     if mutant::is(Mutant::SuspendedLate) {
         return confirmed_ns + 2 * u64::from(timeout_ms) * 1_000_000;
@@ -21,9 +25,9 @@ pub(crate) fn suspension_ns(confirmed_ns: u64, timeout_ms: u32) -> u64 {
 #[derive(Debug)]
 pub(crate) struct Renewals {
     pub(crate) pace: Renewal,
-    /// When the client sent the newest request that an applied entry has confirmed.
+    /// The time at which the client sent the newest request that an applied entry has confirmed.
     confirmed_ns: u64,
-    /// Unanswered requests with the time of their sending, the oldest first.
+    /// The number and the send time of each unanswered renewal, the oldest first.
     sent: VecDeque<(u64, u64)>,
     count: u64,
 }
@@ -42,8 +46,8 @@ impl Renewals {
         self.confirmed_ns
     }
 
-    /// The time between two requests. The leader answers only the newest when it writes an entry, so more requests
-    /// than entries make the confirmed time more recent.
+    /// Returns the time between two renewals. When the leader writes an entry, it confirms only the newest renewal.
+    /// Sending more renewals than the leader writes entries therefore makes `confirmed_ns` more recent.
     pub(crate) fn interval_ns(&self, timeout_ms: u32) -> u64 {
         let parts = match self.pace {
             Renewal::Steady => 8,
@@ -52,12 +56,12 @@ impl Renewals {
         u64::from(timeout_ms) * 1_000_000 / parts
     }
 
-    /// The request to open the session is sent. Its answer confirms this time.
+    /// Records when the request to open the session was sent. The answer to that request is the first confirmation.
     pub(crate) const fn on_opening(&mut self, now_ns: u64) {
         self.confirmed_ns = now_ns;
     }
 
-    /// Returns the number of a request that is sent now: from 1 to `number_max`.
+    /// Records that a renewal is sent now, and returns its number, which cycles from 1 to `number_max`.
     pub(crate) fn on_sent(&mut self, now_ns: u64, number_max: u64) -> u64 {
         self.count = self.count % number_max + 1;
         if self.sent.len() == SENT_MAX {
@@ -67,7 +71,7 @@ impl Renewals {
         self.count
     }
 
-    /// The request with this number is confirmed.
+    /// Records that the renewal with this number was confirmed.
     pub(crate) fn on_confirmed(&mut self, number: u64) {
         if let Some(position) = self.sent.iter().position(|(it, _)| *it == number) {
             self.confirmed_ns = self.sent[position].1;

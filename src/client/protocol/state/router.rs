@@ -1,11 +1,16 @@
-//! Knows the leader of each group, as far as this client has heard, and its address.
+//! Decides which node to ask for each group, and finds that node's address.
 //!
-//! A route is a hint: the leader of the highest term that the client has heard of, or none. Hints with a lower term are
-//! ignored. Without a known leader, the client asks the members in order. Each client starts at a different one.
+//! The router holds the *map* (the client's copy of the cluster's nodes, groups and keyspaces) and a *route* for each
+//! group. A route names the leader of the highest term that the client has heard of, if that leader is known. Leader
+//! hints with a lower term are ignored. Without a known leader, the client asks the members in order, starting at a
+//! random member.
 //!
 //! ```text
-//!   hint(term >= known) ──> leader known ──unreachable, "not me"──> unknown: members[cursor], cursor + 1, ...
+//!   hint(term >= known) ──> leader known ──unreachable, or "not the leader"──> unknown: ask members[cursor], ...
 //! ```
+//!
+//! A *forced recovery* lets a group continue without its quorum, and can discard entries of its log. Group 0 is the
+//! group that holds the cluster's metadata, from which the map is made.
 
 use core::cmp::Ordering;
 use margay_types::History;
@@ -20,20 +25,20 @@ struct Route {
     leader: Option<NodeId>,
     term: Term,
     cursor: usize,
-    /// The last term whose leader a map was asked for.
+    /// The last term for which a map was requested in order to learn the leader.
     looked_up_term: Term,
 }
 
-/// The map, and the hints from later answers.
+/// The map of the cluster, and the leader hints from later responses.
 #[derive(Debug)]
 pub(crate) struct Router {
-    /// The history of the map, if a node has told it.
+    /// The forced recoveries of group 0 that the map has passed, if a node has reported them.
     history: Option<History>,
     map: Option<ClusterMap>,
     routes: BTreeMap<GroupId, Route>,
-    /// The member at which this client starts.
+    /// A random offset that selects the member which this client asks first.
     start: usize,
-    /// The greatest number of a group in all maps so far.
+    /// The highest group id that the client has seen so far.
     last_group: GroupId,
 }
 
@@ -48,8 +53,8 @@ impl Router {
         }
     }
 
-    /// A node says that the group was deleted. Its keyspace is taken out of the map, so that whoever looks for the name
-    /// asks for a newer one.
+    /// Called when a node reports that a group was deleted. Removes the group and its keyspace from the map, so that a
+    /// lookup of the keyspace's name requests a newer map.
     pub(crate) fn on_deleted(&mut self, group: GroupId) {
         if let Some(ClusterMap { map, .. }) = &mut self.map {
             map.keyspaces.retain(|known| !known.groups.contains(&group));
@@ -58,8 +63,8 @@ impl Router {
         }
     }
 
-    /// Whether the group was deleted. Groups get ascending numbers, which are never given again, so a group that is
-    /// missing in the map although it has later ones is gone.
+    /// Returns whether the group was deleted. Group ids ascend and are never reused. So a group is deleted if the map
+    /// lacks it, although its id or a higher id has been seen.
     pub(crate) fn is_deleted(&self, group: GroupId) -> bool {
         let map = self.map();
         group <= self.last_group && map.is_some_and(|map| map.group(group).is_none())
@@ -72,23 +77,25 @@ impl Router {
         }
     }
 
-    /// The nodes of the map; none before the first map.
+    /// Returns the nodes of the map, or an empty slice before the first map.
     pub(crate) fn nodes(&self) -> &[MapNode] {
         self.map().map_or(&[], |map| &map.nodes)
     }
 
-    /// The map with the slots of keyspaces.
+    /// Returns the map together with the slots of its keyspaces, which assign keys to groups.
     pub(crate) fn slot_map(&self) -> Option<SlotMap> {
         let ClusterMap { map, slots, .. } = self.map.clone()?;
         Some(SlotMap { map, slots })
     }
 
-    /// Installs a map unless it is older than the present one, and uses its leader hints. Returns whether it is newer.
-    /// Versions go on growing when group 0 is recovered with a shorter log.
+    /// Installs a map unless it is older than the current map, and applies its leader hints. Returns whether it is
+    /// newer than the current map. Map versions keep growing even if a forced recovery has shortened the log of group
+    /// 0.
     pub(crate) fn install(&mut self, cluster_map: ClusterMap) -> bool {
         let map = &cluster_map.map;
         let known = self.map();
-        // Nodes that a recovery gave up may go on, and count further than the survivors.
+        // Compare the histories before the versions. Nodes that a forced recovery has excluded may keep running, and
+        // may reach a higher version than the recovered group.
         let histories = self.history.as_ref().zip(cluster_map.history.as_ref());
         let by_history = histories.and_then(|(known, new)| known.partial_cmp(new));
         let order = known.map(|it| {
@@ -118,7 +125,8 @@ impl Router {
         is_newer
     }
 
-    /// Forgets a leader that a new map shows to be no member any more, and the terms from before a recovery.
+    /// Forgets a group's leader if the new map shows that it is no longer a member. Forgets the whole route, including
+    /// its term, if the group has gone through a forced recovery.
     fn forget_outdated_route(&mut self, new: &MapGroup) {
         let old = self.map.as_ref().and_then(|it| it.map.group(new.group));
         let (Some(old), Some(route)) = (old, self.routes.get_mut(&new.group)) else {
@@ -132,7 +140,8 @@ impl Router {
         route.leader.take_if(has_left);
     }
 
-    /// Uses a hint about the leader. `asked` is the node that gave the hint because it does not lead itself.
+    /// Applies a hint about a group's leader. `asked` is the node that gave the hint instead of serving a request, if
+    /// there is such a node.
     pub(crate) fn on_hint(
         &mut self,
         group: GroupId,
@@ -149,13 +158,14 @@ impl Router {
             route.leader = None;
         }
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
-        // While a map is installed, its own hints name nodes that the present one lacks.
+        // A leader that the map lacks is passed over only if `asked` is set. `install` applies the hints of a new map
+        // before it stores that map, so those hints may name nodes that `self.map` lacks.
         if route.leader.is_none() || (asked.is_some() && route.mapped_leader(map).is_none()) {
             route.pass_over(map, group, self.start, asked);
         }
     }
 
-    /// A node answered as leader.
+    /// Records that a node has answered as the leader of `term`.
     pub(crate) fn on_leader(&mut self, group: GroupId, node: NodeId, term: Term) {
         let route = self.routes.entry(group).or_default();
         if term >= route.term {
@@ -164,7 +174,8 @@ impl Router {
         }
     }
 
-    /// Whether a map should be asked for the leader of this term. True once in a term, because it may not tell.
+    /// Returns whether a map should be requested to learn the leader of `term`. Returns `true` at most once per term,
+    /// because the map may not name the leader either.
     pub(crate) fn claim_leader_lookup(&mut self, group: GroupId, term: Term) -> bool {
         let route = self.routes.entry(group).or_default();
         let is_known = term < route.term || (term == route.term && route.leader.is_some());
@@ -175,7 +186,8 @@ impl Router {
         is_new
     }
 
-    /// A node cannot be reached. The groups that it led will soon have another leader.
+    /// Called when a node is unreachable. Moves each route that points to the node on to the next member, because the
+    /// groups that the node led will soon elect another leader.
     pub(crate) fn on_unreachable(&mut self, node: NodeId) {
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
         for (group, route) in &mut self.routes {
@@ -189,7 +201,8 @@ impl Router {
         }
     }
 
-    /// The node to ask for a group; `None` when there is no map or it lacks the group.
+    /// Returns the node to ask for a group: the known leader, or else the current member in the rotation. Returns
+    /// `None` if the map has no such node.
     pub(crate) fn target(&mut self, group: GroupId) -> Option<NodeId> {
         let route = self.routes.entry(group).or_default();
 
@@ -198,7 +211,7 @@ impl Router {
         leader.or_else(|| route.member(Some(map), group, self.start))
     }
 
-    /// Would the next request of a group go to this shard?
+    /// Returns whether the next request for a group would go to this shard of this node.
     pub(crate) fn is_routed_to(&self, group: GroupId, node: NodeId, shard: ShardId) -> bool {
         let target = |route: &Route| {
             route
@@ -208,25 +221,25 @@ impl Router {
         self.routes.get(&group).and_then(target) == Some(node) && self.shard(node, group) == shard
     }
 
-    /// The members of a group; empty when there is no map or it lacks the group.
+    /// Returns the members of a group, or an empty slice if there is no map or the map lacks the group.
     pub(crate) fn members(&self, group: GroupId) -> &[NodeId] {
         let known = self.map().and_then(|map| map.group(group));
         known.map_or(&[], |group| &group.members)
     }
 
-    /// The leader of a group, as far as this client knows.
+    /// Returns the leader of a group, as far as this client knows.
     pub(crate) fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.routes.get(&group).and_then(|route| route.leader)
     }
 
-    /// The shard of a group on a node.
+    /// Returns the shard that hosts a group on a node, or `ShardId::ANY` if the map lacks the node.
     pub(crate) fn shard(&self, node: NodeId, group: GroupId) -> ShardId {
         self.map()
             .and_then(|map| map.node(node))
             .map_or(ShardId::ANY, |map_node| map_node.shard_of(group))
     }
 
-    /// The address of a shard of a node. Without a port of its own, the shard has the address of the node.
+    /// Returns the address of a shard of a node. A shard without a port of its own has the address of the node.
     pub(crate) fn address(&self, node: NodeId, shard: ShardId) -> Option<String> {
         let map_node = self.map()?.node(node)?;
         let port = map_node.shard_ports.get(usize::from(shard.number()));
@@ -238,12 +251,12 @@ impl Router {
 }
 
 impl Route {
-    /// The leader, unless the map lacks its address.
+    /// Returns the known leader, unless the map lacks that node.
     fn mapped_leader(&self, map: Option<&Map>) -> Option<NodeId> {
         Some(map?.node(self.leader?)?.node)
     }
 
-    /// The member to ask while no leader is known.
+    /// Returns the member to ask while no leader is known.
     fn member(&self, map: Option<&Map>, group: GroupId, start: usize) -> Option<NodeId> {
         let members = &map?.group(group)?.members;
         let at = start.wrapping_add(self.cursor).checked_rem(members.len())?;

@@ -1,4 +1,4 @@
-//! Numbers the commands of one session, and keeps those that may have to be resent.
+//! Numbers the commands of one session, and keeps each command until it completes, because it may have to be resent.
 //!
 //! ```text
 //!        acknowledged_below                    send_from                 next
@@ -6,19 +6,24 @@
 //!     ... done  │ answered · waiting · waiting ... │ not sent · not sent   │
 //! ```
 //!
-//! If a command is answered before earlier ones, its answer waits. So completions are in program order, and
-//! `acknowledged_below` never passes a command whose output the application does not have yet.
+//! If a command is answered before earlier commands, its answer is held. So commands complete in program order. The
+//! group may discard the outputs below `acknowledged_below`, which therefore never passes a command whose output the
+//! application does not have yet.
 //!
-//! A refusal uses up no number. So when the group will never accept a command, a skip replaces it under the same
-//! number; otherwise no later command could be appended. The answer says which of the two was applied: `Skipped` means
-//! the skip. Any other answer belongs to the command, which was applied before a node refused it without knowing that.
+//! The leader accepts commands only in the order of their numbers, and a refused command does not use up its number. So
+//! a command that the group will never accept would block all later commands. It is replaced by a *skip*, a no-op with
+//! the same number. The answer shows which of the two was applied. `Skipped` means the skip. Any other result belongs
+//! to the original command, which had already been applied, unknown to the node that refused it.
+//!
+//! The session begins a new *epoch* whenever it rebinds or resends. *Events* are numbered messages from the state
+//! machine to the session, and are delivered in order with the answers.
 //!
 //! Invariants:
 //! * `acknowledged_below <= send_from <= next`.
-//! * The payload of a number changes in two ways only: a command that was refused for good becomes a skip, and each
-//!   sending acknowledges what was received by then.
-//! * A refusal applies to one sending, so each command keeps the epoch of its last sending.
-//! * Buffers of payloads are reused: after the warm-up, only large commands allocate.
+//! * The payload of a number changes in two ways only: a command that is given up becomes a skip, and each transmission
+//!   carries the current `acknowledged_below`.
+//! * A refusal applies to one transmission, so each command records the epoch of its last transmission.
+//! * Payload buffers are reused: after the warm-up, only large commands allocate.
 
 use crate::protocol::state::buffers::Buffers;
 use margay_machine::CommandView;
@@ -28,16 +33,16 @@ use margay_types::{Index, OperationId, SequenceNumber, SessionId};
 use margay_wire::Refusal;
 use std::collections::VecDeque;
 
-/// The outcome of a command that still waits for earlier ones to complete.
+/// The state of a command that has not completed. An answered command may still wait for earlier commands or events.
 #[derive(Debug)]
 enum CommandState {
     /// Not answered yet.
     Waiting,
-    /// The group will never accept it. Its number is being skipped.
+    /// A skip has replaced the command, for this reason, and is not answered yet.
     Skipping(Refusal),
     /// Applied at this index, with this output.
     Done { index: Index, output: Vec<u8> },
-    /// Decided without an output.
+    /// The outcome is final, and there is no output.
     Refused(Refusal),
 }
 
@@ -45,27 +50,28 @@ enum CommandState {
 #[derive(Debug)]
 struct InFlightCommand {
     payload: Vec<u8>,
-    /// The epoch of its last sending; `None` if it was never sent.
+    /// The epoch of the command's last transmission, or `None` if it was never sent.
     epoch: Option<u8>,
-    /// Number of sendings that may have been applied, because no refusal says otherwise.
+    /// The number of transmissions that may have been applied, because no refusal has ruled that out.
     open_sendings: u32,
-    /// When to report that it is still pending; `u64::MAX` after that, or for never.
+    /// The time at which to report that the command is still pending. It is `u64::MAX` after that report, or if there
+    /// is no deadline.
     deadline_ns: u64,
     state: CommandState,
-    /// The last event that comes before its answer.
+    /// The number of the last event that must be delivered before the command's answer.
     events: u64,
 }
 
 /// Whether an abandoned command may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
-    /// It was never sent, or all sendings were refused. It was not applied.
+    /// The command was not applied: it was never sent, or all its transmissions were refused.
     NotApplied,
-    /// It was sent, and may have been applied.
+    /// The command was sent, and may have been applied.
     MaybeApplied,
 }
 
-/// A completion in program order.
+/// The outcome of the command that is next to complete.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DueOutcome<'a> {
     Done { index: Index, output: &'a [u8] },
@@ -96,12 +102,12 @@ impl Sequencer {
         }
     }
 
-    /// The first number whose command is not completed.
+    /// Returns the number of the first command that has not completed.
     pub(crate) const fn acknowledged_below(&self) -> SequenceNumber {
         SequenceNumber::new(self.acknowledged_below)
     }
 
-    /// Number of the next command.
+    /// Returns the number that the next submitted command gets.
     pub(crate) fn next(&self) -> SequenceNumber {
         SequenceNumber::new(self.next_number())
     }
@@ -114,7 +120,7 @@ impl Sequencer {
         self.in_flight_bytes
     }
 
-    /// Lower bound of the deadlines of the commands in flight.
+    /// Returns a lower bound of the deadlines of the commands in flight.
     pub(crate) const fn deadline_ns(&self) -> u64 {
         self.deadline_ns
     }
@@ -149,7 +155,7 @@ impl Sequencer {
         sequence
     }
 
-    /// Removes the newest command, which is too large and was not sent.
+    /// Removes the newest command, which must not have been sent. Used if that command turns out to be too large.
     pub(crate) fn take_back(&mut self) {
         assert!(
             self.send_from < self.next_number(),
@@ -159,30 +165,33 @@ impl Sequencer {
         self.in_flight_bytes -= newest.payload.len();
     }
 
-    /// Size of the newest command's payload, in bytes.
+    /// Returns the size of the newest command's payload, in bytes.
     pub(crate) fn newest_bytes(&self) -> usize {
         self.in_flight
             .back()
             .map_or(0, |newest| newest.payload.len())
     }
 
-    /// Number of commands from the oldest one on that were sent or need not be sent.
+    /// Returns the number of uncompleted commands before `send_from`. Each of them has been sent, or already has its
+    /// answer.
     pub(crate) const fn on_wire(&self) -> u64 {
         self.send_from - self.acknowledged_below
     }
 
-    /// Whether a command must be sent, for the first time or again.
+    /// Returns whether any command must be sent, for the first time or again.
     pub(crate) fn has_unsent(&self) -> bool {
         self.send_from < self.next_number()
     }
 
-    /// Whether this submitted command must be sent, for the first time or again.
+    /// Returns whether this submitted command must be sent, for the first time or again.
     pub(crate) const fn is_unsent(&self, sequence: SequenceNumber) -> bool {
         self.send_from <= sequence.number()
     }
 
-    /// Does a command that is refused for space hold up one that may free some? One that may wait for ever keeps its
-    /// place before others of its own operation, so a steady stream of writes outlasts a full disk.
+    /// Returns whether this command, which was refused for lack of space, blocks a later command that may free space.
+    ///
+    /// If the refused command has no deadline ahead of it, later commands with the same operation do not count. So a
+    /// steady stream of such writes waits until the disk has space again, instead of being skipped.
     pub(crate) fn blocks_later(&self, sequence: SequenceNumber) -> bool {
         let operation =
             |it: &InFlightCommand| CommandView::decode(&it.payload).ok().map(|it| it.operation);
@@ -199,7 +208,8 @@ impl Sequencer {
         })
     }
 
-    /// The command that is sent next, with its operation, unless that is a skip already.
+    /// Returns the number and the operation of the command at `send_from`, unless that command is answered or has been
+    /// replaced by a skip.
     pub(crate) fn first_unsent(&self) -> Option<(SequenceNumber, OperationId)> {
         let command = self
             .in_flight
@@ -211,7 +221,8 @@ impl Sequencer {
         ))
     }
 
-    /// The next command to send, in order. Records that it is sent in this epoch.
+    /// Returns the next command to send, and records that it is sent in `epoch`. Passes over commands that are already
+    /// answered.
     pub(crate) fn take_unsent(&mut self, epoch: u8) -> Option<(SequenceNumber, &[u8])> {
         let is_unanswered = |command: &InFlightCommand| {
             matches!(
@@ -240,25 +251,26 @@ impl Sequencer {
         Some((sequence, &command.payload))
     }
 
-    /// The epoch in which a command was last sent; `None` if it was not sent yet, or must be resent.
+    /// Returns the epoch in which a command was last sent, or `None` if it has not been sent yet or must be resent.
     pub(crate) fn sent_in(&self, sequence: SequenceNumber) -> Option<u8> {
         let command = self.get(sequence)?;
         command.epoch.filter(|_| sequence.number() < self.send_from)
     }
 
-    /// Resends everything unanswered from `sequence` on.
+    /// Marks all unanswered commands from `sequence` on for resending.
     pub(crate) fn rewind(&mut self, sequence: SequenceNumber) {
         let sequence = sequence.number().max(self.acknowledged_below);
         self.send_from = self.send_from.min(sequence);
     }
 
-    /// Resends everything unanswered, because the session is bound anew.
+    /// Marks all unanswered commands for resending.
     pub(crate) const fn rewind_all(&mut self) {
         self.send_from = self.acknowledged_below;
     }
 
-    /// Two bugs that a client must not have when its group says which number it expects next: to assume that all
-    /// earlier commands were sent, and to renumber the unanswered ones from there.
+    /// Injects two deliberate bugs (mutants) that tests must detect, if they are enabled. Both misuse `next`, the
+    /// number that the leader expects when the session binds. The first assumes that earlier commands need no
+    /// resending. The second renumbers the unanswered commands from `next` on.
     pub(crate) fn apply_bind_mutants(&mut self, session: SessionId, next: SequenceNumber) {
         if mutant::is(Mutant::UnansweredNotRepeated) {
             self.send_from = self.send_from.max(next.number());
@@ -277,7 +289,7 @@ impl Sequencer {
         }
     }
 
-    /// The full number whose low bits are in an answer; `None` if it is not in flight.
+    /// Returns the full sequence number whose low bits a response carries, or `None` if no such command is in flight.
     pub(crate) fn in_flight_number(&self, low: u64, mask: u64) -> Option<SequenceNumber> {
         let distance = low.wrapping_sub(self.acknowledged_below) & mask;
         (distance < self.in_flight.len() as u64)
@@ -294,17 +306,17 @@ impl Sequencer {
         self.in_flight.get_mut(usize::try_from(distance).ok()?)
     }
 
-    /// Whether `sequence` is the next one to complete.
+    /// Returns whether `sequence` is the next command to complete.
     pub(crate) fn is_oldest(&self, sequence: SequenceNumber) -> bool {
         sequence.number() == self.acknowledged_below
     }
 
-    /// The oldest command was applied. Completes it at once, without copying its output.
+    /// Removes the oldest command, which was applied. The caller delivers its output directly, which saves a copy.
     pub(crate) fn complete_oldest(&mut self) {
         self.pop();
     }
 
-    /// A command was applied while an earlier one is not completed yet.
+    /// Stores the output of an applied command that must wait for an earlier command or for an event.
     pub(crate) fn on_done(&mut self, sequence: SequenceNumber, index: Index, output: &[u8]) {
         let Some(command) = self.find(sequence) else {
             return;
@@ -320,14 +332,15 @@ impl Sequencer {
         }
     }
 
-    /// The answer to a command comes behind the events up to this one.
+    /// Records that the answer to a command must be delivered after the events up to number `events`.
     pub(crate) fn order_after_events(&mut self, sequence: SequenceNumber, events: u64) {
         if let Some(command) = self.find(sequence) {
             command.events = events;
         }
     }
 
-    /// The last event before the answer to the oldest command; `None` if that is not answered.
+    /// Returns the number of the last event that precedes the answer to the oldest command, or `None` if that command
+    /// is not answered.
     pub(crate) fn events_before_oldest(&self) -> Option<u64> {
         let oldest = self.in_flight.front()?;
         matches!(
@@ -337,7 +350,7 @@ impl Sequencer {
         .then_some(oldest.events)
     }
 
-    /// The index of the oldest command; zero if that has no output.
+    /// Returns the log index of the oldest command, or zero if that command has no output.
     pub(crate) fn index_of_oldest(&self) -> Index {
         match self.in_flight.front().map(|oldest| &oldest.state) {
             Some(CommandState::Done { index, .. }) => *index,
@@ -345,26 +358,27 @@ impl Sequencer {
         }
     }
 
-    /// One sending of a command was refused, and is known to have changed nothing.
+    /// Records that one transmission of a command was refused, and is known to have changed nothing.
     pub(crate) fn on_not_taken(&mut self, sequence: SequenceNumber) {
         if let Some(command) = self.find(sequence) {
             command.open_sendings = command.open_sendings.saturating_sub(1);
         }
     }
 
-    /// Whether a command waits, and every sending of it was refused.
+    /// Returns whether a command is unanswered, and none of its transmissions can have been applied.
     pub(crate) fn is_untaken(&self, sequence: SequenceNumber) -> bool {
         let command = self.get(sequence);
         command.is_some_and(|it| matches!(it.state, CommandState::Waiting) && it.open_sendings == 0)
     }
 
-    /// Whether a skip has taken the place of this command, and is not answered yet.
+    /// Returns whether a skip has replaced this command, and is not answered yet.
     pub(crate) fn is_skipping(&self, sequence: SequenceNumber) -> bool {
         let command = self.get(sequence);
         command.is_some_and(|it| matches!(it.state, CommandState::Skipping(_)))
     }
 
-    /// A command was decided without an output.
+    /// Records that the outcome of a command is final, without an output. If its skip was applied, the command
+    /// completes with the refusal that caused the skip.
     pub(crate) fn on_decided(&mut self, sequence: SequenceNumber, refusal: Refusal) {
         let Some(command) = self.find(sequence) else {
             return;
@@ -380,14 +394,15 @@ impl Sequencer {
         }
     }
 
-    /// The group will never accept this command. Replaces it by a skip, and resends everything after it.
+    /// Replaces a command by a skip, and marks the skip and all later commands for resending.
     pub(crate) fn skip(&mut self, session: SessionId, sequence: SequenceNumber, why: Refusal) {
         if self.replace_by_skip(session, sequence, why) {
             self.rewind(sequence);
         }
     }
 
-    /// Whenever the command is sent from now on, a skip goes in its place. Returns false if it waits for no answer.
+    /// Replaces the stored command by a skip, without causing a resend. Returns `false` if the command is not in
+    /// flight, is already answered, or has already been replaced.
     pub(crate) fn replace_by_skip(
         &mut self,
         session: SessionId,
@@ -437,7 +452,8 @@ impl Sequencer {
         true
     }
 
-    /// Abandons the oldest command because its session is lost. Says whether it may have been applied.
+    /// Removes the oldest command because its session has ended. Returns its number, and whether it may have been
+    /// applied.
     pub(crate) fn abandon_oldest(&mut self) -> Option<(SequenceNumber, Delivery)> {
         let sequence = self.acknowledged_below();
         let oldest = self.in_flight.front()?;
@@ -449,7 +465,8 @@ impl Sequencer {
         Some((sequence, delivery))
     }
 
-    /// Reports each command whose deadline has passed, once. Its answer may be here and wait for its turn.
+    /// Reports each command whose deadline has passed, once. That includes a command whose answer has arrived but is
+    /// still held.
     pub(crate) fn take_overdue(&mut self, now_ns: u64, mut report: impl FnMut(SequenceNumber)) {
         let mut earliest = u64::MAX;
         for (number, command) in (self.acknowledged_below..).zip(&mut self.in_flight) {

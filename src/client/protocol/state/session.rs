@@ -1,16 +1,21 @@
-//! One session: its identity in the group, its binding, and its commands.
+//! Holds the client's state of each session: its identity in the group, its binding, and its commands.
+//!
+//! A session numbers its commands so that each is applied once. It outlives connections, and can send commands only
+//! while it is *bound* to a connection to its group's leader:
 //!
 //! ```text
-//!            map, link ready             answer
-//!   Unbound ────────────────> Asked ────────────> Bound ──commands──>
-//!      ▲ │                      │                   │
-//!      │ └─ Waiting for a link  │                   │
-//!      └── not the leader, connection lost ─────────┘       expired, replaced, unknown ──> lost
+//!            connection is ready           answer
+//!   Unbound ─────────────────────> Asked ──────────> Bound ──commands──>
+//!      ▲ │                           │                 │
+//!      │ └─ Waiting for a connection │                 │
+//!      └── not the leader, connection lost ────────────┘     expired, replaced, unknown ──> session lost
 //! ```
 //!
-//! Each bind request and each repetition begins a new *epoch*. A refusal counts only if it answers the last sending of
-//! its request, and only if that is not going to be resent anyway. When a leader steps down, it refuses hundreds of
-//! commands in flight, and the first refusal is enough.
+//! When a leader steps down, it refuses hundreds of commands in flight, and the session must react only to the first
+//! refusal. So each bind request and each resend begins a new *epoch*, which the requests carry. A refusal counts only
+//! if it answers the last transmission of its request, and only if that request is not going to be resent anyway.
+//!
+//! *Events* are numbered messages from the state machine to the session.
 
 use super::space_shortage::SpaceShortage;
 use crate::protocol::keys::{ConnectionId, SessionKey};
@@ -25,16 +30,16 @@ use margay_types::{ClientId, GroupId, Index, SequenceNumber, SessionId};
 use margay_wire::Refusal;
 use margay_wire::client::{Attachment, Open};
 
-/// The binding of a session.
+/// The state of a session's binding to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Binding {
-    /// Not bound. A timer or a map will continue.
+    /// Not bound. The session tries again when its timer fires, or when a map of the cluster arrives.
     Unbound,
-    /// Waits for a link to become ready.
+    /// The session waits for a connection to become ready.
     Waiting,
     /// An open or attach request was sent on this connection.
     Asked(ConnectionId),
-    /// Bound to this connection.
+    /// Bound to this connection. The `Attachment` is the session's number on the connection.
     Bound(ConnectionId, Attachment),
 }
 
@@ -42,30 +47,32 @@ pub(crate) enum Binding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CloseStage {
     No,
-    /// The session should close after everything in flight.
+    /// The session is to be closed once all its commands have completed.
     Wanted,
     /// The close request was sent in this epoch.
     Asked,
 }
 
-/// The identity of the session in its group.
+/// The id of a session in its group, and the number of forced recoveries that the group has gone through
+/// (`incarnation`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) session: SessionId,
     pub(crate) incarnation: u32,
 }
 
-/// One session: its identity in the group, its binding, and its commands.
+/// The client's state of one session.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) group: GroupId,
     pub(crate) client: ClientId,
     pub(crate) timeout_ms: u32,
     pub(crate) identity: Option<Identity>,
-    /// Number of this attempt to open the session. It grows when the session of the last attempt ended before the
-    /// client saw it.
+    /// The number of this attempt to open the session. It grows if the session of the previous attempt ended before the
+    /// client learned that it was open.
     pub(crate) attempt: u64,
-    /// Whether its first command was applied before this client opened it, as under an idempotency key.
+    /// Whether the session's first command had been applied before this client opened the session. That can happen if
+    /// several clients use one idempotency key.
     pub(crate) was_used: bool,
     /// When the session was bound.
     pub(crate) bound_ns: u64,
@@ -75,34 +82,36 @@ pub(crate) struct Session {
     /// Limits the commands on the wire.
     pub(crate) congestion: CongestionWindow,
     pub(crate) epoch: u8,
-    /// Nothing is sent before this time. It also identifies the valid timer.
+    /// The session sends no commands before this time. A timer with another time is outdated.
     pub(crate) paused_until_ns: Option<u64>,
     pub(crate) backoff: Backoff,
-    /// The last refusal of a command since the last progress.
+    /// The last refusal of a command since the session last made progress.
     pub(crate) obstacle: Option<Refusal>,
     pub(crate) shortage: SpaceShortage,
-    /// Redirects and repetitions since the last progress.
+    /// The number of redirects and resends since the session last made progress.
     pub(crate) redirects: u32,
-    /// How often the session moved to the next connection to its shard.
+    /// How often the session has moved to the next of the parallel connections to its shard.
     pub(crate) lane_offset: u32,
     pub(crate) window: u32,
-    /// Highest index that the session has seen.
+    /// The highest log index that the session has seen.
     pub(crate) seen: Index,
-    /// The greatest index of an answer to a query. Two replicas answer in any order, also an old leader and a new one.
+    /// The highest index of an answer to a query. An answer with a lower index is discarded. Such answers occur because
+    /// two replicas, for example an old and a new leader, can answer in any order.
     pub(crate) answered: Index,
-    /// Number of events received, without gaps.
+    /// The number of the last event that was received. All earlier events were received too, or were reported as lost.
     pub(crate) events_received: u64,
-    /// The last event whose receipt a command has carried into the log.
+    /// The last event whose acknowledgement was put into a command, which carries it into the log.
     pub(crate) events_logged: u64,
-    /// How often the session has begun to listen.
+    /// How often the session has subscribed to its events. Events are sent through the newest subscription.
     pub(crate) bindings: u32,
     pub(crate) overflow: Overflow,
     pub(crate) inbox: Inbox,
-    /// The last entry of which events were lost on their way here.
+    /// The index of the last log entry whose events may have been lost before they reached the client.
     pub(crate) lost: Index,
-    /// The value of `events_received` when an event came too early, and the session began to listen anew.
+    /// The value of `events_received` when a gap in the events last made the session subscribe again. It prevents a
+    /// second subscription for the same gap.
     pub(crate) gap_at: Option<u64>,
-    /// Only if it is not to read at the leader.
+    /// The binding to a replica for reading. It is `None` if the session is meant to read from the leader.
     pub(crate) reading: Option<Box<ReadBinding>>,
     pub(crate) renewals: Option<Box<Renewals>>,
 }
@@ -143,7 +152,7 @@ impl Session {
         }
     }
 
-    /// The request that opens it.
+    /// Returns the request that opens the session.
     pub(crate) const fn open(&self) -> Open {
         Open {
             client: self.client,
@@ -153,12 +162,13 @@ impl Session {
         }
     }
 
-    /// Whether it stands for an idempotency key.
+    /// Returns whether the session represents an idempotency key. Several clients may share such a session.
     pub(crate) const fn is_keyed(&self) -> bool {
         margay_machine::Open::is_keyed(self.attempt)
     }
 
-    /// The group may drop the outputs below this number. That of a key stays for the next client.
+    /// Returns the sequence number below which the group may discard outputs. The output of an idempotency key is never
+    /// released, because the next client needs it.
     pub(crate) const fn releases_below(&self) -> SequenceNumber {
         match self.is_keyed() {
             true => SequenceNumber::new(1),
@@ -166,7 +176,7 @@ impl Session {
         }
     }
 
-    /// The replica that answers its queries and sends its events, unless that is the leader.
+    /// Returns the replica that answers the session's queries and sends its events, or `None` if the leader does that.
     pub(crate) fn reader(&self) -> Option<ReadReplica> {
         match self.reading.as_ref()?.stage {
             Stage::Bound(reader) => Some(reader),
@@ -174,13 +184,14 @@ impl Session {
         }
     }
 
-    /// The connection to that replica, even if it has not answered yet.
+    /// Returns the connection to the replica that the session reads from, even if that replica has not accepted the
+    /// session yet.
     pub(crate) fn reading_on(&self) -> Option<ConnectionId> {
         self.reading.as_ref()?.connection()
     }
 
-    /// Refusals of earlier sendings are ignored from here on. That includes a refusal of the close request, so this
-    /// must be sent again.
+    /// Begins a new epoch, so that refusals of earlier transmissions are ignored. That includes a refusal of the close
+    /// request, which must therefore be sent again.
     pub(crate) const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.wrapping_add(1);
         if matches!(self.closing, CloseStage::Asked) {
@@ -188,14 +199,14 @@ impl Session {
         }
     }
 
-    /// Resets the retries after a success.
+    /// Resets the backoff and the count of redirects after a success.
     pub(crate) const fn on_progress(&mut self) {
         self.backoff.reset();
         self.obstacle = None;
         self.redirects = 0;
     }
 
-    /// The connection on which the session is bound or asked to be.
+    /// Returns the connection to which the session is bound, or on which its bind request is in flight.
     pub(crate) const fn connection(&self) -> Option<ConnectionId> {
         match self.binding {
             Binding::Unbound | Binding::Waiting => None,
@@ -203,7 +214,7 @@ impl Session {
         }
     }
 
-    /// The program has got all events up to this one, or will never get them.
+    /// Returns the event number up to which all events have been delivered to the application, or are lost.
     pub(crate) fn events_passed(&self) -> u64 {
         self.inbox
             .oldest()
@@ -214,7 +225,8 @@ impl Session {
         self.paused_until_ns.is_some_and(|due_ns| due_ns > now_ns)
     }
 
-    /// Whether it has a command or its close request to send, and nothing of its own holds that back.
+    /// Returns whether the session has a command or its close request to send, and its own state allows that. The
+    /// session may still have to wait for its turn at an overloaded leader.
     pub(crate) fn can_send(&self, now_ns: u64) -> bool {
         let has_command =
             self.sequencer.has_unsent() && self.congestion.has_capacity(self.sequencer.on_wire());
@@ -223,12 +235,12 @@ impl Session {
             && (has_command || self.can_close())
     }
 
-    /// Whether it should close, and has no commands left.
+    /// Returns whether the close request is due: the session is to be closed, and has no commands left.
     pub(crate) fn can_close(&self) -> bool {
         self.closing == CloseStage::Wanted && self.sequencer.len() == 0
     }
 
-    /// Whether another command may be submitted.
+    /// Returns whether another command may be submitted.
     pub(crate) fn has_capacity(&self, bytes_max: usize) -> bool {
         self.sequencer.len() < self.window as usize && self.sequencer.bytes() < bytes_max
     }
@@ -265,7 +277,7 @@ impl Sessions {
         session.as_ref().filter(|_| *generation == key.generation)
     }
 
-    /// The session in a slot, if the low bits of its generation match.
+    /// Returns the key of the session in a slot, if the bits `mask` of its generation equal `low`.
     pub(crate) fn key(&self, slot: u32, low: u32, mask: u32) -> Option<SessionKey> {
         let (generation, session) = self.slots.get(slot as usize)?;
         let matches = session.is_some() && generation & mask == low;
@@ -283,7 +295,7 @@ impl Sessions {
         session.take()
     }
 
-    /// All keys, in order of their slots.
+    /// Returns the keys of all sessions, in the order of their slots.
     pub(crate) fn keys(&self) -> impl Iterator<Item = SessionKey> + '_ {
         (0_u32..)
             .zip(&self.slots)

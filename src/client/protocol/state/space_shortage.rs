@@ -1,12 +1,16 @@
-//! How long a session has been refused for lack of space.
+//! Tracks how long a session's commands have been refused for lack of disk space.
+//!
+//! If a shortage lasts, the client may give up a refused command, so that the session's later commands can proceed and
+//! perhaps free space.
 
-/// A log that reuses a segment is full for a moment. No command is given up for that.
+/// A shortage counts as lasting only after this time. A server's log is full for a moment while it reuses a segment
+/// file, and no command should be given up for that.
 const GRACE_NS: u64 = 1_000_000_000;
-/// A refusal after this long begins a new shortage.
+/// A refusal that comes this long after the previous refusal begins a new shortage.
 const RESET_AFTER_NS: u64 = 5_000_000_000;
 
-/// The first and the last refusal of the present shortage. A command that gets through does not end it: that may be a
-/// deletion.
+/// The times of the first and the last refusal of the current shortage. A command that succeeds does not end the
+/// shortage, because it may be a deletion, which a full group still accepts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SpaceShortage(Option<(u64, u64)>);
 
@@ -15,7 +19,8 @@ impl SpaceShortage {
         self.0 = Some((self.began_ns(now_ns).unwrap_or(now_ns), now_ns));
     }
 
-    /// Has it lasted so long that a refused command should make way for those behind it?
+    /// Returns whether the shortage has lasted so long that a refused command should be given up in favour of later
+    /// commands.
     pub(crate) fn is_lasting(self, now_ns: u64) -> bool {
         self.began_ns(now_ns)
             .is_some_and(|since_ns| now_ns - since_ns >= GRACE_NS)

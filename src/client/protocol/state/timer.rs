@@ -1,35 +1,36 @@
-//! What the protocol does at a certain time.
+//! Lists the kinds of timers that the client's protocol sets.
 
 use crate::protocol::keys::{ConnectionId, SessionKey};
 use margay_types::GroupId;
 
-/// A check at a certain time. If it is outdated, it does nothing.
+/// An action that is due at a certain time. Most timers are not cancelled, so their handlers check whether the action
+/// is still needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// The pause of a session ends.
     Session(SessionKey),
-    /// A session asks for a confirmation.
+    /// A session asks the leader to confirm that it is still open.
     Renewal(SessionKey),
-    /// A session has had no confirmation for too long.
+    /// A session has had no confirmation for too long, and may expire.
     Suspension(SessionKey),
-    /// A session looks for a replica to read at, or checks the one that it has.
+    /// A session looks for a replica to read from, or checks its current replica.
     Reader(SessionKey),
-    /// The first queries of a session wait no longer for that replica.
+    /// The first queries of a session stop waiting for a replica to read from, and go to the leader.
     Hold(SessionKey),
-    /// The pause of a link ends, and it may be dialed.
+    /// The backoff of the link (the connection slot) with this number ends, so it may be dialed again.
     Dial(u32),
     /// Checks whether a connection is silent.
     Silence(ConnectionId),
     /// A keep-alive is due.
     KeepAlive(ConnectionId),
-    /// The next map request may be sent, or the last one is late.
+    /// The next request for the cluster's map may be sent, or the last request has timed out.
     Map,
     /// Checks that the client is connected to enough nodes, and that its map is not too old.
     Contacts,
-    /// Checks whether the own address of a node has accepted a connection.
+    /// Checks whether a dial of a node's own address is still pending, in order to try another address.
     SlowDial(ConnectionId),
     /// Sends the queries whose group was missing from the map.
     Queries,
-    /// A few more commands may go to the overloaded leader of a group.
+    /// A few more commands may be sent to the overloaded leader of a group.
     TopUp(GroupId),
 }

@@ -1,18 +1,18 @@
-//! Where a machine's panic is caught.
+//! Catches the panics of a state machine.
 //!
-//! Unwinding needs `std`, and this crate has none. So the host calls a machine through a function
-//! that its owner supplies: `catch` with the feature `std`, which `Registry::new` then uses by
-//! itself, and `call` without, which catches nothing.
+//! Catching a panic needs `std`, but this crate is `no_std`. So the `Host`, which runs a state machine, makes each call
+//! through a *guard*, a function that is supplied to it. With the feature `std`, `Registry::new` chooses the guard
+//! `catch`. Without the feature it chooses `call`, which catches nothing.
 
 use alloc::string::String;
 
-/// Calls its argument once; `Err` with the message if that panicked.
+/// A function that calls its argument once. If it catches a panic, it returns `Err` with the panic's message.
 pub type Guard = fn(&mut dyn FnMut()) -> Result<(), String>;
 
 /// Runs `work` without catching panics.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn call(work: &mut dyn FnMut()) -> Result<(), String> {
     work();
     Ok(())
@@ -29,10 +29,11 @@ mod unwinding {
     use alloc::string::String;
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
-    /// Runs `work` and catches a panic. The caller must drop everything that may be half done; the host does that.
+    /// Runs `work` and catches a panic. After a panic, the caller must drop any state that `work` may have left half
+    /// modified, as the `Host` does.
     ///
     /// # Errors
-    /// The message of the panic.
+    /// Returns the panic's message if `work` panics.
     pub fn catch(work: &mut dyn FnMut()) -> Result<(), String> {
         catch_unwind(AssertUnwindSafe(work)).map_err(|payload| {
             let text = payload

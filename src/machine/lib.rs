@@ -1,21 +1,32 @@
-//! The interface for writing replicated state machines, and the host that runs them.
+//! The interface for writing replicated state machines, and the `Host` that runs them.
 //!
 //! To write a machine, implement [`Machine`], [`Apply`] for each command and [`Answer`] for each query, and list them
 //! with [`operations!`]. [`Machine`] has a complete example. `testing` runs a machine in unit tests.
 //!
+//! Each replica of a Raft group has one `Host`. The server passes it committed entries and gets their results back. The
+//! host dispatches commands to the machine, and adds client sessions, timers, events and *log time*, the group's
+//! replicated clock. It also hashes all results into an *effect chain*, by which replicas detect that they have
+//! diverged.
+//!
 //! ```text
-//!   interface: what authors use           host: one per group, called by the shard
+//!   interface: used by machine authors    host: one per replica, called by the server
 //!   ┌──────────────────────────┐          ┌────────────────────────────────────────────────┐
 //!   │ Machine  Apply<C>        │ dispatch │ Host: apply · check_command · answer · freeze  │
 //!   │ Answer<Q>  Residual      │<─────────│   sessions   effect chain   log time           │
-//!   │ operations!              │ by id    │ entries in, results out; nothing else          │
+//!   │ operations!              │ by id    │ entries in, results out; no I/O                │
 //!   └──────────────────────────┘          └────────────────────────────────────────────────┘
-//!   for both: sessions   results   entries   kept   shared   encoding   types
+//!   supporting modules: sessions   results   entries   kept   shared   encoding   types
 //! ```
 //!
-//! All replicas must compute the same, so this crate is `no_std`: code that uses a clock, a thread, a socket or the
-//! order of a hash map does not compile here. Two modules need the feature `std`: `guard`, which catches panics, and
-//! `testing`.
+//! Invariants:
+//! * The state depends only on the applied entries. Two hosts that have applied the same entries are equal, even if one
+//!   of them was restored from a checkpoint in between.
+//! * A session's commands are executed in the order of their sequence numbers, and none is executed twice.
+//! * If the machine panics while it applies an entry, the host drops the machine and applies nothing more.
+//!
+//! All replicas must compute the same results, so this crate is `no_std`: code that uses a clock, a thread, a socket or
+//! the order of a hash map does not compile here. The feature `std` adds `guard::catch`, which catches panics, and the
+//! module `testing`. It also lets a checkpoint be verified without keeping the decoded state in memory.
 
 #![no_std]
 

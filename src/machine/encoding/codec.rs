@@ -1,9 +1,11 @@
-//! How operations, outputs, options and residuals become bytes.
+//! Converts a state machine's operations, outputs, options and checkpointed state to bytes and back.
 //!
-//! One trait per direction. With the feature `postcard` (on by default) every serde type has both;
-//! a type that is no serde type writes its own, which is how fixed layouts come in
-//! (`fixed_layout!`). What a type once wrote must be readable for ever: an operation evolves by a
-//! new operation id, never by changing its struct.
+//! There is one trait for each direction: `Encode` and `Decode`. With the feature `postcard` (on by default), every
+//! serde type implements both. Other types implement them by hand, or with `fixed_layout!` if their bytes in memory are
+//! their format.
+//!
+//! Bytes that a type has once written must stay readable forever. So an operation is changed by adding a new operation
+//! with a new id, never by changing its struct.
 
 use crate::encoding::pieces::{Arena, DecodeError, Sink, Stream};
 use crate::types::flaw::Flaw;
@@ -13,72 +15,77 @@ use alloc::vec::Vec;
 
 /// A type that can append its encoding to a buffer.
 pub trait Encode {
-    /// Appends this value's bytes to `out`, and touches nothing before them.
+    /// Appends this value's bytes to `out`. It must not change the bytes that `out` already contains.
     fn encode(&self, out: &mut Vec<u8>);
 
-    /// Writes the same bytes piece by piece. Implement it for types that may be large, so that the encoding of a state
-    /// with a million entries is never in memory as a whole.
+    /// Writes the same bytes as `encode`, but piece by piece. Implement it for types that may be large, so that the
+    /// encoding of a state with a million entries is never in memory all at once.
     ///
     /// # Panics
-    /// After a value whose bytes would be read as something else. So no checkpoint has such bytes.
+    /// The implementation for serde types panics after writing a value whose bytes would decode as a different value.
+    /// This keeps such bytes out of checkpoints.
     fn encode_to(&self, sink: &mut dyn Sink) {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
         sink.put(&bytes);
     }
 
-    /// Like [`Self::encode`], unless the bytes would be read as something else. Clients send only what passes this.
+    /// Appends this value's bytes like [`Self::encode`], after checking that the encoding can represent the value.
+    /// Clients send only values that pass this check.
     ///
     /// # Errors
-    /// The value has a part that the encoding cannot carry. Nothing is appended then.
+    /// Returns a `Flaw` if the encoding cannot represent some part of the value. Nothing is appended in that case.
     fn try_encode(&self, out: &mut Vec<u8>) -> Result<(), Flaw> {
         self.retrace(&mut Trace::default())
             .map(|()| self.encode(out))
     }
 
+    /// Walks through the value without writing it, and fails at the first part that the encoding cannot represent.
     #[doc(hidden)]
     fn retrace(&self, _: &mut Trace) -> Result<(), Flaw> {
         Ok(())
     }
 }
 
-/// The enums and structs in a value.
+/// Returns the enums and structs that a value contains, or the flaw that keeps the value from being encoded correctly.
 pub(crate) fn trace_of(value: &impl Encode) -> Result<Trace, Flaw> {
     let mut trace = Trace::recording();
     value.retrace(&mut trace).map(|()| trace)
 }
 
-/// Reads itself from exactly all of the bytes: what is left over is an error.
+/// A type that can be decoded from bytes. Decoding must consume all the bytes: trailing bytes are an error.
 pub trait Decode<'a>: Sized {
-    /// Reads the value; it may borrow from `bytes`.
+    /// Decodes a value, which may borrow from `bytes`.
     ///
     /// # Errors
-    /// The bytes are not such a value.
+    /// Fails if the bytes are not the encoding of exactly one value of this type.
     fn decode(bytes: &'a [u8]) -> Result<Self, DecodeError>;
 
-    /// Reads the value from all that is left of a stream; what it borrows is kept in `arena`. Worth a function of its
-    /// own for what may be large.
+    /// Decodes a value from the rest of a stream. Bytes that the value borrows are stored in `arena`. The default
+    /// implementation first collects all the bytes in memory, so override it for types that may be large.
     ///
     /// # Errors
-    /// The bytes are not such a value.
+    /// Fails if the bytes are not the encoding of exactly one value of this type.
     fn decode_from(stream: &'a mut Stream, arena: &'a Arena) -> Result<Self, DecodeError> {
         Self::decode(arena.keep(stream.rest()).0)
     }
 
-    /// `None` for a type with a codec of its own.
+    /// Builds a sample value, from which the sampler learns the structure of the type. Returns `None` for a type that
+    /// implements `Decode` by hand.
     #[doc(hidden)]
     fn sample(_: &mut Sampler) -> Result<Option<Self>, Stop> {
         Ok(None)
     }
 
-    /// Whether the bytes decode within a part of the stack.
+    /// Returns whether the bytes decode without using too much of the stack. A deeply nested value of a recursive type
+    /// could otherwise overflow it.
     #[doc(hidden)]
     fn is_shallow(_: &'a [u8]) -> bool {
         true
     }
 }
 
-/// Decodes without borrowing.
+/// A type that can be decoded without borrowing from the bytes.
 pub trait DecodeOwned: for<'a> Decode<'a> {}
 
 impl<T> DecodeOwned for T where T: for<'a> Decode<'a> {}
@@ -92,7 +99,7 @@ mod through_serde {
     use postcard::de_flavors;
     use postcard::ser_flavors::Flavor;
 
-    /// Bytes gather up to this size before a sink gets them.
+    /// The size up to which bytes are buffered before they are passed to a sink.
     const BUFFER_BYTES: usize = 4096;
 
     struct AppendFlavor<'a>(&'a mut Vec<u8>);
@@ -148,7 +155,8 @@ mod through_serde {
         }
     }
 
-    /// Lends what a type borrows from an arena, and all else from the piece at hand.
+    /// Feeds postcard from a `Stream`. Bytes that the decoded value borrows are copied into the arena. All other bytes
+    /// are read directly from the stream.
     struct StreamFlavor<'de> {
         stream: &'de mut Stream,
         arena: &'de Arena,
@@ -179,7 +187,7 @@ mod through_serde {
             taken.map_err(|_| postcard::Error::DeserializeUnexpectedEnd)
         }
 
-        /// Nothing may be left.
+        /// Fails if the stream has trailing bytes.
         fn finalize(self) -> postcard::Result<()> {
             match self.stream.is_at_end() {
                 true => Ok(()),
@@ -188,11 +196,14 @@ mod through_serde {
         }
     }
 
-    /// The stack that decoding one operation may take: a quarter of a thread's. The rest is for a machine that walks
-    /// the value with larger frames. Test: `a_command_that_is_nested_too_deeply_is_refused`.
+    /// The stack space that decoding one operation may use, which is a quarter of a thread's stack. The rest is left
+    /// for the state machine, which may traverse the value with larger stack frames. Test:
+    /// `a_command_that_is_nested_too_deeply_is_refused`.
     const NESTING_STACK_BYTES_MAX: usize = 512 << 10;
 
-    /// Gives no bytes beyond that. Each level of a recursive type begins with a byte: a variant, a length or an option.
+    /// Feeds postcard from a slice, but fails once the stack has grown by more than `NESTING_STACK_BYTES_MAX`. Checking
+    /// in `pop` is enough, because each level of a recursive type begins by reading a single byte, of a variant index,
+    /// a length or an option tag.
     struct DepthLimitFlavor<'de> {
         bytes: de_flavors::Slice<'de>,
         stack_top: usize,
@@ -234,7 +245,8 @@ mod through_serde {
         fn encode_to(&self, sink: &mut dyn Sink) {
             let buffer = Vec::with_capacity(BUFFER_BYTES);
             postcard::serialize_with_flavor(self, SinkFlavor { sink, buffer }).expect(FAILED);
-            // Such bytes may read back as another state. This comes last: a sink may give up early on a large one.
+            // The bytes of a flawed value may decode as a different state. This check runs after the encoding, because
+            // the sink may abort a large state early.
             if trial::run(|| self.retrace(&mut Trace::allowing_short_end())).is_err()
                 && let Err(flaw) = self.retrace(&mut Trace::default())
             {
@@ -278,9 +290,9 @@ mod through_serde {
     }
 }
 
-/// Implements `Encode` and `Decode` for types whose bytes in memory are their format. They derive
-/// the traits `FromBytes`, `IntoBytes`, `Immutable` and `KnownLayout` of zerocopy, with fields of
-/// `zerocopy::little_endian`.
+/// Implements `Encode` and `Decode` for types whose bytes in memory are their encoding. The types must derive
+/// zerocopy's traits `FromBytes`, `IntoBytes`, `Immutable` and `KnownLayout`, and use the types of
+/// `zerocopy::little_endian` for their fields.
 #[macro_export]
 macro_rules! fixed_layout {
     ($($name:ty),+ $(,)?) => { $(

@@ -1,10 +1,11 @@
-//! A hash over state, to compare a machine with its rebuilt self and with other replicas.
+//! Hashes the state of a state machine, so that it can be compared with a copy that was restored from a checkpoint, or
+//! with other replicas.
 
 use crate::encoding::codec::Encode;
 use alloc::vec::Vec;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Collects what a state says, in an order that is the same everywhere.
+/// A hasher for the state of a state machine. Add the parts of the state in an order that is the same on every replica.
 pub struct Digest {
     hash: Xxh3,
     scratch: Vec<u8>,
@@ -17,7 +18,7 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// Nothing said yet.
+    /// Creates a digest to which nothing has been added.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -26,7 +27,7 @@ impl Digest {
         }
     }
 
-    /// Adds bytes with their length, so that neighbours do not run into each other.
+    /// Adds bytes together with their length, so that `"ab", "c"` and `"a", "bc"` hash differently.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.hash.update(&(bytes.len() as u64).to_le_bytes());
         self.hash.update(bytes);
@@ -37,7 +38,7 @@ impl Digest {
         self.hash.update(&number.to_le_bytes());
     }
 
-    /// Adds a value by its encoding.
+    /// Adds the encoding of a value.
     pub fn value<T: Encode>(&mut self, value: &T) {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -46,7 +47,7 @@ impl Digest {
         self.scratch = scratch;
     }
 
-    /// The hash of all that was added.
+    /// Returns the hash of everything that was added.
     #[must_use]
     pub fn finish(&self) -> [u8; 16] {
         self.hash.digest128().to_le_bytes()

@@ -1,27 +1,28 @@
-//! Writes and reads large states in pieces, so that their encoding is never in memory as a whole.
+//! Writes and reads large states in pieces, so that their encoding is never in memory all at once.
 //!
 //! ```text
 //!   value ── Encode::encode_to ──> Sink ── pieces ──> log      log ── pieces ──> Source ──> Stream ──> value
 //! ```
 //!
-//! Each piece is dropped after it was read, so restoring a state takes no more memory than the state itself.
+//! Each piece is dropped after it has been read, so restoring a state takes little more memory than the state itself.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
-/// Bytes that are not what they were taken for. There is nothing to conclude from where it broke
-/// off, so it says no more.
+/// The error for bytes that are not a valid encoding of the expected type. It has no details, because the position at
+/// which decoding failed allows no useful conclusion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the bytes do not decode")]
 pub struct DecodeError;
 
-/// Takes encoded bytes, a part at a time.
+/// A destination that receives encoded bytes piece by piece.
 pub trait Sink {
-    /// Takes the next bytes.
+    /// Appends the next bytes.
     fn put(&mut self, bytes: &[u8]);
 
-    /// The machine writes the state of an older version with its present type.
+    /// Called by the default `Residual::write_old`, which writes the state of an older version of the state machine
+    /// with the current type, without converting it.
     #[doc(hidden)]
     fn on_unconverted_state(&mut self) {}
 }
@@ -32,7 +33,7 @@ impl Sink for Vec<u8> {
     }
 }
 
-/// Counts what it is given.
+/// A sink that only counts the bytes that it receives.
 #[derive(Default)]
 pub(crate) struct CountingSink(pub(crate) u64);
 
@@ -42,9 +43,9 @@ impl Sink for CountingSink {
     }
 }
 
-/// Gives the bytes of a value, piece by piece.
+/// A supplier of encoded bytes, which delivers them piece by piece.
 pub trait Source {
-    /// The next piece; `None` at the end.
+    /// Returns the next piece, or `None` at the end.
     fn next_piece(&mut self) -> Option<Vec<u8>>;
 }
 
@@ -54,19 +55,19 @@ impl<I: Iterator<Item = Vec<u8>>> Source for I {
     }
 }
 
-/// Bytes that come in pieces, read one after the other. They come from a disk or another node: nothing is believed
-/// before it is there.
+/// A sequential reader over the pieces of a `Source`. The bytes come from a disk or another node, so lengths in them
+/// are not trusted: the stream allocates memory only for bytes that have arrived.
 pub struct Stream {
     source: Box<dyn Source>,
     piece: Vec<u8>,
-    /// The offset of the unread part of the piece.
+    /// The offset of the first unread byte in `piece`.
     at: usize,
-    /// Bytes that were read across the end of a piece.
+    /// The buffer in which `take` assembles bytes that span several pieces.
     joined: Vec<u8>,
 }
 
 impl Stream {
-    /// The bytes that this source gives.
+    /// Creates a stream that reads from `source`.
     pub fn new(source: impl Source + 'static) -> Self {
         Self {
             source: Box::new(source),
@@ -76,13 +77,13 @@ impl Stream {
         }
     }
 
-    /// A stream of these bytes.
+    /// Creates a stream over bytes that are already in memory.
     #[must_use]
     pub fn of(bytes: Vec<u8>) -> Self {
         Self::new(core::iter::once(bytes))
     }
 
-    /// Goes on to the next piece that holds something; `false` at the end.
+    /// Loads further pieces until there is an unread byte. Returns `false` at the end of the stream.
     fn advance(&mut self) -> bool {
         while self.at == self.piece.len() {
             let Some(piece) = self.source.next_piece() else {
@@ -93,10 +94,10 @@ impl Stream {
         true
     }
 
-    /// The next byte.
+    /// Reads the next byte.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails at the end of the stream.
     #[inline]
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
         if self.at == self.piece.len() && !self.advance() {
@@ -107,10 +108,10 @@ impl Stream {
         Ok(byte)
     }
 
-    /// The next `length` bytes.
+    /// Reads the next `length` bytes.
     ///
     /// # Errors
-    /// There are fewer.
+    /// Fails if fewer bytes are left.
     pub fn take(&mut self, length: usize) -> Result<&[u8], DecodeError> {
         let end = self.at.checked_add(length).ok_or(DecodeError)?;
         if end <= self.piece.len() {
@@ -131,7 +132,7 @@ impl Stream {
         Ok(&self.joined)
     }
 
-    /// All that is left, in one piece.
+    /// Reads all remaining bytes into one buffer.
     pub fn rest(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
         while self.advance() {
@@ -146,7 +147,8 @@ impl Stream {
         rest
     }
 
-    /// Some of what is left; `None` at the end.
+    /// Reads the rest of the current piece, or else the next piece that is not empty. Returns `None` at the end of the
+    /// stream.
     pub fn take_some(&mut self) -> Option<&[u8]> {
         self.advance().then(|| {
             let from = core::mem::replace(&mut self.at, self.piece.len());
@@ -154,19 +156,19 @@ impl Stream {
         })
     }
 
-    /// Reads all that is left, and keeps nothing.
+    /// Reads and discards all remaining bytes.
     pub fn skip_rest(&mut self) {
         while self.advance() {
             self.at = self.piece.len();
         }
     }
 
-    /// Was everything read?
+    /// Returns whether all bytes have been read.
     pub fn is_at_end(&mut self) -> bool {
         !self.advance()
     }
 
-    /// A number of a fixed layout, or another short row of bytes.
+    /// Reads the next `N` bytes as an array.
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         self.take(N)?.try_into().map_err(|_| DecodeError)
     }
@@ -183,14 +185,15 @@ impl Stream {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
-    /// Reads a length and as many bytes.
+    /// Reads a `u64` length, and then that number of bytes.
     pub(crate) fn bytes(&mut self) -> Result<&[u8], DecodeError> {
         let length = usize::try_from(self.u64()?).map_err(|_| DecodeError)?;
         self.take(length)
     }
 }
 
-/// Keeps bytes alive while a value that borrows from them is read. Each link keeps one piece and refers to the next.
+/// Owns the buffers from which a decoded value borrows. An arena is a linked list: each link stores one buffer and the
+/// next link.
 #[derive(Default)]
 pub struct Arena(OnceCell<Box<ArenaNode>>);
 
@@ -200,7 +203,7 @@ struct ArenaNode {
 }
 
 impl Arena {
-    /// Keeps these bytes. Returns them and the link for the next ones.
+    /// Stores `bytes` in this link. Returns the stored bytes, and the link in which to store the next buffer.
     ///
     /// # Panics
     /// If this link is already in use.
@@ -212,7 +215,7 @@ impl Arena {
     }
 }
 
-/// One after the other: there may be more of them than a stack has room for.
+/// Drops the links in a loop, because dropping a long list recursively could overflow the stack.
 impl Drop for Arena {
     fn drop(&mut self) {
         let mut next = self.0.take();

@@ -1,8 +1,9 @@
-//! Reads a state only to check that it can be read.
+//! Marks a *trial*, in which a thread decodes a state only to check that it can be decoded.
 //!
-//! A checkpoint replaces the entries before it, which are then deleted. So its bytes are read once before that: if they
-//! could not be decoded at the next start, the data would be lost. During this check, the collections of this crate
-//! drop each entry as soon as it was read, so that a large state is not in memory twice.
+//! A checkpoint replaces the log entries before it, which are then deleted. If the checkpoint could not be decoded at
+//! the next start, the data would be lost. So it is read back once before the entries are deleted. A thread-local flag
+//! is set during this check. The collections of this crate then drop each element right after decoding it, so that a
+//! large state is not in memory twice.
 
 #[cfg(feature = "std")]
 pub(crate) use flag::{is_active, run};
@@ -17,7 +18,7 @@ mod flag {
         static IS_ACTIVE: Cell<bool> = const { Cell::new(false) };
     }
 
-    /// Takes the flag down, also when a decoder panics.
+    /// Clears the flag when dropped, even if a decoder panics.
     struct TrialGuard;
 
     impl Drop for TrialGuard {
@@ -26,12 +27,12 @@ mod flag {
         }
     }
 
-    /// Does this thread decode only to see that it can?
+    /// Returns whether this thread is running a trial.
     pub(crate) fn is_active() -> bool {
         IS_ACTIVE.get()
     }
 
-    /// Decodes without keeping.
+    /// Runs `decode` as a trial, so that collections discard the elements that they decode.
     pub(crate) fn run<T>(decode: impl FnOnce() -> T) -> T {
         IS_ACTIVE.set(true);
         let _guard = TrialGuard;
@@ -39,13 +40,13 @@ mod flag {
     }
 }
 
-/// Without `std` there are no threads, so no check runs beside the machine.
+/// Returns `false`. Without `std`, there are no threads and no thread-local flag.
 #[cfg(not(feature = "std"))]
 pub(crate) const fn is_active() -> bool {
     false
 }
 
-/// Decodes, and keeps what it decodes until the end.
+/// Runs `decode` like an ordinary read, in which collections keep their elements.
 #[cfg(not(feature = "std"))]
 pub(crate) fn run<T>(decode: impl FnOnce() -> T) -> T {
     decode()

@@ -1,4 +1,7 @@
-//! What one callback may read and change outside of its machine. `Context` gives it the machine's types.
+//! Implements the services that a state machine can use in a callback (`apply`, `on_session` or `on_timer`): events,
+//! timers and random numbers.
+//!
+//! `CallbackScope` does not depend on the type of the machine. The public `Context` wraps it and adds that type.
 
 use crate::encoding::codec::Encode;
 use crate::entries::limits::{EVENT_BYTES_MAX, TIMER_NS_MAX, TIMER_NS_MIN, TIMERS_MAX};
@@ -16,57 +19,61 @@ use zerocopy::IntoBytes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
-    /// The session has ended, or never existed. Forget sessions in `on_session`.
+    /// The session has ended, or never existed. A machine should forget a session when `on_session` reports its end.
     #[error("session {0} is not open")]
     NotOpen(SessionId),
-    /// The encoded event has this many bytes. Publish a key instead, and let the client ask for the rest.
+    /// The encoded event is too large. The value is its size in bytes. Publish a key instead, and let the client query
+    /// the data.
     #[error("the event has {0} bytes; at most {EVENT_BYTES_MAX} are allowed")]
     TooLarge(usize),
-    /// The group has older rules.
+    /// The group still runs a cluster version without events, until `margay upgrade finalize` raises that version.
     #[error("the group has no events before `margay upgrade finalize`")]
     NotInForce,
 }
 
-/// Why a timer was not set. An earlier timer with its key stays as it is.
+/// Why a timer was not set. An existing timer with the same key stays unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TimerError {
     /// The delay or the period is longer than [`TIMER_NS_MAX`].
     #[error("a timer can be at most 100 years ahead")]
     TooFar,
-    /// The group has [`TIMERS_MAX`] timers. Keep deadlines in the state, with one timer for the earliest.
+    /// The group already has [`TIMERS_MAX`] timers. Store the deadlines in the machine's state instead, and set one
+    /// timer for the earliest.
     #[error("the group has {TIMERS_MAX} timers already")]
     TooMany,
-    /// The group has older rules.
+    /// The group still runs a cluster version without timers, until `margay upgrade finalize` raises that version.
     #[error("the group has no timers before `margay upgrade finalize`")]
     NotInForce,
 }
 
-/// The surroundings of one callback.
+/// Everything outside the state machine that one callback may read or change.
 pub(crate) struct CallbackScope<'a> {
     pub(crate) index: Index,
     pub(crate) serial_base: u64,
     pub(crate) time: LogTime,
     pub(crate) rules: Rules,
     pub(crate) version: u32,
-    /// The number of the callback in its entry.
+    /// The position of this callback among the callbacks of its log entry, counted from 1.
     pub(crate) callback: u64,
-    /// The deadlines that have passed, if a timer fires; otherwise 0.
+    /// In a timer's callback, the number of the timer's deadlines that have passed. In other callbacks, 0.
     pub(crate) periods: u64,
-    /// Whether the host can call it again.
+    /// Whether the callback may pause, which means that it returns early and is called again for the same entry.
     pub(crate) may_pause: bool,
-    /// Random numbers that it has drawn.
+    /// The count of random numbers that this callback has drawn.
     pub(crate) random_count: u64,
-    /// The effect chain before this entry. No two groups have the same.
+    /// The effect chain (the running hash of the results of all entries) before this entry. It differs from group to
+    /// group, and seeds the random numbers.
     pub(crate) chain: &'a [u8; 16],
     pub(crate) sessions: &'a SessionTable,
-    /// `None` until the first timer is set.
+    /// The group's timers. `None` until the first timer is set.
     pub(crate) timers: &'a mut Option<Box<Timers>>,
     pub(crate) effects: &'a mut SideEffects,
 }
 
 impl CallbackScope<'_> {
-    /// Publishes to those of the sessions that are open. The error names the last one that is not.
+    /// Queues an event for each of the given sessions that is open. If some are not open, the error names the last of
+    /// them.
     pub(crate) fn publish(
         &mut self,
         sessions: impl IntoIterator<Item = SessionId>,

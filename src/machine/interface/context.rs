@@ -1,4 +1,8 @@
-//! What a machine is told with a call: the commit, and what surrounds it.
+//! The arguments that a state machine receives: `Commit` with a command, `Context` with each callback, and `View` with
+//! a query.
+//!
+//! All times here are *log time*, the replicated clock of a Raft group. The leader stores it in each entry, so all
+//! replicas see the same value.
 
 use crate::interface::callback_scope::{CallbackScope, TimerError};
 use crate::interface::timers::TimerKey;
@@ -7,25 +11,25 @@ use core::time::Duration;
 use margay_types::Rules;
 use margay_types::{Index, LogTime, SessionId};
 
-/// The place of a command in the log, without the command itself.
+/// The log position and the session of a command, without the command itself.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
-    /// Index of the entry.
+    /// The index of the command's entry.
     pub index: Index,
-    /// Log time of the entry.
+    /// The log time (the group's replicated clock) of the command's entry.
     pub time: LogTime,
-    /// The session of the command.
+    /// The session that sent the command, if any.
     pub session: Option<SessionId>,
 }
 
-/// A committed command with its place in the log.
+/// A committed command, with its position in the log and its session.
 #[derive(Clone, Copy, Debug)]
 pub struct Commit<C> {
-    /// Index of its entry.
+    /// The index of the command's entry.
     pub index: Index,
-    /// Log time of its entry; the only clock there is.
+    /// The log time (the group's replicated clock) of the command's entry. A state machine must use no other clock.
     pub time: LogTime,
-    /// The session of the command. Commands of level `None` have none.
+    /// The session that sent the command. Commands of the consistency level `None` have no session.
     pub session: Option<SessionId>,
     /// The command.
     pub command: C,
@@ -34,16 +38,17 @@ pub struct Commit<C> {
 /// The start or the end of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionChange {
-    /// It has begun and is listed already.
+    /// The session has been opened. `Context::sessions` already lists it.
     Opened,
-    /// Its client ended it; it is listed no more.
+    /// The client has closed the session. `Context::sessions` no longer lists it.
     Closed,
-    /// Its client was not heard from, or opened another one; it is listed no more.
+    /// The session has ended without being closed, for example because its client was silent for too long or opened
+    /// another session. `Context::sessions` no longer lists it.
     Expired,
 }
 
-/// What the machine `M` can use in `apply`, `on_session` and `on_timer`. Queries have no context, so they can neither
-/// publish nor schedule.
+/// Gives the state machine `M` access to time, sessions, events, timers and random numbers in `apply`, `on_session` and
+/// `on_timer`. Queries get no context, so they can neither publish events nor set timers.
 pub struct Context<'a, M> {
     pub(crate) scope: CallbackScope<'a>,
     machine: PhantomData<fn(&M)>,
@@ -57,58 +62,65 @@ impl<'a, M> Context<'a, M> {
         }
     }
 
-    /// Index of the entry that is applied.
+    /// Returns the index of the entry that is being applied.
     #[must_use]
     pub fn index(&self) -> Index {
         self.scope.index
     }
 
-    /// A number for the entry that is applied, to be used for versions and fences. It is the index, until the group is
-    /// recovered or restored, or its keyspace is deleted and created again. Indexes then repeat, and this number does
-    /// not: it goes on above all earlier ones, from a multiple of 10^13.
+    /// Returns a serial number for the entry that is being applied. Use it for versions and fencing tokens that clients
+    /// store and compare.
+    ///
+    /// The number equals the index until the group goes through a forced recovery or a restore from a backup, or until
+    /// its keyspace is deleted and created again. Indexes can then repeat, but serial numbers do not: they continue
+    /// above all earlier ones, from a multiple of 10^13.
     #[must_use]
     pub fn serial(&self) -> u64 {
         self.scope.serial_base + self.scope.index.number()
     }
 
-    /// The rules in force in the group.
+    /// Returns the cluster version (the *rules*) that is in force in the group.
     #[must_use]
     pub fn rules(&self) -> Rules {
         self.scope.rules
     }
 
-    /// Log time of the entry that is being applied. Commands use it to decide what has expired. Queries cannot: see
-    /// [`View::time`].
+    /// Returns the log time (the group's replicated clock) of the entry that is being applied. Commands can use it to
+    /// decide what has expired. Queries cannot: see [`View::time`].
     #[must_use]
     pub fn time(&self) -> LogTime {
         self.scope.time
     }
 
-    /// The version of the machine that is in force: what this entry comes to is what that version made of it.
+    /// Returns the version of the state machine that is in force. The machine must apply this entry exactly as that
+    /// version does.
     #[must_use]
     pub fn version(&self) -> u32 {
         self.scope.version
     }
 
-    /// The sessions that are open, in the order in which they were opened.
+    /// Returns the open sessions, in the order in which they were opened.
     pub fn sessions(&self) -> impl Iterator<Item = SessionId> + use<'a, M> {
         self.scope.sessions.ids()
     }
 
-    /// Is this session open?
+    /// Returns whether `session` is open.
     #[must_use]
     pub fn is_open(&self, session: SessionId) -> bool {
         self.scope.sessions.find(session).is_some()
     }
 
-    /// Whether the group has events and timers. A cluster that was upgraded has them after `margay upgrade finalize`.
+    /// Returns whether the group supports events and timers. A cluster that was upgraded from a release without them
+    /// supports them after `margay upgrade finalize`.
     #[must_use]
     pub fn has_events(&self) -> bool {
         self.scope.rules >= Rules::EVENTS
     }
 
-    /// Sets a timer: `on_timer` is called with `key` when `after` has passed in log time, and then every `repeat`. It
-    /// replaces a timer with the same key. Periods, and delays that `on_timer` asks for, are at least 10 ms.
+    /// Sets a timer, replacing any timer with the same key. `on_timer` is called with `key` when `after` has passed in
+    /// log time, and then once in every period `repeat`, if that is given.
+    ///
+    /// A period below 10 ms is raised to 10 ms. So is a shorter delay, if the timer is set from `on_timer`.
     ///
     /// # Errors
     /// See [`TimerError`].
@@ -126,39 +138,44 @@ impl<'a, M> Context<'a, M> {
         self.scope.cancel(key)
     }
 
-    /// In `on_timer`, the number of deadlines that this call stands for. It is above 1 if a repeating timer has missed
-    /// periods. In other callbacks it is 0.
+    /// Returns, in `on_timer`, the number of deadlines that this call covers. The number is above 1 if a repeating
+    /// timer has missed periods. Returns 0 in other callbacks.
     #[must_use]
     pub fn periods(&self) -> u64 {
         self.scope.periods
     }
 
-    /// Splits long work, so that heartbeats and other groups go on. If this returns true, remember how far you are and
-    /// return at once, with any output. The same command or timer is then called again, at the same entry.
+    /// Asks to split a long callback into steps, so that heartbeats and other groups are not held up. If this returns
+    /// true, save your progress in the machine and return at once, with any output. The same command or timer is then
+    /// called again, for the same entry.
     ///
-    /// Until a call returns without a pause, the group applies and answers nothing else, takes no checkpoint, and its
-    /// log time stands still. So what you remember need not be in the residual. Each call draws the same random
-    /// numbers. `on_session` and machines with kept commands cannot pause: they get false, and must go on.
+    /// Until a call returns without pausing, the group applies no other entry, answers nothing and takes no checkpoint,
+    /// and its log time stands still. So the saved progress need not be part of the residual (the state that goes into
+    /// a checkpoint). Each of the calls draws the same random numbers.
+    ///
+    /// `on_session` cannot pause, and neither can a machine with kept commands (see `ApplyKept`). In these cases the
+    /// method returns false, and the callback must continue its work.
     #[must_use]
     pub fn pause(&mut self) -> bool {
         self.scope.effects.is_paused = self.scope.may_pause;
         self.scope.may_pause
     }
 
-    /// Draws a random number, the same on every replica. It follows from the log, so it is not a secret.
+    /// Returns a random number that is the same on every replica. It is derived from the log, so it is not a secret.
     pub fn random(&mut self) -> u64 {
         self.scope.next_random()
     }
 }
 
-/// The facts that come with a query.
+/// The context of a query: the log position of the state that it reads, and its session.
 #[derive(Clone, Copy, Debug)]
 pub struct View {
-    /// Index of the last entry that was applied.
+    /// The index of the last entry that was applied.
     pub index: Index,
-    /// Log time of that entry. **This is not the current time.** It stands still while nobody writes, so it can be
-    /// arbitrarily old, even in a linearizable query: a lease of one second can still look held after thirty. So decide
-    /// in commands what has expired, and do not let the answer of a query depend on the current time.
+    /// The log time (the group's replicated clock) of the last entry that was applied. **This is not the current
+    /// time.** It does not advance while no entries are written, so it can be arbitrarily old, even in a linearizable
+    /// query. For example, a lease of one second can still appear to be held after thirty seconds. So decide in
+    /// commands what has expired, and do not let the answer to a query depend on the current time.
     pub time: LogTime,
     /// The session of the query, if it has one.
     pub session: Option<SessionId>,

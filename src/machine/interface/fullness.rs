@@ -1,10 +1,12 @@
-//! What a machine tells about the size of its state, and what it is told when room is short.
+//! The types with which a state machine reports the size of its state, and reacts to a shortage of disk space or
+//! memory.
 
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use margay_types::OperationId;
 
-/// The size of a state, and how near it is to a limit: see [`Machine::fullness`](crate::Machine::fullness).
+/// The size of a machine's state, and how close the state is to its limits. See
+/// [`Machine::fullness`](crate::Machine::fullness).
 ///
 /// ```
 /// use margay_machine::Fullness;
@@ -18,14 +20,16 @@ use margay_types::OperationId;
 pub struct Fullness {
     /// The size of the state, as the machine counts it.
     pub state_bytes: u64,
-    /// How much of the nearest limit is used. At 1 the machine refuses to grow. `None` if it has no limit.
+    /// The fraction in use of the limit that is closest to being reached. At 1, the machine refuses to grow. `None` if
+    /// the machine has no limit.
     pub ratio: Option<f64>,
-    /// The memory that its timers may take at once. Nobody can refuse a timer, so a node keeps that much free.
+    /// The memory that the machine's timers may need at once. Unlike a command, a timer cannot be refused, so the node
+    /// keeps this amount free.
     pub reserve_bytes: Option<u64>,
 }
 
 impl Fullness {
-    /// A state of this size, without a limit.
+    /// Describes a state of this size that has no limit.
     #[must_use]
     pub const fn new(state_bytes: u64) -> Self {
         Self {
@@ -35,7 +39,8 @@ impl Fullness {
         }
     }
 
-    /// Sets [`Self::reserve_bytes`]. Call it also while that is zero, so that the node keeps looking.
+    /// Sets [`Self::reserve_bytes`]. Call this even while the reserve is zero, so that the node keeps polling the
+    /// machine for it.
     #[must_use]
     pub const fn reserving(self, bytes: u64) -> Self {
         Self {
@@ -44,7 +49,7 @@ impl Fullness {
         }
     }
 
-    /// Adds a limit, in any unit. Of several, the nearest one counts.
+    /// Adds a limit and its current usage, in any unit. With several limits, `ratio` is the highest of their ratios.
     #[must_use]
     pub fn limited(self, used: u64, limit: u64) -> Self {
         let ratio = match limit {
@@ -58,18 +63,21 @@ impl Fullness {
     }
 }
 
-/// How short disks or memory are, for [`Apply::needs_room`](crate::Apply::needs_room).
+/// Describes how severe a shortage of disk space or memory is. It is passed to
+/// [`Apply::needs_room`](crate::Apply::needs_room).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Shortage {
-    /// There is still room for a residual of about this size. Beyond it, no checkpoint could free any space.
+    /// The approximate size of the largest residual (the state that a machine writes into a checkpoint) that still
+    /// fits. With a larger residual, no checkpoint could be taken to free space.
     pub residual_bytes_max: u64,
-    /// Memory is so short that even a deletion must not take any, if the machine can free some in another way.
+    /// Whether memory is so low that even a deletion must not allocate any, provided that the machine can free memory
+    /// in another way.
     pub is_memory_tight: bool,
 }
 
 impl Shortage {
-    /// A shortage that leaves room for such a residual.
+    /// Describes a shortage in which a residual of this size still fits, and memory is not tight.
     #[must_use]
     pub const fn new(residual_bytes_max: u64) -> Self {
         Self {
@@ -78,7 +86,7 @@ impl Shortage {
         }
     }
 
-    /// The same, with memory that is tight or not.
+    /// Returns this shortage with `is_memory_tight` set to the given value.
     #[must_use]
     pub const fn with_tight_memory(self, is_memory_tight: bool) -> Self {
         Self {
@@ -88,7 +96,8 @@ impl Shortage {
     }
 }
 
-/// A command of the machine `M` that frees room: see [`Machine::cleanup`](crate::Machine::cleanup).
+/// An encoded command of the machine `M` that frees disk space or memory. See
+/// [`Machine::cleanup`](crate::Machine::cleanup).
 #[derive(Debug)]
 pub struct Cleanup<M> {
     pub(crate) operation: OperationId,

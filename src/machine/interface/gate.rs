@@ -1,4 +1,11 @@
-//! What a leader checks of one operation before it decodes it.
+//! Validates the bytes of a client's command before the leader appends it, and those of a query before it is answered.
+//!
+//! Ordinary decoding does not catch three problems:
+//!
+//! * A deeply nested value of a recursive type could overflow the stack.
+//! * A type with a *flaw*, such as a serde attribute that the encoding cannot represent, could decode as a different
+//!   value than the client meant.
+//! * During an upgrade, a command could contain a new enum variant that replicas with an older binary cannot decode.
 
 use crate::encoding::codec::{Decode, Encode, trace_of};
 use crate::types::retracing::Trace;
@@ -6,10 +13,10 @@ use crate::types::shape::Role;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// [`vet`] for the type of one operation.
+/// [`vet`], instantiated for the type of one operation.
 pub(crate) type VetFn = fn(&[u8], &Gate, &[(String, usize)]) -> bool;
 
-/// What must be checked of one operation before it is decoded.
+/// Records which checks the type of one operation (a command or a query) needs before its bytes are decoded.
 #[derive(Debug)]
 pub struct Gate {
     pub(crate) role: Role,
@@ -19,13 +26,15 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Whether the type itself is a reason to vet each operation.
+    /// Returns whether every operation of this type must be checked, even if there are no new variants.
     pub(crate) const fn is_risky(&self) -> bool {
         self.may_recurse || self.is_flawed
     }
 }
 
-/// Whether an operation is not nested too deeply, is what its client has meant, and has none of the new variants.
+/// Returns whether the bytes of an operation pass the checks of its gate. The value must not be nested too deeply. If
+/// its type is flawed, the value must encode back to the bytes that the client sent. It must also contain none of
+/// `new_variants`, which lists each extended enum by its name and the index of its first new variant.
 pub fn vet<'a, T: Encode + Decode<'a>>(
     bytes: &'a [u8],
     gate: &Gate,
@@ -51,7 +60,8 @@ pub fn vet<'a, T: Encode + Decode<'a>>(
     trace_of(&value).is_ok_and(has_only_old) && (!gate.is_flawed || is_written_as(&value, bytes))
 }
 
-/// A hash map writes the same bytes in another order.
+/// Returns whether `value` encodes to the bytes in `sent`. The order of the bytes is ignored, because a hash map may
+/// write its entries in a different order.
 fn is_written_as(value: &impl Encode, sent: &[u8]) -> bool {
     let (mut sent, mut again) = (sent.to_vec(), Vec::new());
     value.encode(&mut again);

@@ -1,9 +1,10 @@
-//! The numbers that a machine reports about its state.
+//! Collects the gauges (named numbers) that a state machine reports about its state, for the node's metrics.
 
 use alloc::vec::Vec;
 use margay_types::LogTime;
 
-/// The gauges of one keyspace. Further names are left out. Test: `a_machine_has_only_so_many_gauges`.
+/// The maximum number of gauges of one keyspace. Gauges with further names are ignored. Test:
+/// `a_machine_has_only_so_many_gauges`.
 pub const GAUGES_MAX: usize = 16;
 
 /// Collects the gauges of a machine: see [`Machine::gauges`](crate::Machine::gauges). Each becomes a series of the
@@ -24,20 +25,20 @@ pub struct Gauges {
     all: Vec<Gauge>,
 }
 
-/// One number of a machine.
+/// One named number that a state machine reports.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Gauge {
-    /// Its name, with its unit at the end.
+    /// The name of the gauge, which ends with its unit.
     pub name: &'static str,
-    /// Its value.
+    /// The value of the gauge.
     pub value: f64,
-    /// Whether the values of several groups are added. Otherwise the greatest counts.
+    /// Whether the values of several groups are summed. Otherwise their maximum is reported.
     pub is_sum: bool,
 }
 
 impl Gauges {
-    /// No gauges yet. Ages count up to `now`.
+    /// Creates an empty set of gauges. `age` measures up to the log time `now`.
     #[must_use]
     pub const fn at(now: LogTime) -> Self {
         Self {
@@ -46,7 +47,7 @@ impl Gauges {
         }
     }
 
-    /// Adds to a count or a size.
+    /// Adds `value` to a gauge whose values are summed, such as a count or a size.
     pub fn add(&mut self, name: &'static str, value: f64) {
         self.put(Gauge {
             name,
@@ -55,7 +56,7 @@ impl Gauges {
         });
     }
 
-    /// Reports a value of which the greatest counts.
+    /// Reports `value` for a gauge that keeps the maximum of its values.
     pub fn max(&mut self, name: &'static str, value: f64) {
         self.put(Gauge {
             name,
@@ -64,7 +65,8 @@ impl Gauges {
         });
     }
 
-    /// Reports the seconds since a log time, of which the greatest count. They also grow while nothing is written.
+    /// Reports the seconds that have passed since the log time `since`, for a gauge that keeps the maximum of its
+    /// values. The age grows even while no entries are written.
     pub fn age(&mut self, name: &'static str, since: LogTime) {
         self.max(
             name,
@@ -72,12 +74,12 @@ impl Gauges {
         );
     }
 
-    /// Takes in those of another group.
+    /// Merges the gauges of another group into this set.
     pub fn merge(&mut self, other: &Self) {
         other.iter().for_each(|it| self.put(*it));
     }
 
-    /// The gauges, in the order in which they were first reported.
+    /// Returns the gauges, in the order in which they were first reported.
     pub fn iter(&self) -> impl Iterator<Item = &Gauge> {
         self.all.iter()
     }

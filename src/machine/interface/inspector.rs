@@ -1,4 +1,9 @@
-//! Makes samples of all types of a machine, to find their shape and their flaws.
+//! Inspects all types that a state machine encodes, to find their shape and their flaws.
+//!
+//! The *shape* is the structure of the types. A group stores it, so that a binary with incompatible types can be
+//! detected. A *flaw* is something that the encoding cannot represent, such as `serde(flatten)`. The compiler catches
+//! neither problem. So the inspector builds sample values of each type, encodes them, and checks that they decode
+//! again.
 
 use crate::encoding::codec::{Decode, Encode, trace_of};
 use crate::encoding::pieces::{Arena, Sink};
@@ -15,19 +20,19 @@ use alloc::vec::Vec;
 use core::any::type_name;
 use core::marker::PhantomData;
 
-/// What an [`Inspector`] has found.
+/// The results of an [`Inspector`].
 pub(crate) struct Findings {
     pub(crate) shape: Shape,
     pub(crate) flaws: Vec<Flaw>,
     pub(crate) gates: Vec<Gate>,
-    /// From this version on, the state is written with the present type.
+    /// The first version of the machine that writes its checkpointed state with the current type.
     pub(crate) state_since: u32,
 }
 
-/// Is told the types of a machine by the expansion of `operations!`.
+/// Collects the shape and the flaws of a machine's types. The code that `operations!` generates calls it for each type.
 pub struct Inspector<'a> {
     guard: Guard,
-    /// For the bytes from which values borrow.
+    /// The next free link of the arena, which stores the bytes that decoded samples borrow.
     arena: &'a Arena,
     sampler: Sampler,
     roots: Vec<(Role, Option<usize>)>,
@@ -62,7 +67,7 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    /// A command or a query.
+    /// Inspects the type of a command or a query, and records in a `Gate` which checks its requests need.
     pub fn operation<T: Encode + Decode<'a>>(&mut self, role: Role, vet: VetFn) {
         let flaws_before = self.flaws.len();
         let may_recurse = self.value::<T>(role);
@@ -77,7 +82,7 @@ impl<'a> Inspector<'a> {
         });
     }
 
-    /// A type that is written and read. Returns whether it may contain itself.
+    /// Inspects a type that is both encoded and decoded. Returns whether the type may be recursive.
     pub fn value<T: Encode + Decode<'a>>(&mut self, role: Role) -> bool {
         self.explore(role, type_name::<T>(), &|inspector| {
             if let Some(value) = T::sample(&mut inspector.sampler)? {
@@ -87,13 +92,14 @@ impl<'a> Inspector<'a> {
         })
     }
 
-    /// The residual, also as older versions have it.
+    /// Inspects the type of the residual (the state that goes into a checkpoint). For each supported version with an
+    /// older format, also checks that `restore_old` reads what `write_old` writes.
     pub fn residual<M: Residual>(&mut self) {
         self.value::<M::Frozen>(Role::State);
         self.state_since = M::FROZEN_SINCE;
         for version in (M::VERSION_OLDEST..M::FROZEN_SINCE).rev() {
             let (mut old, mut is_read) = (OldState::default(), true);
-            // A machine that cannot be made with its default options is not judged.
+            // A panic reports no flaw. The machine may simply be unable to start with its default options.
             let _ = (self.guard)(&mut || {
                 M::write_old(version, &M::new(M::Options::default()).freeze(), &mut old);
                 is_read = M::restore_old(version, M::Options::default(), &old.bytes).is_ok();
@@ -111,7 +117,8 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    /// Takes a sample of each variant of each type within a type. Returns whether that may contain itself.
+    /// Samples each variant of each type that occurs within one root type. Returns whether the root type may be
+    /// recursive, which is also assumed if a variant could not be sampled completely.
     fn explore(
         &mut self,
         role: Role,
@@ -144,7 +151,9 @@ impl<'a> Inspector<'a> {
         exploration.is_recursive || !is_complete
     }
 
-    /// Some attributes show only with empty values, and some types take only others.
+    /// Samples the variant that `route` leads to, first with empty values and then with non-empty ones. Some serde
+    /// attributes take effect only for empty values, and some types reject empty values. A failed attempt is repeated
+    /// as long as the sampler has another choice to try.
     fn run(
         &mut self,
         route: &[usize],
@@ -166,7 +175,7 @@ impl<'a> Inspector<'a> {
     fn write_and_read<T: Encode + Decode<'a>>(&mut self, value: &T) {
         let trace = match trace_of(value) {
             Ok(trace) => trace,
-            // A variant may be only read, as one that older clients send.
+            // This is not a flaw. A variant may be meant only for decoding, for example if only older clients send it.
             Err(Flaw {
                 cause: FlawCause::Unwritable(_),
                 ..
@@ -181,7 +190,9 @@ impl<'a> Inspector<'a> {
         self.diagnose_round_trip(&trace, is_read && first == second, type_name::<T>());
     }
 
-    /// Compares how the last sample was made with how it was written.
+    /// Compares the variants and fields with which the last sample was built with those that it wrote. Records the
+    /// names of the variants that match. If the sample did not survive the round trip and no known flaw explains that,
+    /// records the likely cause as a flaw.
     fn diagnose_round_trip(&mut self, trace: &Trace, is_read_back: bool, root: &'static str) {
         let sampler = &mut self.sampler;
         let agreeing = sampler
@@ -247,13 +258,13 @@ impl Sink for OldState {
     }
 }
 
-/// A type that is read, and may be one that cannot be written. Of the two traits that inspect it, a method call finds
-/// the one that needs a reference less, if the type has it.
+/// Stands for a type that is decoded, and that may or may not implement `Encode`, for autoref specialization. The call
+/// `(&Read::<T>(..)).inspect(..)` resolves to `AndWritten` if `T` implements `Encode`, and to `OnlyRead` otherwise.
 pub struct Read<T>(pub PhantomData<T>);
 
-/// For a type that is also written.
+/// The inspection of a type that can be both decoded and encoded.
 pub trait AndWritten<'a> {
-    /// Inspects it.
+    /// Records the shape and the flaws of the type, and checks that its samples survive a round trip.
     fn inspect(&self, inspector: &mut Inspector<'a>, role: Role);
 }
 
@@ -263,9 +274,9 @@ impl<'a, T: Encode + Decode<'a>> AndWritten<'a> for Read<T> {
     }
 }
 
-/// For any other.
+/// The inspection of a type that can only be decoded.
 pub trait OnlyRead<'a> {
-    /// Inspects it.
+    /// Records the shape of the type, and the flaws that decoding alone reveals.
     fn inspect(&self, inspector: &mut Inspector<'a>, role: Role);
 }
 

@@ -1,4 +1,8 @@
-//! The traits that a machine implements.
+//! The traits that a replicated state machine implements.
+//!
+//! `Machine` describes the machine as a whole. `Apply` implements a command (a write), and `Answer` a query (a read).
+//! `Residual` saves and restores the *residual*, which is the state that goes into a checkpoint. `ApplyKept` implements
+//! a *kept* command, whose log entry stays on disk as part of the state instead of being copied into the residual.
 
 use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
@@ -13,10 +17,10 @@ use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
 use margay_types::SessionId;
 
-/// The largest output that may be declared.
+/// The highest value that a command may declare as its `OUTPUT_BYTES_MAX`.
 pub const OUTPUT_BYTES_CEILING: usize = 64 << 10;
 
-/// The replicated state machine of a group.
+/// The replicated state machine of a Raft group.
 ///
 /// ```
 /// use margay_machine::{
@@ -67,55 +71,61 @@ pub const OUTPUT_BYTES_CEILING: usize = 64 << 10;
 /// }
 /// ```
 ///
-/// A machine must be deterministic: its state may depend only on its commands and their log time. So it uses no clock
-/// except `commit.time`, no random numbers except [`Context::random`], no order of hash maps, and no I/O. It must
-/// also be quick, because it runs on the thread of its shard.
+/// A machine must be deterministic: its state may depend only on its commands and their log time. So it must not use
+/// any clock except `commit.time`, any random numbers except [`Context::random`], the iteration order of a hash map, or
+/// I/O. It must also be quick, because it runs on the thread of its shard, which it shares with other groups.
 ///
-/// Log time stops while the group has no leader. So a timeout of ten seconds does not expire during an outage. Queries
-/// only see the time of the last entry, which can be old, so decide in commands what has expired.
+/// *Log time* is the group's replicated clock. It stops while the group has no leader, so a timeout of ten seconds does
+/// not expire during an outage. Queries see only the time of the last entry, which can be old, so decide in commands
+/// what has expired.
 ///
-/// Replicas are compared by the outputs of their commands. A command without an output hides a difference until another
-/// command reveals it. So return something that depends on the state, such as a count.
+/// Margay detects diverged replicas by comparing the outputs of their commands. A command without an output hides a
+/// difference until another command reveals it. So return something that depends on the state, such as a count.
 pub trait Machine: Sized + 'static {
-    /// The options of a keyspace. They are chosen when it is created, and replicated. Without any, the default applies.
+    /// The options of a keyspace, which is a named set of groups that run this machine. They are chosen when the
+    /// keyspace is created, and are replicated. If none are given, the default applies.
     type Options: DecodeOwned + Default;
     /// The events that the machine sends to sessions; `Never` if there are none.
     type Event: Encode + DecodeOwned;
-    /// The name by which clients recognize the machine. They refuse a keyspace of another one, where their commands
-    /// could decode as something else. Use the name under which the server registers it.
+    /// The name by which clients recognize the machine. A client refuses a keyspace that runs a different machine,
+    /// because its commands could decode as something else there. Use the name under which the server registers the
+    /// machine.
     const NAME: Option<&'static str> = None;
-    /// The newest version of the machine. Raise it with every change that affects the result of old entries: the effect
-    /// of an operation, a limit, or the default of an option. A group keeps its version until an operator raises it,
-    /// and a binary without the version in force refuses the group.
+    /// The newest version of the machine. Increase it with every change that would affect the result of old entries:
+    /// the effect of an operation, a limit, or the default of an option. A group stays at its version, the version *in
+    /// force*, until an operator raises it. A binary that does not support the version in force refuses to run the
+    /// group.
     ///
     /// Even a new version must not change the fields of a published command, query or output: old clients and log
     /// entries still use them. Add a new operation instead.
     const VERSION: u32 = 1;
-    /// The oldest version that this type still behaves like: see [`Context::version`]. If it is below
+    /// The oldest version whose behaviour this type still implements: see [`Context::version`]. If it is below
     /// [`Self::VERSION`], the nodes of a cluster can get the new binary one by one.
     const VERSION_OLDEST: u32 = Self::VERSION;
-    /// The versions that brought no new command. New groups can begin with an older version, as they must during an
-    /// upgrade, only if each later one is in this list or is the [`Apply::SINCE`] of a command.
+    /// The versions that added no command. During an upgrade, new groups must begin with an older version. That is
+    /// possible only if each later version is in this list, or is the [`Apply::SINCE`] of a command.
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[];
-    /// How long a command of level `Linearizable` waits at most until its events are received.
+    /// The longest time, in milliseconds, for which the answer to a command of the consistency level `Linearizable`
+    /// waits until clients have received the command's events.
     const EVENT_WAIT_MS_MAX: u32 = 5_000;
-    /// Whether clients may send commands of level `None`. Their [`Commit::session`] is `None`, so set this only if no
-    /// command relies on a session.
+    /// Whether clients may send commands of the consistency level `None`. Such commands have no [`Commit::session`], so
+    /// set this only if no command relies on a session.
     const TAKES_LOOSE_COMMANDS: bool = false;
-    /// The ids of the commands that a principal with the role `read` may send, such as one that subscribes to events.
-    /// They must change nothing that others see. A change of the list needs no new version.
+    /// The ids of the commands that a client with the role `read` may send, such as a command that subscribes to
+    /// events. These commands must change nothing that other clients can see. Changing this list needs no new version.
     const COMMANDS_FOR_READERS: &'static [u16] = &[];
-    /// The ids of the commands that hold something until their session ends, such as a lock. Callers of a gateway share
-    /// a session unless they use a WebSocket, so it warns of these, or refuses them. A change needs no new version.
+    /// The ids of the commands that acquire something, such as a lock, and hold it until their session ends. Callers of
+    /// the JSON gateway share a session unless they use a WebSocket, so the gateway warns of these commands or refuses
+    /// them. Changing this list needs no new version.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[];
 
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.
     ///
-    /// The options must then implement `Serialize`, so that they can be stored anew when the version is raised.
-    /// Otherwise the old bytes stay, and the new version reads them as its own.
+    /// The options must then implement `Serialize`, so that they can be stored in the new format when the version is
+    /// raised. Otherwise the old bytes stay, and the new version decodes them as if they had its own format.
     ///
     /// # Errors
-    /// If the bytes are not options of that version.
+    /// Fails if the bytes are not valid options of that version.
     fn options_of(version: u32, bytes: &[u8]) -> Result<Self::Options, DecodeError> {
         let _ = version;
         Self::Options::decode(bytes)
@@ -124,7 +134,7 @@ pub trait Machine: Sized + 'static {
     /// Creates the machine of a new group.
     fn new(options: Self::Options) -> Self;
 
-    /// Called when a session begins or ends, at that place in the log.
+    /// Called when a session begins or ends, as part of applying the log entry that causes the change.
     fn on_session(
         &mut self,
         session: SessionId,
@@ -134,72 +144,84 @@ pub trait Machine: Sized + 'static {
         let _ = (session, change, context);
     }
 
-    /// Called when a timer of [`Context::schedule`] is due, before whatever else the entry does.
+    /// Called when a timer that was set with [`Context::schedule`] is due. Due timers fire at the start of a log entry,
+    /// before the entry itself is applied.
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
         let _ = (key, context);
     }
 
-    /// Called instead of [`Residual::raise`] if the machine has kept commands: it stays as it is, with all its handles.
-    /// From here on [`Machine::VERSION`] is in force, with these options.
+    /// Called when the group is upgraded to [`Machine::VERSION`], if the machine has kept commands. `options` are the
+    /// options from then on.
+    ///
+    /// Other machines are recreated by [`Residual::raise`]. A machine with kept commands stays in place, so that it
+    /// retains its `Kept` handles.
     fn on_raise(&mut self, options: Self::Options) {
         let _ = options;
     }
 
-    /// Whether `margay keyspace alter` may put these options in the place of those. By default it may not.
+    /// Decides whether `margay keyspace alter` may replace the options `old` with `new`. By default it may not.
     ///
-    /// The machine is then restored from its residual with the new options, at one index on all replicas. So it must
-    /// bear a limit that is below what is in use. A machine with kept commands gets [`Self::on_alter`] instead.
+    /// If the change is allowed, the machine is restored from its residual with the new options, at the same index on
+    /// all replicas. So it must cope with a new limit that is below its current usage. A machine with kept commands
+    /// gets a call of [`Self::on_alter`] instead.
     ///
     /// # Errors
-    /// Why not, for the operator.
+    /// Returns the reason for a refusal, which is shown to the operator.
     fn may_alter(old: &Self::Options, new: &Self::Options) -> Result<(), &'static str> {
         let _ = (old, new);
         Err("the machine does not let its options change")
     }
 
-    /// Gives a machine with kept commands its new options: it cannot be restored without its entries. What `reinstate`
-    /// does must not depend on options that can change.
+    /// Called with the new options after `margay keyspace alter`, if the machine has kept commands. Such a machine
+    /// cannot be restored from its residual alone. The behaviour of `reinstate` must not depend on options that can
+    /// change.
     fn on_alter(&mut self, options: Self::Options) {
         let _ = options;
     }
 
-    /// Adds state to a digest that tests and the simulator compare. The digest always contains the residual; implement
-    /// this for state that is restored but not part of the residual.
+    /// Adds state to a hash that tests and the simulator compare. The hash always covers the residual. Implement this
+    /// for state that is restored but is not part of the residual.
     fn digest(&self, digest: &mut Digest) {
         let _ = digest;
     }
 
-    /// Shows the machine some commands before it applies them. A command on a large state spends most of its time
-    /// waiting for memory, and [`Map::prefetch`](crate::shared::Map::prefetch) lets all of these wait at once.
+    /// Lets the machine preview some commands before it applies them. A command on a large state spends most of its
+    /// time on cache misses. [`Map::prefetch`](crate::shared::Map::prefetch) lets the cache misses of all these
+    /// commands overlap.
     ///
-    /// It is only a hint: replicas see different commands here, and some are never applied. So it must have no effect,
-    /// and a change needs no new version. A panic in it stops nothing.
+    /// The call is only a hint: replicas see different commands here, and some of the commands are never applied. So
+    /// the method must have no effect on the state, and changing it needs no new version. A panic in it does not stop
+    /// the machine.
     fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
         let _ = upcoming;
     }
 
-    /// How large the state is, and how near to its limits, for the metrics of the keyspace. Any replica may be asked
-    /// many times a second, so it must be quick. It has no effect on the state, so a change needs no new version.
+    /// Returns the size of the state and how close it is to its limits, for the metrics of the keyspace. Any replica
+    /// may call this many times a second, so it must be quick. It has no effect on the state, so changing it needs no
+    /// new version.
     fn fullness(&self) -> Option<Fullness> {
         None
     }
 
-    /// A command that frees room, while the machine holds something that it can do without, such as a history. When
-    /// disks or memory stay full, the leader submits it every two seconds, with no [`Commit::session`], and lets
-    /// timers fire. Return `None` when nothing is left to free. A change needs no new version.
+    /// Returns a command that frees disk space or memory, if the machine holds data that it can do without, such as a
+    /// history. Return `None` when nothing is left to free.
+    ///
+    /// While disks or memory stay full, the leader submits the command every two seconds, with no [`Commit::session`],
+    /// and lets timers fire. Changing this method needs no new version.
     fn cleanup(&self) -> Option<Cleanup<Self>> {
         None
     }
 
-    /// Reports numbers about the state, for the metrics of the keyspace. The leader is asked once a second at most, so
-    /// it must be quick. It has no effect on the state, so a change needs no new version.
+    /// Reports numbers about the state, for the metrics of the keyspace. The leader calls this at most once a second,
+    /// and it must be quick. It has no effect on the state, so changing it needs no new version.
     fn gauges(&self, gauges: &mut Gauges) {
         let _ = gauges;
     }
 }
 
 impl<M: Machine> Context<'_, M> {
-    /// Sends an event to a session. Its client gets it once, and in order with its other events and answers.
+    /// Sends an event to a session. The session's client receives the event once, and in order with its other events
+    /// and answers.
     ///
     /// # Errors
     /// See [`PublishError`].
@@ -207,10 +229,10 @@ impl<M: Machine> Context<'_, M> {
         self.scope.publish([session], event)
     }
 
-    /// Sends an event to several sessions. It is encoded and stored once.
+    /// Sends an event to several sessions. The event is encoded and stored once.
     ///
     /// # Errors
-    /// See [`PublishError`]. If some of the sessions are not open, the others get the event all the same.
+    /// See [`PublishError`]. If some of the sessions are not open, the others still get the event.
     pub fn publish_to(
         &mut self,
         sessions: impl IntoIterator<Item = SessionId>,
@@ -219,7 +241,7 @@ impl<M: Machine> Context<'_, M> {
         self.scope.publish(sessions, event)
     }
 
-    /// Sends an event to all open sessions. It is encoded and stored once.
+    /// Sends an event to all open sessions. The event is encoded and stored once.
     ///
     /// # Errors
     /// See [`PublishError`].
@@ -228,45 +250,49 @@ impl<M: Machine> Context<'_, M> {
     }
 }
 
-/// Applies a command. Its entry can be deleted when a residual contains its effect.
+/// Implements the command `C` for a machine. The command's log entry can be deleted once a checkpoint contains its
+/// effect.
 pub trait Apply<C>: Machine {
     /// The result for the client. If the client repeats the command, it gets the same result again. Errors of your
     /// application are results, too.
     type Output: Encode;
-    /// The size of the largest encoded output. On every replica, a larger one is replaced by an error that says so.
-    /// Commands are admitted by this size, so do not declare more than you need.
+    /// The maximum size of the encoded output. Every replica replaces a larger output with an error that says so.
+    /// Admission control assumes this size for each command, so do not declare more than you need.
     const OUTPUT_BYTES_MAX: usize = 4096;
-    /// The first version of the machine that has this command. While an older one is in force, leaders refuse the
+    /// The first version of the machine that has this command. While an older version is in force, leaders refuse the
     /// command, because a replica with an older binary would stop at it.
     const SINCE: u32 = 1;
-    /// Whether the command can make the state larger. One that cannot, such as a deletion, is still accepted when disks
-    /// or memory are almost full. Only leaders look at this, so a change needs no new version.
+    /// Whether the command can make the state larger. A command that cannot, such as a deletion, is still accepted when
+    /// disks or memory are almost full. Only leaders use this value, so changing it needs no new version.
     const GROWS_STATE: bool = true;
 
-    /// Whether this very command is refused while disks or memory are almost full. Implement it if that depends on the
-    /// command or the state, as for a transaction that may only delete. A change needs no new version.
+    /// Returns whether this particular command must be refused while disks or memory are almost full. The default is
+    /// `GROWS_STATE`. Implement it if the decision depends on the command or the state, as for a transaction that may
+    /// consist only of deletions. Changing it needs no new version.
     fn needs_room(&self, command: &C, shortage: Shortage) -> bool {
         let _ = (command, shortage);
         Self::GROWS_STATE
     }
 
-    /// About the memory that this command would take, if that is far more than its own size, as for a deletion of many
-    /// keys that a history keeps. Leaders then admit no more such commands at once than they have room for. It is asked
-    /// for each command, so it must be quick. A change needs no new version.
+    /// Estimates the memory that applying this command would take. Implement it if that is far more than the size of
+    /// the command, as when a command deletes many keys and a history records each deletion. Leaders then admit only as
+    /// many such commands at once as fit into their memory.
+    ///
+    /// The method is called for each command, so it must be quick. Changing it needs no new version.
     fn growth_bytes(&self, command: &C) -> usize {
         let _ = command;
         0
     }
 
-    /// Changes the state. The result must be the same on every replica.
+    /// Applies the command to the state. The result must be the same on every replica.
     fn apply(&mut self, commit: Commit<C>, context: &mut Context<Self>) -> Self::Output;
 }
 
-/// Applies a command whose entry may stay in the log, so that no checkpoint has to write its effect again. List it as
-/// `kept` in [`operations!`](crate::operations).
+/// Implements a *kept* command, whose log entry may stay on disk as part of the state, so that checkpoints need not
+/// write its effect again. List the command as `kept` in [`operations!`](crate::operations).
 ///
-/// A machine is rebuilt from its residual, and then from each entry that it still keeps, in the order of the log. So a
-/// kept command does not compile without [`Self::reinstate`]:
+/// After a restart, a machine is rebuilt from its residual (the state in its checkpoint), and then from each entry that
+/// it still keeps, in the order of the log. So a kept command does not compile without [`Self::reinstate`]:
 ///
 /// ```compile_fail,E0046
 /// # use margay_machine::{ApplyKept, Commit, Context, Keep, Kept, Machine, Never};
@@ -295,13 +321,15 @@ pub trait ApplyKept<C>: Machine {
     /// See [`Apply::GROWS_STATE`].
     const GROWS_STATE: bool = true;
 
-    /// The number of effects that can be kept one by one, with [`Keep::part`].
+    /// Returns the number of parts of the command. A part is an effect that can be kept and released separately, with
+    /// [`Keep::part`].
     fn parts(command: &C) -> u16 {
         let _ = command;
         1
     }
 
-    /// Changes the state. The entry stays for as long as the machine owns what `keep` returns.
+    /// Applies the command to the state. Its entry stays in the log for as long as the machine owns a `Kept` that was
+    /// made with `keep`.
     fn apply(
         &mut self,
         commit: Commit<C>,
@@ -309,12 +337,14 @@ pub trait ApplyKept<C>: Machine {
         context: &mut Context<Self>,
     ) -> Self::Output;
 
-    /// Puts back what still lives of a command. It decides nothing: that the entry lives proves that it was accepted.
-    /// It must keep each of [`Live::parts`], and release nothing.
+    /// Restores the effects of a command whose entry is still kept, while the machine is being rebuilt.
+    ///
+    /// Do not check the command's conditions again: the entry would not be kept if `apply` had rejected it. The method
+    /// must keep each of [`Live::parts`], and must not release anything.
     fn reinstate(&mut self, live: Live<'_, C>, keep: Keep<'_>);
 }
 
-/// Answers a query. The answer can borrow from the state.
+/// Implements the query `Q` for a machine. The answer can borrow from the state.
 pub trait Answer<Q>: Machine {
     /// The answer for the client. If it is larger than 1 MiB, it is replaced by an error that says so: return large
     /// collections in pages.
@@ -324,24 +354,25 @@ pub trait Answer<Q>: Machine {
     fn answer<'a>(&'a self, query: Q, view: &View) -> Self::Output<'a>;
 }
 
-/// The state that a checkpoint must hold.
+/// Saves and restores the *residual*, which is the state that a machine writes into a checkpoint (a snapshot).
 pub trait Residual: Machine {
-    /// The state at one index, encoded later and by another thread.
+    /// A snapshot of the state at one index. It is encoded later, possibly by another thread.
     type Frozen: Encode + DecodeOwned + Send + 'static;
-    /// The first version that wrote [`Self::Frozen`] as this one does. Lower it if a new version leaves the state as it
-    /// was: [`Self::restore_old`] needs all bytes of a state in memory at once.
+    /// The first version of the machine that encodes [`Self::Frozen`] in the same way as this version. Lower it if a
+    /// new version does not change the format of the state. That avoids [`Self::restore_old`], which needs all bytes of
+    /// a state in memory at once.
     const FROZEN_SINCE: u32 = Self::VERSION;
 
-    /// Takes the state as it is, in constant time: see `shared::Map`.
+    /// Takes a snapshot of the state. This should take constant time, so keep large collections in a `shared::Map`.
     fn freeze(&self) -> Self::Frozen;
 
-    /// The machine that froze it.
+    /// Recreates the machine from a snapshot that `freeze` took.
     fn restore(options: Self::Options, frozen: Self::Frozen) -> Self;
 
     /// Restores the machine from a state that an older version wrote. Implement it when [`Self::Frozen`] has changed.
     ///
     /// # Errors
-    /// If the bytes are not a state of that version.
+    /// Fails if the bytes are not a valid state of that version.
     fn restore_old(
         version: u32,
         options: Self::Options,
@@ -354,22 +385,24 @@ pub trait Residual: Machine {
         ))
     }
 
-    /// Reads the state of an older version piece by piece, in the place of [`Self::restore_old`]. Implement it if the
-    /// state may be large: its bytes are then never in memory as a whole. `None` means that nothing was read.
+    /// Decodes the state of an older version piece by piece, as an alternative to [`Self::restore_old`]. Implement it
+    /// if the state may be large, so that its bytes are never in memory all at once. `None` means that the method has
+    /// read nothing, which is the default.
     fn read_old(version: u32, bytes: &mut Stream) -> Option<Result<Self::Frozen, DecodeError>> {
         let _ = (version, bytes);
         None
     }
 
-    /// Writes a state as the older version did that is still in force, so that its binary can be
-    /// put back. Needed when [`Self::Frozen`] has changed.
+    /// Writes a state in the format of an older version that is still in force, so that a node can be rolled back to
+    /// the binary of that version. Implement it when [`Self::Frozen`] has changed.
     fn write_old(version: u32, frozen: &Self::Frozen, sink: &mut dyn Sink) {
         let _ = version;
         sink.on_unconverted_state();
         frozen.encode_to(sink);
     }
 
-    /// From here on [`Machine::VERSION`] is in force, with these options.
+    /// Called when the group is upgraded to [`Machine::VERSION`]. Returns the machine to continue with, which uses
+    /// `options` from then on. The default freezes the machine and restores it.
     #[must_use]
     fn raise(self, options: Self::Options) -> Self {
         let frozen = self.freeze();
@@ -377,7 +410,7 @@ pub trait Residual: Machine {
     }
 }
 
-/// The event of a machine that publishes none.
+/// The event type of a machine that publishes no events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 pub enum Never {}

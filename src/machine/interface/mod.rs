@@ -1,4 +1,5 @@
-//! What the author of a machine implements and uses: the traits, the list of operations, and the context of a call.
+//! The interface that the author of a state machine implements and uses: the traits, the macro `operations!` that lists
+//! the commands and queries, and the context that each callback receives.
 
 pub(crate) mod callback_scope;
 pub(crate) mod context;

@@ -1,21 +1,25 @@
-//! The macro `operations!`. It writes the three places where ids and types meet, so that they cannot disagree: the
-//! dispatch of the host, the check before a command is appended, and the markers by which a client's call is typed.
+//! The macro `operations!`, which assigns ids to the commands and queries of a state machine.
+//!
+//! Three pieces of code must agree on which id belongs to which type: the dispatch that applies commands and answers
+//! queries, the check before a command is appended, and the traits `Command` and `Query` that clients use. The macro
+//! generates all three from one list, so that they cannot disagree.
 
-/// Lists the commands and queries of a machine. Their numbers are on the wire and in the log, so they never change.
+/// Lists the commands and queries of a state machine, with their ids. The ids are used on the wire and in the log, so
+/// they must never change.
 ///
-/// The fields of published commands, queries and outputs never change either: do not add, remove or reorder them, or
-/// change their types. Old clients still send the old fields, and old log entries are still read. Instead, add an
-/// operation with a new number, and keep the old one.
+/// The fields of published commands, queries and outputs must never change either: do not add, remove or reorder them,
+/// or change their types. Old clients still send the old fields, and old log entries are still read. Instead, add an
+/// operation with a new id, and keep the old one.
 ///
 /// ```text
 /// operations! { Counter {
-///     described by margay_json;    // optional: the shell and the gateway can call it with JSON
-///     command 1 Add;               // Apply<Add>
-///     command 2 Put<'_>;           // operations may borrow from the frame
-///     kept 3 Store;                // ApplyKept<Store>; it shares the numbers of commands
-///     query 1 Get;                 // Answer<Get>; queries have numbers of their own
-///     query 2 Find => Option<Job>; // what clients read, where the machine lends `Option<&Job>`
-///     residual                     // Residual; or `stateless`; or nothing, if kept commands say all
+///     described by margay_json;    // optional: lets the shell and the gateway call the machine with JSON
+///     command 1 Add;               // needs Apply<Add>
+///     command 2 Put<'_>;           // operations may borrow from the request
+///     kept 3 Store;                // needs ApplyKept<Store>; its id must differ from those of all commands
+///     query 1 Get;                 // needs Answer<Get>; queries are numbered separately
+///     query 2 Find => Option<Job>; // the type that clients decode, if the machine returns `Option<&Job>`
+///     residual                     // needs Residual; or `stateless`; or omit it if kept entries hold all state
 /// } }
 /// ```
 #[macro_export]
@@ -172,7 +176,7 @@ macro_rules! operations {
                 Err($crate::Unfit::Unknown)
             }
 
-            // Only a binary that inspects the machine compiles this.
+            // `inline` defers code generation, so only a binary that inspects the machine compiles this function.
             #[inline]
             fn inspect(inspector: &mut $crate::macros::Inspector<'_>) {
                 $( $crate::operations!(@inspect $kind $id $operation, inspector); )*

@@ -1,29 +1,30 @@
-//! The timers of a group, in the order in which they fire: by deadline, then by creation.
+//! Stores the timers of a state machine in the order in which they fire: by deadline, and then by order of creation.
 //!
-//! The table is copied in constant time, so a checkpoint can freeze it.
+//! The table can be cloned in constant time, so a checkpoint can take a snapshot of it cheaply.
 
 use crate::shared;
 use margay_types::LogTime;
 use margay_types::mutant::{self, Mutant};
 
-/// The name of a timer, chosen by the machine. By convention: a kind, and a number within that kind.
+/// The key of a timer, chosen by the state machine. By convention, the first number is a kind of timer, and the second
+/// identifies a timer of that kind.
 pub type TimerKey = (u64, u64);
 
-/// Deadline and creation number.
+/// The sort key of a timer: its deadline and its creation number.
 type Rank = (LogTime, u64);
 
-/// A timer that is set.
+/// A pending timer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timer {
     pub(crate) key: TimerKey,
     pub(crate) deadline: LogTime,
-    /// 0 if it fires once.
+    /// The period of a repeating timer, or 0 if the timer fires once.
     pub(crate) period_ns: u64,
     pub(crate) creation: u64,
 }
 
 impl Timer {
-    /// All its fields, in the order in which a checkpoint has them.
+    /// Returns all fields, in the order in which a checkpoint stores them.
     pub(crate) fn numbers(&self) -> [u64; 5] {
         [
             self.key.0,
@@ -49,7 +50,7 @@ impl Timer {
 pub(crate) struct Timers {
     ranked: shared::Map<Rank, Timer>,
     ranks: shared::Map<TimerKey, Rank>,
-    /// The number of timers that were ever set.
+    /// The number of timers that were ever set, which is the creation number of the newest timer.
     pub(crate) created: u64,
 }
 
@@ -58,7 +59,7 @@ impl Timers {
         self.ranked.len()
     }
 
-    /// All timers, in the order in which they fire.
+    /// Returns all timers, in the order in which they fire.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Timer> {
         self.ranked.iter().map(|(_, timer)| timer)
     }
@@ -67,12 +68,12 @@ impl Timers {
         self.ranks.contains_key(&key)
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub(crate) fn next_at(&self) -> Option<LogTime> {
         self.ranked.first().map(|(_, timer)| timer.deadline)
     }
 
-    /// Sets a timer, in the place of one with the same key.
+    /// Sets a timer, replacing any timer with the same key.
     pub(crate) fn set(&mut self, key: TimerKey, deadline: LogTime, period_ns: u64) {
         self.cancel(key);
         self.created += 1;
@@ -84,7 +85,7 @@ impl Timers {
         });
     }
 
-    /// Adds a timer whose key and rank are free.
+    /// Adds a timer. Neither its key nor its rank may be in use.
     pub(crate) fn put(&mut self, timer: Timer) {
         let rank = (timer.deadline, timer.creation);
         self.ranks.insert(timer.key, rank);
@@ -96,14 +97,14 @@ impl Timers {
         );
     }
 
-    /// Returns whether the timer was set.
+    /// Cancels a timer. Returns whether it was set.
     pub(crate) fn cancel(&mut self, key: TimerKey) -> bool {
         let rank = self.ranks.take(&key);
         rank.is_some_and(|rank| self.ranked.remove(&rank))
     }
 
-    /// Takes the next timer that is due, with the number of its deadlines that have passed. One that repeats is set
-    /// again, for the first deadline of its phase that lies ahead.
+    /// Removes and returns the next timer that is due, with the number of its deadlines that have passed. A repeating
+    /// timer is set again, for the first deadline of its original schedule that lies after `now`.
     pub(crate) fn take_due(&mut self, now: LogTime) -> Option<(Timer, u64)> {
         let now = match mutant::is(Mutant::TimerFiresEarly) {
             true => now.plus_ns(20_000_000),

@@ -1,4 +1,4 @@
-//! The commands that a machine is about to apply.
+//! Lets a state machine preview the commands that it is about to apply, so that it can prefetch their data.
 
 use crate::encoding::codec::Decode;
 use crate::entries::command_header::CommandView;
@@ -7,11 +7,12 @@ use core::fmt;
 use core::marker::PhantomData;
 use margay_types::OperationId;
 
-/// Gives the next command from a place on, and moves the place behind it. The first place is 0.
+/// A function that returns the next command at or after a cursor, and moves the cursor past that command. The cursor
+/// starts at 0.
 pub type NextCommand<'a> = &'a dyn Fn(&mut usize) -> Option<CommandView<'a>>;
 
-/// The next commands in the log, at most 16: see [`Machine::look_ahead`](crate::Machine::look_ahead). They are only
-/// read when they are asked for.
+/// The next commands in the log, at most 16: see [`Machine::look_ahead`](crate::Machine::look_ahead). They are read and
+/// decoded lazily, when the machine iterates over them.
 pub struct Upcoming<'a, M> {
     next: NextCommand<'a>,
     machine: PhantomData<fn(M)>,

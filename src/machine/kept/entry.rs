@@ -1,32 +1,36 @@
-//! An entry that may stay in the log, as the host takes it, and as a machine meets it again.
+//! Describes the log entry of a *kept* command, which may stay on disk as part of a state machine's state.
+//!
+//! `KeepingEntry` is the form in which the entry is passed to the `Host` that runs the machine. `Live` is the form in
+//! which the machine gets the entry back after it was restored from a checkpoint.
 
 use crate::entries::command_header::CommandView;
 use crate::entries::input::InputError;
 use margay_types::{Index, LogTime, SessionId, Term};
 
-/// The entry of a command of [`ApplyKept`](crate::ApplyKept).
+/// The log entry of a command that is implemented with [`ApplyKept`](crate::ApplyKept).
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct KeepingEntry<'a> {
-    /// Its index.
+    /// The index of the entry.
     pub index: Index,
-    /// Its log time.
+    /// The log time (the group's replicated clock) of the entry.
     pub time: LogTime,
-    /// Its term.
+    /// The term of the entry.
     pub term: Term,
-    /// The checksum of its record. It tells the entry from others that have had this index.
+    /// The checksum of the entry's log record. It distinguishes the entry from other entries that have had the same
+    /// index.
     pub checksum: u32,
-    /// The size of its record.
+    /// The size of the entry's log record.
     pub bytes: u32,
-    /// Its payload.
+    /// The command in the entry's payload.
     pub command: CommandView<'a>,
 }
 
 impl<'a> KeepingEntry<'a> {
-    /// Decodes the payload of a record with this checksum and size.
+    /// Decodes the payload of a log record that has the given position, checksum and size.
     ///
     /// # Errors
-    /// If the payload is not a command.
+    /// Fails if the payload is not a command.
     pub fn decode(
         (index, time, term): (Index, LogTime, Term),
         (checksum, bytes): (u32, u32),
@@ -43,19 +47,20 @@ impl<'a> KeepingEntry<'a> {
     }
 }
 
-/// A command whose entry is still kept, when a machine is rebuilt.
+/// A command whose log entry is still kept. `ApplyKept::reinstate` receives it while a machine is rebuilt from a
+/// checkpoint.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Live<'a, C> {
-    /// Index of its entry.
+    /// The index of the command's entry.
     pub index: Index,
-    /// Log time of its entry.
+    /// The log time (the group's replicated clock) of the command's entry.
     pub time: LogTime,
-    /// The session of the command. It may have ended long ago.
+    /// The session that sent the command. It may have ended long ago.
     pub session: Option<SessionId>,
-    /// The version of the machine that applied it.
+    /// The version of the machine that applied the command.
     pub version: u32,
-    /// The parts that still live, in ascending order. Keep exactly these.
+    /// The parts of the command that have not been released, in ascending order. `reinstate` must keep exactly these.
     pub parts: &'a [u16],
     /// The command.
     pub command: C,

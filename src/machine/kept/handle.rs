@@ -1,4 +1,9 @@
-//! The right to an entry of the log, as a value that a machine owns. Dropping it releases the entry.
+//! The handles with which a state machine keeps log entries on disk as part of its state.
+//!
+//! A machine turns the `Keep` of a command into a `Kept` value. The entry stays for as long as the machine owns that
+//! value, and dropping the value *releases* the entry. A command with several effects can be kept in numbered *parts*,
+//! each with its own handle. Handles record their creation and their drop in `HandleChanges`, which the `Host` (the
+//! runner of the machine) processes after each entry.
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;
@@ -10,12 +15,12 @@ use margay_types::Index;
 
 const PART_BITS: u32 = 16;
 
-/// An entry and one of its parts. The order is that of the log.
+/// An entry's index and the number of one of its parts, packed so that ids sort in the order of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PartId(pub(crate) u64);
 
 impl PartId {
-    /// The greatest index that leaves room for a part.
+    /// The highest index that fits into an id beside a part number.
     pub(crate) const INDEX_MAX: u64 = u64::MAX >> PART_BITS;
 
     pub(crate) fn new(index: Index, part: u16) -> Self {
@@ -33,22 +38,24 @@ impl PartId {
     }
 }
 
-/// What a dropped handle means.
+/// The effect of dropping a handle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DropMode {
-    /// It releases its part.
+    /// The handle releases its part.
     #[default]
     Release,
-    /// Nothing: the machine is torn down.
+    /// The handle releases nothing, because the machine is being discarded.
     Ignored,
-    /// The same, and collections leave their content to be dropped later.
+    /// The handle releases nothing, because the machine is being discarded. In addition, a `kept::Map` moves its values
+    /// to `leftovers`, to be dropped later.
     Deferred,
 }
 
-/// What is left of a collection. Each step drops one value.
+/// The values of a discarded collection that have yet to be dropped. Each call of `next` drops one value.
 pub(crate) type Leftover = Box<dyn Iterator<Item = ()>>;
 
-/// What the handles of one machine have done since its host last looked.
+/// The state that all handles of one machine share: the parts that were kept and dropped since the `Host` last
+/// processed them.
 #[derive(Default)]
 pub(crate) struct HandleChanges {
     pub(crate) drop_mode: Cell<DropMode>,
@@ -72,7 +79,8 @@ impl Drop for Handle {
     }
 }
 
-/// The right to keep the entry of a command. What is not kept when the callback returns is released.
+/// Lets a state machine keep the log entry of the current command. If no part of the entry is kept when the callback
+/// returns, the entry is released, so its disk space can be reclaimed.
 pub struct Keep<'a> {
     index: Index,
     parts: u16,
@@ -92,16 +100,18 @@ impl<'a> Keep<'a> {
         Self { parts, ..self }
     }
 
-    /// Keeps the entry for as long as the result lives. This is part 0.
+    /// Wraps `value` in a handle that keeps the entry until the handle is dropped. This keeps part 0 of the entry.
     #[must_use = "dropping it releases the entry"]
     pub fn with<T>(self, value: T) -> Kept<T> {
         self.part(0, value)
     }
 
-    /// Keeps one of several effects. The entry stays for as long as any of its parts lives.
+    /// Wraps `value` in a handle for one part of a command that has several effects. The entry stays until the handles
+    /// of all its parts are dropped.
     ///
     /// # Panics
-    /// If `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts). Keeping a part twice stops the group.
+    /// If `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts). Keeping the same part twice does not
+    /// panic, but stops the group's machine.
     #[must_use = "dropping it releases the part"]
     pub fn part<T>(&self, part: u16, value: T) -> Kept<T> {
         assert!(
@@ -125,10 +135,14 @@ impl fmt::Debug for Keep<'_> {
     }
 }
 
-/// A value with the entry that made it. The entry stays in the log until this is dropped.
+/// A value together with a handle to the log entry that created it. The entry stays in the log until the `Kept` is
+/// dropped.
 ///
-/// The value cannot be changed, because a rebuild makes it from the entry again. Put what changes into the residual.
-/// It is neither `Clone` nor `Send`, so it cannot get into a frozen state, whose thread would drop it at any time:
+/// The value is immutable, because it is recreated from the entry after a restart. Put mutable state into the residual,
+/// which is the state that goes into a checkpoint.
+///
+/// `Kept` is neither `Clone` nor `Send`, so it cannot become part of the snapshot for a checkpoint. The thread that
+/// encodes the snapshot would drop it at an unpredictable time. These examples do not compile:
 ///
 /// ```compile_fail
 /// let map: margay_machine::shared::Map<u64, margay_machine::Kept<u64>> = Default::default();
@@ -144,19 +158,19 @@ pub struct Kept<T> {
 }
 
 impl<T> Kept<T> {
-    /// The index of the entry.
+    /// Returns the index of the entry.
     #[must_use]
     pub fn index(&self) -> Index {
         self.handle.id.index()
     }
 
-    /// Which part of the entry this is.
+    /// Returns the number of the part that this handle keeps.
     #[must_use]
     pub fn part(&self) -> u16 {
         self.handle.id.part()
     }
 
-    /// Releases the entry, and returns the value.
+    /// Releases this handle's part of the entry, and returns the value.
     pub fn release(self) -> T {
         self.value
     }

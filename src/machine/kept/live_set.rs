@@ -1,4 +1,8 @@
-//! The entries that a machine keeps. The set is copied in constant time, and is part of the checkpoint.
+//! Tracks the *live set*: the log entries that a state machine keeps on disk as part of its state.
+//!
+//! Each checkpoint contains the set, so that these entries are not reclaimed and can be given back to the machine after
+//! a restart. The set is cheap to clone, because its large maps are copy-on-write. An entry can be kept in numbered
+//! *parts*, and stays in the set until its last part is released. The encoding is:
 //!
 //! ```text
 //!  versions: count, (first index, version)*
@@ -6,8 +10,8 @@
 //!                                           if it has parts: count, (part - previous)*)*)*
 //! ```
 //!
-//! All numbers but the checksum take seven bits per byte. Index and checksum name an entry: index and term would not,
-//! because a recovery uses terms again.
+//! All numbers except the checksum are varints, with seven bits per byte. An entry is identified by its index and
+//! checksum. Index and term would not be enough, because a forced recovery of the group reuses terms.
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::encoding::trial;
@@ -16,37 +20,38 @@ use crate::shared;
 use alloc::vec::Vec;
 use margay_types::{Index, OperationId};
 
-/// An entry that is kept.
+/// A log entry that a state machine keeps as part of its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LiveEntry {
-    /// Its index.
+    /// The index of the entry.
     pub index: Index,
-    /// Its command.
+    /// The id of the entry's command.
     pub operation: OperationId,
-    /// The checksum of its record.
+    /// The checksum of the entry's log record.
     pub checksum: u32,
-    /// The size of its record.
+    /// The size of the entry's log record.
     pub bytes: u32,
 }
 
-/// The kept entries of one command type, in sum.
+/// Totals over the kept log entries of one command type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LiveOperation {
-    /// The command type.
+    /// The id of the command type.
     pub operation: OperationId,
-    /// The number of its entries.
+    /// The number of kept entries of this type.
     pub count: u64,
-    /// The size of their records.
+    /// The total size of the entries' log records.
     pub bytes: u64,
-    /// The index of the oldest one.
+    /// The index of the oldest entry.
     pub oldest: Index,
-    /// The version of the machine that applied the oldest one.
+    /// The version of the machine that applied the oldest entry.
     pub oldest_version: u32,
 }
 
-/// An index in six bytes, high ones first. There may be many millions of them.
+/// An index packed into six bytes, because a set may have many millions of entries. The high bits are in the first
+/// field, so keys sort like indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(2))]
 struct Key(u16, u32);
@@ -64,12 +69,13 @@ impl Key {
 
 const _: () = assert!(size_of::<(Key, Item)>() == 14);
 
-/// What is stored of an entry beside its index.
+/// The data that the set stores for each entry, apart from its index.
 #[derive(Clone, Copy, Debug)]
 #[repr(C, packed(2))]
 struct Item {
     checksum: u32,
-    /// Twice its size, plus one if it has been kept otherwise than by part 0 alone.
+    /// Twice the size of the entry's record, plus one if the entry's parts are listed in `LiveSet::parts`. They are
+    /// listed unless the entry was kept with part 0 alone.
     size: u32,
 }
 
@@ -83,7 +89,7 @@ impl Item {
     }
 }
 
-/// The entries of one command type. They stand apart, so that the oldest of each type is known without a search.
+/// The kept entries of one command type. Each type has its own map, so that its oldest entry is found without a scan.
 #[derive(Clone, Debug)]
 struct OperationEntries {
     operation: OperationId,
@@ -91,32 +97,32 @@ struct OperationEntries {
     bytes: u64,
 }
 
-/// The entries that a machine keeps at one index.
+/// The log entries that a state machine keeps as part of its state, as of one applied index.
 #[derive(Clone, Debug, Default)]
 pub struct LiveSet {
-    /// By ascending id.
+    /// The entries of each command type, by ascending command id.
     operations: Vec<OperationEntries>,
-    /// The living parts of the entries that have parts.
+    /// The unreleased parts of all entries, except entries that were kept with part 0 alone.
     parts: shared::Map<PartId, ()>,
-    /// The versions of the machine, each with the first entry that it kept.
+    /// Each version of the machine that has kept entries, with the index of the first entry that it kept.
     versions: Vec<(Index, u32)>,
 }
 
 impl LiveSet {
-    /// The number of entries.
+    /// Returns the number of kept entries.
     #[must_use]
     pub fn count(&self) -> u64 {
         let counts = self.operations.iter().map(|it| it.entries.len() as u64);
         counts.sum()
     }
 
-    /// The size of their records.
+    /// Returns the total size of the kept entries' log records.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.operations.iter().map(|it| it.bytes).sum()
     }
 
-    /// The sums of the command types that have entries, by ascending id.
+    /// Returns the totals of each command type that has kept entries, by ascending command id.
     pub fn operations(&self) -> impl Iterator<Item = LiveOperation> {
         self.operations.iter().filter_map(|it| {
             let oldest = it.entries.first()?.0.index();
@@ -130,14 +136,14 @@ impl LiveSet {
         })
     }
 
-    /// The entry at `index`, if it is kept.
+    /// Returns the entry at `index`, if it is kept.
     #[must_use]
     pub fn get(&self, index: Index) -> Option<LiveEntry> {
         let mut operations = self.operations.iter();
         operations.find_map(|it| Some(it.entry(index, *it.entries.get(&Key::of(index))?)))
     }
 
-    /// The entries from `first` on, in the order of the log.
+    /// Returns the kept entries from the index `first` on, in the order of the log.
     pub fn from(&self, first: Index) -> impl Iterator<Item = LiveEntry> {
         let lists = self.operations.iter().map(|it| {
             let entries = it.entries.range(Key::of(first)..);
@@ -153,7 +159,8 @@ impl LiveSet {
         })
     }
 
-    /// The entries in the order in which a checkpoint lists them, after the one of this command and index.
+    /// Returns the kept entries that come after (`operation`, `index`) in the order of a checkpoint, which is by
+    /// command id and then by index.
     pub fn listed_after(
         &self,
         operation: OperationId,
@@ -174,7 +181,7 @@ impl LiveSet {
         })
     }
 
-    /// The living parts of a kept entry, in ascending order.
+    /// Returns the unreleased parts of the kept entry at `index`, in ascending order.
     pub fn parts(&self, index: Index) -> impl Iterator<Item = u16> {
         let mut listed = self.listed_parts(index).peekable();
         let whole = listed.peek().is_none().then_some(0);
@@ -186,18 +193,18 @@ impl LiveSet {
         self.parts.range(all).map(|(id, ())| id.part())
     }
 
-    /// Has an entry ever been kept?
+    /// Returns whether any entry has ever been kept.
     pub(crate) fn is_used(&self) -> bool {
         !self.versions.is_empty()
     }
 
-    /// The version of the machine that applied a kept entry.
+    /// Returns the version of the machine that applied the kept entry at `index`.
     pub(crate) fn version_at(&self, index: Index) -> u32 {
         let run = self.versions.iter().rfind(|(first, _)| *first <= index);
         run.map_or(0, |(_, version)| *version)
     }
 
-    /// Adds an entry behind all others, with at least one part.
+    /// Adds an entry that is newer than all others in the set. `parts` must not be empty.
     pub(crate) fn keep(&mut self, entry: LiveEntry, parts: &[PartId], version: u32) {
         if self.versions.last().is_none_or(|(_, it)| *it != version) {
             self.versions.push((entry.index, version));
@@ -231,7 +238,7 @@ impl LiveSet {
         operations[at].bytes += u64::from(item.bytes());
     }
 
-    /// Releases a part. Returns the size of its entry if it was the last one, and otherwise 0.
+    /// Releases a part. Returns the size of the entry if that was its last part, and 0 otherwise.
     pub(crate) fn release(&mut self, id: PartId) -> u32 {
         if self.parts.remove(&id) && self.listed_parts(id.index()).next().is_some() {
             return 0;
@@ -289,8 +296,10 @@ impl LiveSet {
         }
     }
 
-    /// Reads the set of the checkpoint at `at`. A trial keeps only the oldest entry of each command type, which is all
-    /// that it looks at, so that a large set is not in memory twice.
+    /// Decodes the live set of the checkpoint at index `at`.
+    ///
+    /// A *trial* reads a checkpoint without restoring it, and needs only the oldest entry of each command type. The
+    /// other entries are then discarded, so that a large set is not in memory twice.
     pub(crate) fn read(bytes: &mut Stream, at: Index) -> Result<Self, DecodeError> {
         let mut set = Self::default();
         for _ in 0..take_varint::<u64>(bytes)? {
@@ -326,7 +335,8 @@ impl LiveSet {
     }
 }
 
-/// Copies an encoded set without keeping it. Each entry gets the checksum that `checksum_of` returns.
+/// Copies an encoded live set from `bytes` to `sink`, without building it in memory. The checksum of each entry is
+/// replaced by the result of `checksum_of`. Fails if that is `None`.
 pub(crate) fn copy(
     bytes: &mut Stream,
     sink: &mut dyn Sink,

@@ -1,4 +1,4 @@
-//! An ordered map whose values keep their entries.
+//! An ordered map of `Kept` values, each of which keeps the log entry that created it on disk.
 
 use crate::kept::handle::{DropMode, Kept};
 use alloc::boxed::Box;
@@ -7,9 +7,10 @@ use alloc::rc::Rc;
 use core::borrow::Borrow;
 use core::ops::RangeBounds;
 
-/// A map, ordered by key, whose values are [`Kept`]. Replacing or removing a value releases its entry.
+/// A map, ordered by key, whose values are [`Kept`]. Dropping a replaced or removed value releases its log entry.
 ///
-/// When its machine is thrown away, it is dropped a slice at a time, so that other groups of the core do not wait.
+/// When the state machine that owns the map is discarded, the values are dropped in small batches, so that the other
+/// groups on the same core are not held up.
 #[derive(Debug)]
 pub struct Map<K: 'static, V: 'static> {
     values: BTreeMap<K, Kept<V>>,
@@ -22,7 +23,7 @@ impl<K, V> Default for Map<K, V> {
 }
 
 impl<K, V> Map<K, V> {
-    /// An empty map.
+    /// Creates an empty map.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -30,26 +31,26 @@ impl<K, V> Map<K, V> {
         }
     }
 
-    /// The number of keys.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Is there no key?
+    /// Returns whether the map has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// All keys and values, in the order of the keys.
+    /// Returns all keys and values, in the order of the keys.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &Kept<V>)> {
         self.values.iter()
     }
 }
 
 impl<K: Ord, V> Map<K, V> {
-    /// The value of `key`.
+    /// Returns the value of `key`.
     #[must_use]
     pub fn get<Q>(&self, key: &Q) -> Option<&Kept<V>>
     where
@@ -59,7 +60,7 @@ impl<K: Ord, V> Map<K, V> {
         self.values.get(key)
     }
 
-    /// Is there a value of `key`?
+    /// Returns whether the map has a value for `key`.
     #[must_use]
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
@@ -69,7 +70,7 @@ impl<K: Ord, V> Map<K, V> {
         self.values.contains_key(key)
     }
 
-    /// Sets the value of `key`, and returns the one before.
+    /// Sets the value of `key`, and returns the previous value.
     pub fn insert(&mut self, key: K, value: Kept<V>) -> Option<Kept<V>> {
         self.values.insert(key, value)
     }
@@ -83,18 +84,18 @@ impl<K: Ord, V> Map<K, V> {
         self.values.remove(key)
     }
 
-    /// The least key and its value.
+    /// Returns the smallest key and its value.
     #[must_use]
     pub fn first(&self) -> Option<(&K, &Kept<V>)> {
         self.values.first_key_value()
     }
 
-    /// Removes the least key, and returns it with its value.
+    /// Removes the smallest key, and returns it with its value.
     pub fn pop_first(&mut self) -> Option<(K, Kept<V>)> {
         self.values.pop_first()
     }
 
-    /// The keys in `range` and their values, in the order of the keys.
+    /// Returns the keys in `range` and their values, in the order of the keys.
     ///
     /// # Panics
     /// If the range ends before it begins.

@@ -1,4 +1,5 @@
-//! State that stays in the log entries which made it: see [`ApplyKept`](crate::ApplyKept).
+//! Lets a state machine keep state in the log entries that created it, so that checkpoints need not write that state
+//! again. See [`ApplyKept`](crate::ApplyKept).
 
 pub(crate) mod entry;
 pub(crate) mod handle;

@@ -1,49 +1,52 @@
-//! The answers that result from applying entries.
+//! Collects the answers to clients that result from applying log entries.
 //!
-//! The host adds them, and the shard sends each to the client that waits for it on this node. If entries are replayed
-//! after a start, nobody waits. Buffers are reused, so a command needs no allocation.
+//! The `Host`, which runs the state machine, adds the answers. The server then sends each answer to the client that
+//! waits for it on this node, if there is one. For example, no client waits while entries are replayed after a restart.
+//! The buffers are reused, so a command needs no allocation.
 
 use crate::results::code::Code;
 use crate::results::effects::Effects;
 use alloc::vec::Vec;
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 
-/// The receiver of an answer. The index of the entry is beside it.
+/// Identifies the request or connection that an answer is for. The index of the entry is in `HostAnswer::index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipient {
-    /// The request with this number of a session.
+    /// The request that sent a session's command with this sequence number.
     Command {
         /// The session of the command.
         session: SessionId,
         /// The sequence number of the command.
         sequence: SequenceNumber,
     },
-    /// The request whose entry has the index of the answer.
+    /// The request that sent a command without a session. It is identified by the index of the answer.
     WithoutSession,
-    /// The client that opened a session; with `Code::Output` the session is its own.
+    /// A client that asked to open a session. The code `Code::Output` means that it has got the session.
     Opening {
-        /// The client that opened the session.
+        /// The client that asked to open the session.
         client: ClientId,
-        /// Its count of attempts.
+        /// The number of the client's attempt to open a session.
         attempt: u64,
-        /// The session that it has now, if any.
+        /// The session that the client has got, or `None` if the request was refused.
         session: Option<SessionId>,
     },
-    /// The connection that a session was attached to. The session has ended, and the code says how.
+    /// The connection to which an ended session was attached. The code of the answer says how the session ended.
     Ended {
         /// The ended session.
         session: SessionId,
     },
 }
 
-/// One answer.
+/// One answer to a client, which results from applying a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostAnswer<'a> {
-    /// The receiver.
+    /// The request or connection that the answer is for.
     pub recipient: Recipient,
-    /// The index at which it was decided: for a duplicate, that of the first time.
+    /// The index of the entry that decided the request. If a repeated command gets its cached output, this is the index
+    /// at which the command was first applied.
     pub index: Index,
-    /// The session's event counter before the command ran.
+    /// For an applied command of a session, the number of events that had been published to the session before the
+    /// command ran.
     pub event_counter: u64,
     /// The result of the request.
     pub code: Code,
@@ -51,7 +54,7 @@ pub struct HostAnswer<'a> {
     pub output: &'a [u8],
 }
 
-/// An answer whose output is in the shared buffer.
+/// An answer whose output is stored in `Answers::bytes`, from `start` to `end`.
 #[derive(Clone, Copy, Debug)]
 struct Record {
     recipient: Recipient,
@@ -62,17 +65,17 @@ struct Record {
     end: usize,
 }
 
-/// Answers of one or more applies, in order.
+/// The answers that result from applying one or more log entries, in order.
 #[derive(Debug, Default)]
 pub struct Answers {
     records: Vec<Record>,
     bytes: Vec<u8>,
-    /// The effects of the entry that is being applied.
+    /// The output and the side effects of the entry that is being applied.
     pub(crate) effects: Effects,
 }
 
 impl Answers {
-    /// No answers, no memory.
+    /// Creates an empty list, without allocating.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -82,7 +85,7 @@ impl Answers {
         }
     }
 
-    /// The answers, in the order in which they were decided.
+    /// Returns the answers, in the order in which they were added.
     pub fn iter(&self) -> impl Iterator<Item = HostAnswer<'_>> {
         self.records.iter().map(|record| HostAnswer {
             recipient: record.recipient,
@@ -93,31 +96,32 @@ impl Answers {
         })
     }
 
-    /// The events of the last entry that was applied: each session that got one, and the event's number there.
+    /// Returns the events that the last applied entry published. Each item is a receiving session, and the sequence
+    /// number of the event in that session.
     #[must_use]
     pub fn events(&self) -> &[(SessionId, u64)] {
         &self.effects.side.publications.delivered
     }
 
-    /// Did the last entry that was applied set, cancel or fire a timer?
+    /// Returns whether the last applied entry set, cancelled or fired a timer.
     #[must_use]
     pub fn has_changed_timers(&self) -> bool {
         !self.effects.side.timers.is_empty()
     }
 
-    /// The number of answers.
+    /// Returns the number of answers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Is there none?
+    /// Returns whether there are no answers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    /// Forgets the answers and keeps the memory.
+    /// Removes all answers, and keeps the buffers for reuse.
     pub fn clear(&mut self) {
         self.records.clear();
         self.bytes.clear();
@@ -127,7 +131,7 @@ impl Answers {
         push_record(&mut self.records, &mut self.bytes, answer);
     }
 
-    /// Adds an answer whose output is that of the entry being applied.
+    /// Adds an answer with the output that the current entry has produced.
     pub(crate) fn push_applied(
         &mut self,
         recipient: Recipient,

@@ -1,37 +1,40 @@
-//! The result codes of entries. Clients receive them, and checkpoints and effect chains contain them.
+//! The result codes of log entries. Clients receive them, checkpoints store them, and replicas compare hashes of them.
 
-/// The result of a request.
+/// The result of a request, such as a command or the opening of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u16)]
 pub enum Code {
-    /// Applied; the bytes are the machine's output. For `Open` and `Close`: done.
+    /// The command was applied, and the answer contains the state machine's output. For a request to open or close a
+    /// session, this code means success.
     Output = 0,
-    /// Applied, but the output was larger than allowed and is not kept. The bytes are empty.
+    /// The command was applied, but its output was larger than allowed and was discarded. The answer has no output.
     OutputTooLarge = 1,
-    /// An operator had the entry skipped: not applied, and never will be.
+    /// An operator had the entry skipped. The command was not applied, and never will be.
     Skipped = 2,
-    /// The client gave the number up before it was applied: not applied, and never will be.
+    /// The client abandoned this sequence number before its command was applied. The command never will be applied.
     SkippedByClient = 3,
-    /// Applied once, but the client said that it needs the output no more.
+    /// The command was applied earlier. Its output is no longer cached, because the client has acknowledged it.
     OutputGone = 4,
-    /// Not applied, because the number is not the next one of the session. The number can still be used. The output is
-    /// the next number.
+    /// The command was not applied, because its sequence number is not the next one of the session. The number can
+    /// still be used. The output is the expected sequence number.
     NotNext = 5,
-    /// Not applied: the client must acknowledge outputs first. The number stays free.
+    /// The command was not applied, because the client must first acknowledge earlier outputs. The sequence number can
+    /// still be used.
     WindowFull = 6,
-    /// Not applied: the group keeps too many outputs. The number stays free.
+    /// The command was not applied, because the group's cache of unacknowledged outputs is full. The sequence number
+    /// can still be used.
     CacheFull = 7,
-    /// Not applied: no session has this id.
+    /// The request was not applied, because no session with this id is known.
     UnknownSession = 8,
-    /// Not applied: the client closed the session.
+    /// The request was not applied, because the client has closed the session.
     SessionClosed = 9,
-    /// Not applied: the session was not heard from.
+    /// The request was not applied, because the session has expired.
     SessionExpired = 10,
-    /// Not applied: the client opened another session in its place.
+    /// The request was not applied, because the client has replaced the session by opening another one.
     SessionReplaced = 11,
-    /// Not opened: the client has made a higher attempt.
+    /// The session was not opened, because the client has already made an attempt with a higher number.
     AttemptPassed = 12,
-    /// Not opened: the group has as many sessions as it may.
+    /// The session was not opened, because the group has reached its limit of sessions.
     SessionsFull = 13,
 }
 
@@ -53,13 +56,13 @@ impl Code {
         Self::SessionsFull,
     ];
 
-    /// The number in formats.
+    /// Returns the number that represents this code in encoded formats.
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The code with this number.
+    /// Returns the code with this number, or `None` if there is no such code.
     #[must_use]
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()

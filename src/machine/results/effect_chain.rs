@@ -1,15 +1,20 @@
-//! The hash by which replicas notice that they have applied the same entries differently.
+//! Computes the *effect chain*, a running hash over the results of all applied entries.
+//!
+//! A state machine that is not deterministic can make replicas diverge although their logs are equal. Replicas detect
+//! this by comparing their chains at the same index. The value after entry `i` is:
 //!
 //! ```text
 //!  H(i) = xxh3-128( H(i-1) 16 | i u64 | output | events | releases | timer changes | origin )
 //!  origin = log time u64 | term u32 | hash of the command u64
 //! ```
 //!
-//! Each of the first four is length-prefixed with u32. The output is a code u16 and the bytes of the answer. `effects`
-//! draws the three lists.
+//! The output and the three lists after it are each prefixed with a `u32` length. The output is a `u16` result code
+//! followed by the bytes of the answer. *Releases* are the changes to the set of log entries that the machine keeps.
+//! The module `effects` shows the layout of the three lists.
 //!
-//! The origin is there from [`Rules::HEALING`](margay_types::Rules::HEALING) on. Two histories can get the same term if
-//! old copies of disks are put back. The origin shows that their entries differ, even if all outputs are equal.
+//! The origin is included from the cluster version [`Rules::HEALING`](margay_types::Rules::HEALING) on. If old copies
+//! of disks are restored, two replicas can have different entries with the same index and term. The origin reveals that
+//! difference even if all outputs are equal.
 
 use alloc::collections::VecDeque;
 use margay_types::Index;
@@ -18,16 +23,19 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::results::code::Code;
 use crate::results::effects::{Effects, Origin};
 
-/// The chain is remembered at multiples of this index.
+/// The interval, in entries, at which values of the effect chain (the running hash of all results) are recorded, so
+/// that replicas can compare them later.
 pub const CHAIN_HISTORY_STRIDE: u64 = 4_096;
-/// The number of earlier values that are kept.
+/// The number of recorded values of the effect chain (the running hash of all results) that are retained.
 pub const CHAIN_HISTORY_COUNT: usize = 16;
-/// For groups with few entries, it is also remembered at multiples of this index, but not in checkpoints.
+/// A shorter interval at which values are also recorded, for groups with few entries. Checkpoints do not contain these
+/// values.
 const RECENT_STRIDE: u64 = 64;
 
-/// The chain up to the applied index.
+/// The effect chain at the applied index, and some of its earlier values.
 ///
-/// The order of the fields is the order in memory: the value is next to the other fields that every entry changes.
+/// `repr(C)` fixes the order of the fields. `value` comes last, so that it is next to the other fields of the `Host`
+/// that every entry accesses.
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct EffectChain {
@@ -58,7 +66,7 @@ impl EffectChain {
         self.value
     }
 
-    /// The same, without a copy.
+    /// Returns the current value without copying it.
     pub(crate) fn value_ref(&self) -> &[u8; 16] {
         &self.value
     }
@@ -71,17 +79,18 @@ impl EffectChain {
         &self.recent
     }
 
-    /// Starts the effects of the entry at `index`.
+    /// Resets `effects` for the entry at `index`, and writes the current value of the chain and the index into its
+    /// header.
     pub(crate) fn begin(&self, index: Index, effects: &mut Effects) {
         effects.begin(self.value, index);
     }
 
-    /// Are these the effects of the entry at `index`?
+    /// Returns whether `effects` still has the header that `begin` wrote for the entry at `index`.
     pub(crate) fn has_begun(&self, index: Index, effects: &Effects) -> bool {
         effects.has_begun(self.value, index)
     }
 
-    /// Adds the effects of an entry with this result code to the chain.
+    /// Advances the chain by hashing the effects and the result code of the entry at `index`.
     pub(crate) fn finish(
         &mut self,
         index: Index,

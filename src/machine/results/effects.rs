@@ -1,15 +1,18 @@
-//! The effects of an entry: the output of its machine, and the events, releases and timer changes.
+//! Collects the *effects* of applying one log entry: the state machine's output, its events, its releases and its timer
+//! changes. *Releases* are the changes to the set of log entries (or parts of them) that the machine keeps.
+//!
+//! Replicas detect divergence by comparing the *effect chain*, a running hash of these effects. The effects are
+//! collected in the format that the chain hashes, so the output need not be copied for hashing:
 //!
 //! ```text
-//!   chain value 16 | index u64 | length u32 | code u16 | output | events | releases | timer changes | origin
-//!   └─ of the entry before ─┘
+//!   previous chain value 16 | index u64 | length u32 | code u16 | output | events | releases | timer changes | origin
 //!
 //!   event          length u64 | payload | sessions u64 ... | zero u64
 //!   timer change   kind u8 | key 16 | two numbers u64
 //!   releases       parts kept ... | zero u64 | parts released ...         each is index << 16 | part, u64
 //! ```
 //!
-//! They are stored in the form that the effect chain hashes, so hashing needs no copy.
+//! Each of the three lists is prefixed with its length in bytes, as a `u32`.
 
 use crate::results::code::Code;
 use crate::results::publications::Publications;
@@ -22,36 +25,37 @@ const CODE_AT: usize = LENGTH_AT + 4;
 const OUTPUT_AT: usize = CODE_AT + 2;
 const EMPTY_LISTS: [u8; 12] = [0; 12];
 
-/// The effects of the entry that is being applied. Hosts that run one after another share this buffer, so it stays in
-/// the CPU cache and needs no new allocation.
+/// The effects of the entry that is being applied. The groups of one thread use this buffer one after another, so it
+/// stays in the CPU cache and needs no new allocation.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     bytes: Vec<u8>,
-    /// Calls of the machine at this entry so far.
+    /// The number of callbacks (`apply`, `on_session` or `on_timer`) of this entry so far.
     pub(crate) callbacks: u64,
     pub(crate) side: SideEffects,
 }
 
-/// What callbacks do through their context.
+/// The effects of an entry other than its output.
 #[derive(Debug, Default)]
 pub(crate) struct SideEffects {
-    /// Whether anything is here. Most entries have nothing, and look at no other field.
+    /// Whether the entry may have side effects. Most entries have none, and this flag lets them skip the lists below.
     pub(crate) is_used: bool,
-    /// Whether the last callback has asked to be called again.
+    /// Whether the last callback has paused, and so must be called again.
     pub(crate) is_paused: bool,
-    /// The events, as the chain hashes them.
+    /// The published events, in the format that the chain hashes.
     pub(crate) events: Vec<u8>,
-    /// What was kept and released, as the chain hashes it.
+    /// The parts of log entries that were kept and released, in the format that the chain hashes.
     pub(crate) releases: Vec<u8>,
-    /// The changes of timers, as the chain hashes them.
+    /// The timer changes, in the format that the chain hashes.
     pub(crate) timers: Vec<u8>,
     pub(crate) publications: Publications,
-    /// Where an event is encoded.
+    /// A scratch buffer for encoding an event.
     pub(crate) encoded: Vec<u8>,
 }
 
 impl SideEffects {
-    /// Notes that a timer was set, cancelled or fired.
+    /// Records that a timer was set, cancelled or fired. `numbers` are the two halves of the timer's key, followed by
+    /// two values that depend on `change`.
     pub(crate) fn note_timer(&mut self, change: TimerChange, numbers: [u64; 4]) {
         self.is_used = true;
         self.timers.push(change as u8);
@@ -60,18 +64,18 @@ impl SideEffects {
     }
 }
 
-/// What happened to a timer.
+/// The kind of a timer change.
 #[derive(Clone, Copy)]
 pub(crate) enum TimerChange {
-    /// With its deadline and period.
+    /// The timer was set. The record contains its deadline and its period.
     Set = 1,
     Cancelled = 2,
-    /// With its deadline and the number of periods.
+    /// The timer fired. The record contains its deadline, and the number of its deadlines that had passed.
     Fired = 3,
 }
 
 impl Effects {
-    /// No effects yet. Allocates nothing.
+    /// Creates an empty buffer, without allocating.
     pub(crate) const fn new() -> Self {
         Self {
             bytes: Vec::new(),
@@ -88,7 +92,7 @@ impl Effects {
         }
     }
 
-    /// Starts the effects of the entry at `index`. `before` is the chain value of the entry before it.
+    /// Resets the buffer for the entry at `index`. `before` is the chain value after the previous entry.
     pub(crate) fn begin(&mut self, before: [u8; 16], index: Index) {
         if core::mem::take(&mut self.side.is_used) {
             self.side.events.clear();
@@ -105,7 +109,8 @@ impl Effects {
         self.bytes.extend_from_slice(&[0; OUTPUT_AT - LENGTH_AT]);
     }
 
-    /// Is the start unchanged? Machines append their outputs to the same buffer, so a faulty one may overwrite it.
+    /// Returns whether the header that `begin` wrote is unchanged. Outputs are appended to the same buffer, so a faulty
+    /// `Encode` implementation could overwrite the header.
     pub(crate) fn has_begun(&self, before: [u8; 16], index: Index) -> bool {
         let head = self.bytes.first_chunk::<OUTPUT_AT>();
         head.is_some_and(|head| {
@@ -113,28 +118,28 @@ impl Effects {
         })
     }
 
-    /// The buffer to which the output is appended.
+    /// Returns the buffer to which the output is appended.
     pub(crate) fn output_mut(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
 
-    /// The same buffer, and the place for the other effects of a callback.
+    /// Returns the buffer to which the output is appended, together with the side effects.
     pub(crate) fn parts_mut(&mut self) -> (&mut Vec<u8>, &mut SideEffects) {
         (&mut self.bytes, &mut self.side)
     }
 
-    /// The output so far.
+    /// Returns the output that has been appended so far.
     pub(crate) fn output(&self) -> &[u8] {
         &self.bytes[OUTPUT_AT..]
     }
 
-    /// Drops the output so far, because another answer replaces it.
+    /// Discards the output that has been appended so far, because a different answer replaces it.
     pub(crate) fn clear_output(&mut self) {
         self.bytes.truncate(OUTPUT_AT);
     }
 
-    /// Completes the effects with the result code of the entry, and returns the bytes to hash. They include the origin,
-    /// if there is one.
+    /// Fills in the length and the result code, and appends the side effects and the origin, if one is given. Returns
+    /// the bytes to hash.
     pub(crate) fn finish(&mut self, code: Code, origin: Option<&Origin>) -> &[u8] {
         let length =
             u32::try_from(self.bytes.len() - CODE_AT).expect("an output is at most 64 KiB");
@@ -158,11 +163,12 @@ impl Effects {
     }
 }
 
-/// What tells an entry from any other at the same index. Different commands may have equal outputs.
+/// The data that distinguishes an entry from other entries with the same index. It is hashed too, because different
+/// commands may have equal outputs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     pub(crate) time: u64,
     pub(crate) term: u32,
-    /// A hash of the command; 0 for other entries.
+    /// A hash of the command, or 0 if the entry is not a command.
     pub(crate) digest: u64,
 }

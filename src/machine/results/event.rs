@@ -1,26 +1,28 @@
-//! An event that a machine has published, and the events for which a command waits.
+//! Describes an event (a notification that a state machine publishes to client sessions), and the events for which the
+//! answer to a command waits.
 
 use alloc::boxed::Box;
 use margay_types::{Index, LogTime, SessionId};
 
-/// An event.
+/// An event that a state machine has published to one or more sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event<'a> {
-    /// The entry at which it was published.
+    /// The index of the entry that published the event.
     pub index: Index,
-    /// Log time of that entry.
+    /// The log time (the group's replicated clock) of the entry that published the event.
     pub time: LogTime,
-    /// Tells it from the other events of that entry.
+    /// The number that distinguishes the event from the other events of the same entry.
     pub(crate) ordinal: u64,
     /// The encoded event.
     pub bytes: &'a [u8],
 }
 
-/// The events that a command of level `Linearizable` has published. Its answer waits until they are received.
+/// The events that a command of the consistency level `Linearizable` has published. The answer to the command waits
+/// until clients have received them.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Awaited {
-    /// Log time of the command.
+    /// The log time (the group's replicated clock) of the command.
     pub time: LogTime,
-    /// Each session that got events, with the number of the last one.
+    /// Each session to which the command published, with the sequence number of the last such event in that session.
     pub receivers: Box<[(SessionId, u64)]>,
 }

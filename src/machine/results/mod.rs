@@ -1,4 +1,5 @@
-//! The results of applying an entry: a code, answers for clients, and effects, which the effect chain hashes.
+//! The results of applying a log entry: a result code, answers for clients, and effects such as events and timer
+//! changes. The *effect chain* is a running hash of these results, by which replicas detect that they have diverged.
 
 pub(crate) mod answers;
 pub(crate) mod code;

@@ -1,7 +1,7 @@
-//! What the machine publishes while one entry is applied.
+//! Queues the events that a state machine publishes while one log entry is applied.
 //!
-//! A callback may walk through the sessions while it publishes. So its events wait here, and reach the sessions when it
-//! has returned.
+//! A callback of the machine may iterate over the sessions while it publishes, so the session table cannot be changed
+//! during the callback. The events are queued here, and are added to their sessions after the callback has returned.
 
 use crate::entries::limits::OVERFLOWS_PER_ENTRY_MAX;
 use crate::shared::session_map::Slot;
@@ -10,30 +10,32 @@ use core::ops::Range;
 use margay_types::SessionId;
 use margay_types::mutant::{self, Mutant};
 
-/// An event on its way to one session.
+/// An event that is queued for one session.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedEvent {
     pub(crate) session: SessionId,
-    /// It stays valid, because no session opens or ends within a callback.
+    /// The position of the session in the session table. It stays valid, because no session opens or ends during a
+    /// callback.
     pub(crate) slot: Slot,
-    /// The call of `publish` at this entry.
+    /// The number of the `publish` call within this entry, counted from 1.
     pub(crate) ordinal: u64,
-    /// Where its bytes are in the list of events that the chain hashes.
+    /// The range of the encoded event in `SideEffects::events`.
     pub(crate) payload: Range<usize>,
 }
 
 /// The events of the entry that is being applied.
 #[derive(Debug, Default)]
 pub(crate) struct Publications {
-    /// Events of the present callback.
+    /// The events that the current callback has published, and that have not been added to their sessions yet.
     pub(crate) waiting: Vec<QueuedEvent>,
-    /// Calls of `publish` at this entry.
+    /// The number of events that this entry has published so far. An event for several sessions counts once.
     pub(crate) count: u64,
-    /// Each event that has reached a session: the session, and the event's number there.
+    /// For each event that was added to a session: the session, and the sequence number of the event in that session.
     pub(crate) delivered: Vec<(SessionId, u64)>,
-    /// Sessions that end after this entry, because they cannot keep up.
+    /// The sessions whose unacknowledged events have exceeded the limit, and that are to be expired at the end of this
+    /// entry. Only older cluster versions end sessions for this reason.
     pub(crate) overflowed: Vec<SessionId>,
-    /// A session that was not open when the machine published to it. Tests of machines report it.
+    /// The last session to which the machine tried to publish although it was not open. `testing::check` reports it.
     pub(crate) missed: Option<SessionId>,
 }
 
@@ -48,7 +50,8 @@ impl Publications {
         }
     }
 
-    /// A session cannot keep up. If this entry ends too many already, a later one ends it.
+    /// Records that a session has too many unacknowledged events. If this entry already ends the maximum number of
+    /// sessions, the session is left for a later entry to end.
     #[cold]
     pub(crate) fn note_overflow(&mut self, session: SessionId) {
         if self.overflowed.len() < OVERFLOWS_PER_ENTRY_MAX && !self.overflowed.contains(&session) {
@@ -56,7 +59,7 @@ impl Publications {
         }
     }
 
-    /// Forgets the entry before, which may have ended in a panic.
+    /// Discards the data of the previous entry. That includes queued events, which remain if a callback has panicked.
     pub(crate) fn clear(&mut self) {
         if !mutant::is(Mutant::SkippedPublishes) {
             self.waiting.clear();

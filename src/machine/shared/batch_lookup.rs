@@ -1,8 +1,8 @@
-//! Searches a tree for several keys at once.
+//! Searches a tree for several keys at once, so that the cache misses of the searches overlap.
 //!
-//! In a large tree, each step of a search waits for memory before it knows where the next one goes. Here each search
-//! takes one step in turn, and asks for the memory of its next one. So they all wait at the same time, and a plain
-//! search for one of the keys afterwards finds its way in the cache.
+//! In a large tree, each step of a search must wait for a cache miss before the address of the next step is known. Here
+//! the searches take turns: each makes one step, and prefetches the memory for its next step. An ordinary search for
+//! one of the keys afterwards finds its path in the CPU cache.
 
 use crate::shared::guide::{Guide, MutableGuide};
 use crate::shared::prefetch::{prefetch, prefetch_ends};
@@ -10,22 +10,23 @@ use crate::shared::tree::{Node, Tree};
 use core::borrow::Borrow;
 use core::hint::select_unpredictable;
 
-/// Keys that are searched together. A core can wait for about as many lines of memory at once.
+/// The maximum number of keys that are searched together. A core can have about this number of cache misses
+/// outstanding.
 pub(crate) const BATCH_KEYS_MAX: usize = 16;
 
-/// Searches nodes that are not empty, each for its key. It leaves of each the last item that is not above the key, or
-/// else the first.
+/// Runs interleaved binary searches, one in each slice of `nodes` for the corresponding key. No slice may be empty.
+/// Afterwards, each slice begins with its last item that is not above the key, or with its first item if all are above.
 #[inline]
 fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&T) -> &Q) {
     let mut longest = 0;
     for items in &*nodes {
         prefetch_ends(&items[items.len() / 2]);
-        // A plain search looks there first.
+        // The ordinary search that follows compares the last item first.
         prefetch_ends(&items[items.len() - 1]);
         longest = longest.max(items.len());
     }
     while longest > 1 {
-        // A long key lies elsewhere, which only its item can tell.
+        // The bytes of a long key are stored outside the item, so their address is known only once the item is loaded.
         for items in &*nodes {
             prefetch_ends(key_of(&items[items.len() / 2]));
         }
@@ -40,7 +41,7 @@ fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&
 }
 
 impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
-    /// The values of the first [`BATCH_KEYS_MAX`] keys.
+    /// Looks up the first [`BATCH_KEYS_MAX`] keys, and returns their values in the same order.
     pub(crate) fn get_batch<'k, Q>(
         &self,
         mut keys: impl Iterator<Item = &'k Q>,
@@ -62,7 +63,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
             .count();
         let (keys, mut nodes) = (&all[..count], [&*self.root; BATCH_KEYS_MAX]);
         let (mut inner, mut leaves) = ([&[][..]; BATCH_KEYS_MAX], [&[][..]; BATCH_KEYS_MAX]);
-        // All leaves are equally deep, so the searches reach them together.
+        // All leaves have the same depth, so all searches reach a leaf in the same iteration.
         loop {
             for (at, node) in nodes[..count].iter().enumerate() {
                 match node {
@@ -72,7 +73,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
                     }
                     Node::Leaf(entries, guide) => {
                         let near = Guide::<Q>::candidate_range(guide, keys[at], entries.len());
-                        // A missing key is compared with a neighbour.
+                        // The range can be empty for a missing key. Use a neighbouring entry then, because `narrow`
+                        // needs at least one.
                         let start = near.start.min(entries.len() - 1);
                         leaves[at] = &entries[start..near.end.max(start + 1)];
                     }

@@ -1,4 +1,4 @@
-//! A [`Map`](super::Map) for keys of bytes.
+//! A variant of [`Map`](super::Map) that searches faster among keys that are byte strings.
 
 use crate::shared::batch_lookup::BATCH_KEYS_MAX;
 use crate::shared::guide::PrefixGuide;
@@ -8,9 +8,11 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::ops::RangeBounds;
 
-/// Like [`Map`](super::Map), and with the same encoding, for many keys that are ordered like their bytes. A search
-/// reads a few cache lines of each node, also if the keys are long and begin alike. That takes 6 to 9 bytes
-/// for each key.
+/// An ordered map that is cloned in constant time, for large numbers of keys that are byte strings. The keys must be
+/// ordered like their bytes. The encoding is the same as that of [`Map`](super::Map).
+///
+/// A search reads only a few cache lines of each tree node, even if the keys are long and share a prefix. This costs 6
+/// to 9 bytes of additional memory for each key.
 #[derive(Clone, Debug)]
 pub struct BytesMap<K, V> {
     tree: Tree<K, V, PrefixGuide>,
@@ -23,19 +25,19 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> Default for BytesMap<K, V> {
 }
 
 impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
-    /// The number of keys.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.tree.len()
     }
 
-    /// Is there no key?
+    /// Returns whether the map has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.tree.len() == 0
     }
 
-    /// The value of `key`.
+    /// Returns the value of `key`.
     #[must_use]
     pub fn get<Q>(&self, key: &Q) -> Option<&V>
     where
@@ -45,7 +47,7 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         self.tree.get(key)
     }
 
-    /// The value of `key`, to be changed.
+    /// Returns a mutable reference to the value of `key`.
     pub fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -54,7 +56,8 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         self.tree.get_mut(key)
     }
 
-    /// As [`Map::prefetch`](super::Map::prefetch).
+    /// Loads the entries of up to 16 keys into the CPU cache, and returns the values that it finds. See
+    /// [`Map::prefetch`](super::Map::prefetch).
     pub fn prefetch<'k, Q>(&self, keys: impl IntoIterator<Item = &'k Q>) -> impl Iterator<Item = &V>
     where
         K: Borrow<Q>,
@@ -79,7 +82,7 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         self.tree.take(key)
     }
 
-    /// The number of keys before `key`. It takes as long as a search.
+    /// Returns the number of keys that are less than `key`. This takes about as long as a search.
     #[must_use]
     pub fn rank<Q>(&self, key: &Q) -> usize
     where
@@ -89,22 +92,24 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         self.tree.rank(key)
     }
 
-    /// Removes up to `count` keys from this [rank](Self::rank) on, and returns them with their values.
+    /// Removes up to `count` consecutive keys, beginning with the key that has this [rank](Self::rank). Returns them
+    /// with their values.
     pub fn take_run(&mut self, rank: usize, count: usize) -> Vec<(K, V)> {
         self.tree.take_run(rank, count)
     }
 
-    /// Sets many values. Neighbouring keys that come in order share a search.
+    /// Inserts many entries. This is faster than separate insertions if neighbouring keys come in ascending order,
+    /// because they then share a search.
     pub fn insert_run(&mut self, entries: impl IntoIterator<Item = (K, V)>) {
         self.tree.insert_run(entries.into_iter());
     }
 
-    /// All keys and values, in the order of the keys.
+    /// Returns all keys and values, in the order of the keys.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.tree.iter()
     }
 
-    /// The keys in `range` and their values, in the order of the keys.
+    /// Returns the keys in `range` and their values, in the order of the keys.
     pub fn range<Q>(&self, range: impl RangeBounds<Q>) -> impl Iterator<Item = (&K, &V)>
     where
         K: Borrow<Q>,

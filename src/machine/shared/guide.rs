@@ -1,41 +1,45 @@
-//! What a node of a tree knows of its keys, so that a search compares few of them.
+//! Defines the *guide* of a tree node: a summary of the node's keys that lets a search compare only a few of them.
+//!
+//! The bytes of a long key are stored outside its node, so each comparison may cost a cache miss. A `PrefixGuide`
+//! avoids most comparisons. It stores the common prefix of the node's keys, and the *head* of each key, which is the
+//! four bytes after that prefix. The whole guide has the size of three cache lines.
 //!
 //! ```text
-//!   keys     pods/web-17c4   pods/web-5a09   pods/web-5a0b
-//!   Heads    prefix pods/web-      heads  17c4  5a09  5a0b
+//!   keys          pods/web-17c4   pods/web-5a09   pods/web-5a0b
+//!   PrefixGuide   prefix pods/web-      heads  17c4  5a09  5a0b
 //! ```
-//!
-//! A long key lies outside of its node, so each comparison waits for memory. The heads of a node are three cache lines.
 
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::ops::Range;
 
-/// Entries of a leaf, children of an inner node.
+/// The maximum number of entries in a leaf, and of children in an inner node.
 pub(super) const NODE_MAX: usize = 32;
-/// Keys that share more have equal heads, and are compared as in a plain tree.
+/// The longest prefix that a guide stores. Keys that also share the four bytes after it have equal heads, and are
+/// compared as in a tree without guides.
 const PREFIX_BYTES_MAX: usize = 63;
 
 /// Narrows the search for a key of type `Q`.
 pub(crate) trait Guide<Q: ?Sized> {
-    /// Of the `count` keys, all before the range are less than `key`, and all after it are greater.
+    /// Returns the positions, among the node's `count` keys, that must be compared with `key`. All keys before the
+    /// range are less than `key`, and all keys after it are greater.
     fn candidate_range(&self, key: &Q, count: usize) -> Range<usize>;
 }
 
-/// Follows the keys of a node.
+/// A guide that can be built for a node, and updated when the node's keys change.
 pub(crate) trait MutableGuide<K>: Guide<K> + Clone {
-    /// For these keys, which are in order.
+    /// Builds the guide for `keys`, which must be in ascending order.
     fn of<'k>(keys: impl DoubleEndedIterator<Item = &'k K> + Clone) -> Self
     where
         K: 'k;
 
-    /// Returns false if it must be made anew.
+    /// Records a new key at position `at`. Returns `false` if the guide must be rebuilt instead.
     fn try_insert(&mut self, at: usize, key: &K) -> bool;
 
     fn remove(&mut self, at: usize);
 }
 
-/// The guide of a plain tree.
+/// The empty guide, which narrows nothing. Trees use it by default.
 impl<Q: ?Sized> Guide<Q> for () {
     #[inline]
     fn candidate_range(&self, _: &Q, count: usize) -> Range<usize> {
@@ -57,17 +61,18 @@ impl<K> MutableGuide<K> for () {
     fn remove(&mut self, _: usize) {}
 }
 
-/// What all keys begin with, and the next four bytes of each.
+/// A guide that stores a prefix which all keys of a node share, and the next four bytes of each key.
 #[derive(Clone, Debug)]
 pub(crate) struct PrefixGuide {
-    /// Places without a key have the greatest number.
+    /// The head of each key, as a big-endian number. Unused positions hold `u32::MAX`.
     heads: [u32; NODE_MAX],
     prefix: [u8; PREFIX_BYTES_MAX],
     prefix_len: u8,
 }
 
 impl PrefixGuide {
-    /// The head of a key, or how it compares with all keys that have the prefix.
+    /// Returns the head of `key`. If `key` does not begin with the prefix, returns how it compares with all keys that
+    /// do.
     #[inline]
     fn head_of(&self, key: &[u8]) -> Result<u32, Ordering> {
         let prefix = &self.prefix[..usize::from(self.prefix_len)];
@@ -77,7 +82,8 @@ impl PrefixGuide {
     }
 }
 
-/// Missing bytes are zeros. So a lesser key never has a greater head.
+/// Returns the first four bytes of `rest` as a number. Missing bytes count as zeros, so a smaller key never has a
+/// greater head.
 #[inline]
 fn head(rest: &[u8]) -> u32 {
     let short = || core::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
@@ -92,7 +98,7 @@ impl<Q: Borrow<[u8]> + ?Sized> Guide<Q> for PrefixGuide {
             Err(Ordering::Greater) => return count..count,
             Err(Ordering::Less | Ordering::Equal) => return 0..0,
         };
-        // Without branches, the processor compares several at once.
+        // These loops have no branches, so the processor can compare several heads at once.
         let less: u32 = self.heads.iter().map(|it| u32::from(*it < head)).sum();
         let greater: u32 = self.heads.iter().map(|it| u32::from(*it > head)).sum();
         less as usize..count.min(NODE_MAX - greater as usize)

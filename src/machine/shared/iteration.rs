@@ -1,4 +1,4 @@
-//! Goes through the entries of a tree in order.
+//! Iterates over the entries of a `Tree` in the order of their keys.
 
 use crate::shared::guide::{Guide, MutableGuide};
 use crate::shared::tree::{Child, Node, Tree, child_index, find};
@@ -52,7 +52,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         })
     }
 
-    /// From the first key that is not before `start` on.
+    /// Returns an iterator that begins at the first key within the lower bound `start`.
     pub(crate) fn iter_from<Q>(&self, start: Bound<&Q>) -> Iter<'_, K, V, G>
     where
         K: Borrow<Q>,
@@ -84,14 +84,15 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     }
 }
 
-/// All entries in the order of their keys, from some place on.
+/// An iterator over the entries of a tree in ascending order. `entries` is the rest of the current leaf, and `above`
+/// has the remaining children of each of the leaf's ancestors.
 pub(crate) struct Iter<'a, K, V, G> {
     entries: slice::Iter<'a, (K, V)>,
     above: Vec<slice::Iter<'a, Child<K, V, G>>>,
 }
 
 impl<'a, K, V, G> Iter<'a, K, V, G> {
-    /// Goes down to the first leaf below a node.
+    /// Descends to the leftmost leaf below `node`.
     fn enter(&mut self, mut node: &'a Node<K, V, G>) {
         loop {
             match node {

@@ -1,8 +1,10 @@
-//! An ordered map that is copied in constant time.
+//! An ordered map that is cloned in constant time, so that a state machine can take a snapshot of a large state without
+//! blocking its thread.
 //!
-//! A copy shares all entries with the original. A later change copies only the path to the changed entry, with up to 32
-//! neighbours, so large values belong in an `Arc`. If there is no copy, changes happen in place. Reference counts are
-//! atomic, so that another thread can write a frozen copy. `tree.rs` has the nodes.
+//! A clone shares all entries with the original. A later change copies only the path to the changed entry, with up to
+//! 32 neighbouring entries, so large values belong in an `Arc`. While there is no clone, changes happen in place.
+//! Reference counts are atomic, so that another thread can encode a clone into a checkpoint. `tree.rs` implements the
+//! nodes.
 
 use crate::shared::batch_lookup::BATCH_KEYS_MAX;
 use crate::shared::tree::Tree;
@@ -10,14 +12,15 @@ use alloc::borrow::ToOwned;
 use core::borrow::Borrow;
 use core::ops::RangeBounds;
 
-/// A map with fewer keys stays in the cache, and searching twice would only cost time.
+/// The size below which `prefetch` does nothing. A smaller map stays in the CPU cache, so searching twice would only
+/// cost time.
 pub(super) const PREFETCHED_KEYS_MIN: usize = 32_768;
 
-/// A persistent map, ordered by key.
+/// A persistent (copy-on-write) map, ordered by key. Cloning it takes constant time.
 ///
-/// Put values of more than a few hundred bytes into an `Arc`, because a change can copy up to 32 neighbours. To
-/// serialize an `Arc`, enable serde's feature `rc` in your `Cargo.toml`: `serde = { version = "1", features =
-/// ["derive", "rc"] }`.
+/// Put values of more than a few hundred bytes into an `Arc`, because a change can copy up to 32 neighbouring entries.
+/// To serialize an `Arc`, enable serde's feature `rc` in your `Cargo.toml`:
+/// `serde = { version = "1", features = ["derive", "rc"] }`.
 #[derive(Clone, Debug)]
 pub struct Map<K: Ord + Clone, V: Clone> {
     tree: Tree<K, V>,
@@ -30,25 +33,25 @@ impl<K: Ord + Clone, V: Clone> Default for Map<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Map<K, V> {
-    /// An empty map.
+    /// Creates an empty map.
     #[must_use]
     pub fn new() -> Self {
         Self { tree: Tree::new() }
     }
 
-    /// The number of keys.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.tree.len()
     }
 
-    /// Is there no key?
+    /// Returns whether the map has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.tree.len() == 0
     }
 
-    /// The value of `key`.
+    /// Returns the value of `key`.
     #[must_use]
     pub fn get<Q>(&self, key: &Q) -> Option<&V>
     where
@@ -58,10 +61,11 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.tree.get(key)
     }
 
-    /// Brings the places of up to 16 keys into the processor's cache, all at once: see
-    /// [`Machine::look_ahead`](crate::Machine::look_ahead). A small map does not even ask for the keys.
+    /// Loads the entries of up to 16 keys into the CPU cache, with overlapping cache misses: see
+    /// [`Machine::look_ahead`](crate::Machine::look_ahead). A map with fewer than 32,768 keys does nothing, and does
+    /// not even iterate over `keys`.
     ///
-    /// Returns the values that it came by, so that you can [`prefetch`](super::prefetch()) what they point to.
+    /// Returns the values that were found, so that you can [`prefetch`](super::prefetch()) the data that they point to.
     pub fn prefetch<'k, Q>(&self, keys: impl IntoIterator<Item = &'k Q>) -> impl Iterator<Item = &V>
     where
         K: Borrow<Q>,
@@ -72,7 +76,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         values.into_iter().flatten().flatten()
     }
 
-    /// The value of `key`, to be changed.
+    /// Returns a mutable reference to the value of `key`.
     pub fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -81,7 +85,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.tree.get_mut(key)
     }
 
-    /// Is there a value of `key`?
+    /// Returns whether the map has a value for `key`.
     #[must_use]
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
@@ -96,7 +100,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.tree.insert(key, value);
     }
 
-    /// Removes `key`, and says whether it was there.
+    /// Removes `key`, and returns whether it was present.
     pub fn remove<Q>(&mut self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -114,7 +118,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         self.tree.take(key)
     }
 
-    /// The value of `key`, after setting it to `value()` if there is none.
+    /// Returns a mutable reference to the value of `key`. If the key is missing, first inserts the result of `value()`.
     pub fn get_or_insert_with<Q>(&mut self, key: &Q, value: impl FnOnce() -> V) -> &mut V
     where
         K: Borrow<Q>,
@@ -128,35 +132,35 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
             .expect("the key is there, or was inserted just now")
     }
 
-    /// The least key and its value.
+    /// Returns the smallest key and its value.
     #[must_use]
     pub fn first(&self) -> Option<(&K, &V)> {
         self.tree.first()
     }
 
-    /// The greatest key and its value.
+    /// Returns the greatest key and its value.
     #[must_use]
     pub fn last(&self) -> Option<(&K, &V)> {
         self.tree.last()
     }
 
-    /// All keys and values, in the order of the keys.
+    /// Returns all keys and values, in the order of the keys.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.tree.iter()
     }
 
-    /// All keys and values, from the greatest key to the least.
+    /// Returns all keys and values, from the greatest key to the smallest.
     pub fn iter_rev(&self) -> impl Iterator<Item = (&K, &V)> {
         self.tree.iter_rev()
     }
 
-    /// Removes the least key, and returns it with its value.
+    /// Removes the smallest key, and returns it with its value.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         let key = self.tree.first()?.0.clone();
         self.tree.take(&key).map(|value| (key, value))
     }
 
-    /// The keys in `range` and their values, in the order of the keys.
+    /// Returns the keys in `range` and their values, in the order of the keys.
     pub fn range<Q>(&self, range: impl RangeBounds<Q>) -> impl Iterator<Item = (&K, &V)>
     where
         K: Borrow<Q>,

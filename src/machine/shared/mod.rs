@@ -1,5 +1,5 @@
-//! Maps for the state of machines. Copying one takes constant time, or nearly, because the copy shares what does not
-//! change.
+//! Copy-on-write maps for the state of state machines. Cloning such a map takes constant or nearly constant time,
+//! because the clone shares unchanged data with the original. That makes the snapshot for a checkpoint cheap.
 
 mod batch_lookup;
 mod bytes_map;
@@ -18,10 +18,12 @@ pub use bytes_map::BytesMap;
 pub use map::Map;
 pub use prefetch::{prefetch, prefetch_ends};
 
-/// Is this thread reading a checkpoint only to see that it can? The maps of this module then keep no entries. A large
-/// collection with a `Deserialize` of its own should do the same, or the state is in memory twice.
+/// Returns whether this thread is decoding a checkpoint only to verify that it can be decoded. The maps of this module
+/// then discard their entries as they decode them. A large collection that implements `Deserialize` by hand should do
+/// the same, or else the state is in memory twice.
 ///
-/// It is also true while a state that was just written is searched for fields that it has left out.
+/// This also returns true while a state that was just encoded is serialized again, to check whether it has skipped any
+/// fields.
 #[must_use]
 pub fn is_on_trial() -> bool {
     crate::encoding::trial::is_active()

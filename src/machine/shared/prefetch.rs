@@ -1,15 +1,16 @@
-//! Asks the processor to bring memory into its cache, without waiting for it.
+//! Asks the processor to load memory into its cache, without waiting for the load to finish.
 
 const LINE_BYTES: usize = 64;
 
-/// Of a larger value, the processor fetches the rest by itself once it is read in order.
+/// The number of bytes of a value that are prefetched at most. The processor fetches the rest of a larger value by
+/// itself once the value is read sequentially.
 const FETCHED_BYTES_MAX: usize = 512;
 
-/// The counts of an `Arc` lie just before its value.
+/// The size of an `Arc`'s reference counts, which lie just before its value.
 const COUNTS_BYTES: usize = 2 * size_of::<usize>();
 
-/// Begins to fetch a value, and the counts of the `Arc` that it may be in. It changes nothing but the speed of what
-/// follows. See [`Machine::look_ahead`](crate::Machine::look_ahead).
+/// Starts to load a value into the CPU cache, together with the reference counts that precede it if it is in an `Arc`.
+/// This affects only the speed of later code. See [`Machine::look_ahead`](crate::Machine::look_ahead).
 #[inline]
 pub fn prefetch<T: ?Sized>(value: &T) {
     let start = core::ptr::from_ref(value)
@@ -22,7 +23,8 @@ pub fn prefetch<T: ?Sized>(value: &T) {
     }
 }
 
-/// Begins to fetch a small value: the lines of its first and its last byte. Only for Margay's shards.
+/// Starts to load the cache lines of the first and the last byte of a value, which covers a small value completely.
+/// Only for Margay's internal use.
 #[doc(hidden)]
 #[inline]
 pub fn prefetch_ends<T: ?Sized>(value: &T) {

@@ -1,4 +1,5 @@
-//! Counts, removes and inserts runs of neighbouring keys, without a search for each.
+//! Counts, removes and inserts *runs* of consecutive keys in a `Tree`, without a separate search for each key. The
+//! *rank* of a key is the number of smaller keys in the tree.
 
 use crate::shared::guide::{Guide, MutableGuide, NODE_MAX};
 use crate::shared::tree::{
@@ -9,7 +10,7 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 
 impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
-    /// The number of keys before `key`.
+    /// Returns the number of keys that are less than `key`.
     pub(crate) fn rank<Q>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
@@ -31,7 +32,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         }
     }
 
-    /// Removes up to `count` entries from this rank on, and returns them in order.
+    /// Removes up to `count` consecutive entries, beginning with the entry that has this rank. Returns them in order.
     pub(crate) fn take_run(&mut self, rank: usize, count: usize) -> Vec<(K, V)> {
         let count = count.min(self.len.saturating_sub(rank));
         let mut taken = Vec::with_capacity(count);
@@ -43,7 +44,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         taken
     }
 
-    /// Inserts entries in any order. That is fastest if they ascend, with no key of the tree between them.
+    /// Inserts entries, which may come in any order. This is fastest if their keys ascend and no existing key lies
+    /// between them.
     pub(crate) fn insert_run(&mut self, entries: impl Iterator<Item = (K, V)>) {
         let mut entries = entries.peekable();
         while let Some((key, value)) = entries.next() {
@@ -59,7 +61,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
 }
 
 impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
-    /// Removes up to `count` entries from the leaf that has this rank. Returns how many.
+    /// Removes up to `count` entries from a single leaf, beginning with the entry that has this rank within the node,
+    /// and appends them to `taken`. Returns how many were removed.
     fn drain_leaf(&mut self, mut rank: usize, count: usize, taken: &mut Vec<(K, V)>) -> usize {
         match self {
             Self::Leaf(entries, guide) => {
@@ -93,7 +96,11 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         }
     }
 
-    /// Fills the leaf of `key`, right behind that key. `next` gives an entry between two keys. Returns their number.
+    /// Inserts further entries right after `key`, until the leaf of `key` is full or `next` returns `None`. Returns how
+    /// many were inserted.
+    ///
+    /// `next` receives a lower and an optional upper bound, and returns the next entry only if its key lies strictly
+    /// between them. `below` is the upper bound for the keys of this node.
     fn fill_leaf(
         &mut self,
         key: &K,

@@ -1,36 +1,38 @@
-//! Something per session, in chunks that are shared with copies until they change.
+//! A map from session ids to values that is quick to search and cheap to clone for a checkpoint.
 //!
-//! Ids are log indexes, so new sessions always come last. Chunks are therefore filled in order and
-//! only ever thin out; one that is empty goes, and neighbours that fit together are joined.
+//! The values are stored in chunks, which a clone shares with the original until they change. Session ids are log
+//! indexes, so a new session always has the highest id. Chunks are therefore filled in order, and afterwards only lose
+//! sessions. An empty chunk is removed, and sparse neighbours are merged.
 //!
 //! ```text
-//!   older     [ 3 * | 97 * ]      first ids and counted chunks; a copy of these, and of the youngest, is a frozen map
-//!   youngest    *                 found without a search: few sessions need no other chunk
-//!               v
-//!             values [ .. ] | ids 160 165 169 ..
+//!   older    [ 3 * | 97 * ]      the first id of each chunk, and an `Arc` of the chunk
+//!   newest     *                 found without a search; a map with few sessions has no other chunk
+//!              v
+//!            values [ .. ] | ids 160 165 169 ..
 //! ```
 //!
-//! A write to a chunk that a copy shares copies that chunk, once. A copy of 200,000 sessions is
-//! some six thousand pointers: a tenth of a millisecond. In return a lookup costs two short
-//! searches and three cache misses, where a persistent tree costs one per level, 17 and more.
+//! The first write to a shared chunk copies that chunk. Cloning a map of 200,000 sessions copies about six thousand
+//! pointers, which takes a tenth of a millisecond. A persistent tree would be cloned faster, but a lookup in a binary
+//! one costs a cache miss on each of 17 or more levels. A lookup here costs two short searches and three cache misses.
 
 use super::prefetch;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::SessionId;
 
-/// Sessions in a full chunk: few enough to be copied by one apply, enough to keep copies cheap.
+/// The number of sessions in a full chunk. It is small enough that applying one command can afford to copy a chunk, and
+/// large enough that cloning the map is cheap.
 const CHUNK_SESSIONS_MAX: usize = 32;
 
-/// A few neighbouring sessions, shared with copies of the map until one of them changes.
+/// A few sessions with neighbouring ids. Clones of the map share the chunk until one of them changes it.
 ///
-/// The order of the fields is the order in memory: the pointer to the values is next to the first ids, and a chunk with
-/// few sessions fits into one cache line.
+/// `repr(C)` fixes the order of the fields. The pointer to the values is next to the first ids, so that the used part
+/// of a chunk with few sessions fits into one cache line.
 #[derive(Clone, Debug)]
 #[repr(C)]
 struct Chunk<V> {
     values: Vec<V>,
-    /// The ids in use are as many as there are values.
+    /// The ids of the sessions, in ascending order. Only the first `values.len()` are in use.
     ids: [SessionId; CHUNK_SESSIONS_MAX],
 }
 
@@ -60,23 +62,24 @@ impl<V> Chunk<V> {
     }
 }
 
-/// The position of a session, valid until one is added or removed.
+/// The position of a session in a `SessionMap`. It stays valid until any session is added or removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
-    /// The index among the older chunks; the next index means the newest chunk.
+    /// The index of the chunk in `older`. The value `older.len()` stands for the newest chunk.
     chunk: usize,
     position: usize,
 }
 
-/// A map with a value per session, in ascending order of ids. Copies are cheap, so it can be part of a residual.
+/// A map with a value for each session, in ascending order of session ids. Cloning it is cheap, so it can be part of
+/// the state that a machine freezes for a checkpoint.
 ///
-/// The order of the fields is the order in memory: those for lookups come first.
+/// `repr(C)` fixes the order of the fields, so that those needed for lookups come first.
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub struct SessionMap<V> {
-    /// The chunk to which sessions are added; there is none when there are no sessions.
+    /// The chunk to which new sessions are added. `None` if the map is empty.
     newest: Option<Arc<Chunk<V>>>,
-    /// All others, by their first ids.
+    /// All other chunks, each with its first id, in ascending order.
     older: Vec<(SessionId, Arc<Chunk<V>>)>,
     count: usize,
 }
@@ -92,49 +95,49 @@ impl<V> Default for SessionMap<V> {
 }
 
 impl<V: Clone> SessionMap<V> {
-    /// A map without sessions.
+    /// Creates an empty map.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The number of sessions with a value.
+    /// Returns the number of sessions in the map.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Has no session a value?
+    /// Returns whether the map has no sessions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The value of a session.
+    /// Returns the value of a session.
     #[must_use]
     pub fn get(&self, id: SessionId) -> Option<&V> {
         self.find(id).map(|slot| self.at(slot))
     }
 
-    /// The value of a session, to be changed.
+    /// Returns a mutable reference to the value of a session.
     pub fn get_mut(&mut self, id: SessionId) -> Option<&mut V> {
         self.find(id).map(|slot| self.at_mut(slot))
     }
 
-    /// The session with the highest id that has a value.
+    /// Returns the highest session id in the map.
     #[must_use]
     pub fn last(&self) -> Option<SessionId> {
         self.newest.as_ref()?.ids().last().copied()
     }
 
-    /// All sessions and their values, by ascending id.
+    /// Returns all sessions and their values, by ascending id.
     pub fn iter(&self) -> impl Iterator<Item = (SessionId, &V)> {
         let older = self.older.iter().map(|(_, chunk)| chunk);
         let chunks = older.chain(&self.newest);
         chunks.flat_map(|chunk| chunk.ids().iter().copied().zip(&chunk.values))
     }
 
-    /// The values of the sessions from this id on.
+    /// Returns the values of the sessions whose id is `first` or higher.
     pub(crate) fn values_from(&self, first: SessionId) -> impl Iterator<Item = &V> {
         let after = self.older.partition_point(|(id, _)| *id <= first);
         let older = self.older[after.saturating_sub(1)..].iter();
@@ -144,10 +147,10 @@ impl<V: Clone> SessionMap<V> {
             .map(|(_, value)| value)
     }
 
-    /// Adds a new session at the end.
+    /// Adds a session, whose id must be higher than all ids in the map.
     ///
     /// # Panics
-    /// If there is a session with this id or a higher one.
+    /// If the map has a session with this id or a higher one.
     pub fn push(&mut self, id: SessionId, value: V) {
         let last = self.last();
         assert!(last < Some(id), "session {id} is added behind {last:?}");
@@ -164,7 +167,7 @@ impl<V: Clone> SessionMap<V> {
         }
     }
 
-    /// Takes a session's value out.
+    /// Removes a session, and returns its value.
     pub fn remove(&mut self, id: SessionId) -> Option<V> {
         self.find(id).map(|slot| self.remove_at(slot))
     }
@@ -184,7 +187,8 @@ impl<V: Clone> SessionMap<V> {
         Some(Slot { chunk, position })
     }
 
-    /// The last of the older chunks that begins at or before `id`. It is guessed like the position in it.
+    /// Returns the index of the last older chunk that begins at or before `id`. Before a binary search, it tries the
+    /// index that the chunk would have if all ids were consecutive.
     fn older_chunk_of(&self, id: SessionId) -> Option<usize> {
         let distance = id.number().checked_sub(self.older.first()?.0.number())?;
         let guess = usize::try_from(distance).unwrap_or(usize::MAX) / CHUNK_SESSIONS_MAX;
@@ -206,7 +210,7 @@ impl<V: Clone> SessionMap<V> {
         &self.chunk(slot.chunk).values[slot.position]
     }
 
-    /// Begins to fetch the start of the chunk that a map with few sessions has them all in.
+    /// Prefetches the start of the newest chunk. In a map with few sessions, that is the only chunk.
     #[inline]
     pub(crate) fn prefetch_newest(&self) {
         if let Some(chunk) = &self.newest {
@@ -246,7 +250,7 @@ impl<V: Clone> SessionMap<V> {
         value
     }
 
-    /// Notes the first id of a chunk, if it is one of those that are searched by it.
+    /// Updates the first id that `older` records for a chunk. Does nothing for the newest chunk.
     fn set_first(&mut self, chunk: usize, first: SessionId) {
         if let Some((known, _)) = self.older.get_mut(chunk) {
             *known = first;

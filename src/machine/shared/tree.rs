@@ -1,18 +1,22 @@
-//! A persistent ordered tree: a copy shares every node with its original, and a change copies the nodes on its way.
+//! The persistent (copy-on-write) B+ tree behind `Map` and `BytesMap`. A clone shares every node with the original, and
+//! a change copies the shared nodes on the path to the changed entry.
 //!
 //! ```text
-//!   inner   [ -, c0 | k1, c1 | k2, c2 ]     k1 is not above any key of c1, and above all keys of c0
+//!   inner   [ -, c0 | k1, c1 | k2, c2 ]     all keys in child c0 < k1 <= all keys in child c1
 //!                │        │        └─ leaf  [ (key, value) ... ]
 //! ```
 //!
-//! Wide nodes, because a state has millions of keys: few steps lead to each, and a checkpoint reads them in long runs.
-//! Without a copy outstanding, changes happen in place. Keys that come in order fill their nodes, which is how a
-//! checkpoint is put back.
+//! Nodes are wide because a state can have millions of keys: a search takes few steps, and a checkpoint reads long runs
+//! of entries. While no clone exists, changes happen in place. Keys that are inserted in ascending order, as when a
+//! checkpoint is restored, fill their nodes completely.
+//!
+//! Each node has a *guide* of type `G`, a summary of its keys that narrows a search: see `guide.rs`.
 //!
 //! Invariants:
-//! * All leaves are equally deep, and only an empty tree has an empty node.
-//! * The key beside a node's first child is never looked at: whatever is below the second one belongs there.
-//! * The guide of a node is that of its keys: see `guide.rs`.
+//! * All leaves have the same depth, and only an empty tree has an empty node.
+//! * Searches ignore the separator key (`from`) of a node's first child. Every key below the separator of the second
+//!   child belongs to the first child.
+//! * The guide of a node matches the node's current keys.
 
 use crate::shared::guide::{Guide, MutableGuide, NODE_MAX};
 use alloc::sync::Arc;
@@ -20,10 +24,10 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 
-/// A node with fewer joins its neighbour, if both fit into one.
+/// A node that shrinks below this number of items is merged with a neighbour, if both fit into one node.
 const NODE_MIN: usize = NODE_MAX / 4;
 
-/// A tree with its size.
+/// The root of a tree, and the number of its entries.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree<K, V, G = ()> {
     pub(super) root: Arc<Node<K, V, G>>,
@@ -33,7 +37,7 @@ pub(crate) struct Tree<K, V, G = ()> {
 #[derive(Debug)]
 pub(super) enum Node<K, V, G> {
     Leaf(Vec<(K, V)>, G),
-    /// Its guide leaves out the first child.
+    /// An inner node. Its guide covers the separator keys of all children except the first.
     Inner(Vec<Child<K, V, G>>, G),
 }
 
@@ -41,18 +45,18 @@ pub(super) enum Node<K, V, G> {
 pub(super) struct Child<K, V, G> {
     pub(super) from: K,
     pub(super) node: Arc<Node<K, V, G>>,
-    /// The entries of all leaves below it.
+    /// The number of entries in this child's subtree.
     pub(super) size: usize,
 }
 
 /// The result of an insertion.
 struct InsertResult<K, V, G> {
     is_new: bool,
-    /// The node was full: this one follows it.
+    /// The new right sibling, if the node was full and had to be split.
     split: Option<Child<K, V, G>>,
 }
 
-/// A copy has room to grow: it is made because something changes.
+/// Clones a node with full capacity, because a node is cloned only when it is about to change.
 impl<K: Clone, V: Clone, G: Clone> Clone for Node<K, V, G> {
     fn clone(&self) -> Self {
         match self {
@@ -93,7 +97,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         self.root.get(key)
     }
 
-    /// The value of a key, for changes. Copies the path to its place, even if the key does not exist.
+    /// Returns a mutable reference to the value of `key`. Copies the shared nodes on the path to the key's leaf, even
+    /// if the key does not exist.
     pub(crate) fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -172,7 +177,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     }
 }
 
-/// The child that a key belongs to. The last one is looked at first: keys often come in order.
+/// Returns the index of the child in which `key` belongs. The last candidate is compared first, because keys often
+/// arrive in ascending order.
 pub(super) fn child_index<K, V, G, Q>(children: &[Child<K, V, G>], guide: &G, key: &Q) -> usize
 where
     K: Borrow<Q>,
@@ -188,7 +194,7 @@ where
     }
 }
 
-/// The position of a key in a leaf, or the position where it belongs.
+/// Returns `Ok` with the position of `key` in a leaf, or `Err` with the position at which it would be inserted.
 pub(super) fn find<K, V, G, Q>(entries: &[(K, V)], guide: &G, key: &Q) -> Result<usize, usize>
 where
     K: Borrow<Q>,
@@ -211,10 +217,12 @@ where
     }
 }
 
-/// The number of items at the start for which `is_before` holds, in a node with keys of type `K`.
+/// Returns the number of leading items for which `is_before` holds, like `partition_point`. `K` is the type of the
+/// keys.
 ///
-/// What is removed is mostly old, and in no cache. There each step of a binary search waits for memory. Comparisons
-/// that do not depend on each other wait together, so more of them take less time, if the keys are plain numbers.
+/// Removals use this function. Removed keys are mostly old, so their nodes are not in the CPU cache, and each step of a
+/// binary search would wait for a cache miss. The comparisons of a linear scan are independent, so their cache misses
+/// overlap. The scan is therefore faster if the keys are plain numbers, which is assumed if `K` needs no drop.
 fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     if core::mem::needs_drop::<K>() {
         return items.partition_point(is_before);
@@ -232,13 +240,14 @@ pub(super) fn guide_of_inner<K, V, G: MutableGuide<K>>(children: &[Child<K, V, G
     G::of(children.iter().skip(1).map(|child| &child.from))
 }
 
-/// Puts an item in. A full node goes on in a new one, which is given.
+/// Inserts `item` at position `at` of a node. If the node is full, splits it and returns the items of its new right
+/// sibling.
 fn put<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
     if items.len() < NODE_MAX {
         items.insert(at, item);
         return None;
     }
-    // If keys are inserted in order, nodes stay full.
+    // An append splits off only the new item, so nodes stay full if keys are inserted in ascending order.
     let kept = if at == items.len() { at } else { NODE_MAX / 2 };
     let mut next = with_node_capacity(items.drain(kept..));
     if at < kept {
@@ -335,14 +344,15 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         }
     }
 
-    /// Removes a key below `node`. `is_found` says that it is known to be there.
+    /// Removes `key` from the subtree of `node`, and returns its value. `is_found` means that the key is already known
+    /// to exist.
     fn take<Q>(node: &mut Arc<Self>, key: &Q, mut is_found: bool) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
         G: Guide<Q>,
     {
-        // Nothing is copied for a key that is not there.
+        // Check that the key exists before copying a shared node.
         if !is_found && Arc::strong_count(node) > 1 {
             node.get(key)?;
             is_found = true;
@@ -375,7 +385,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         }
     }
 
-    /// Merges the next node, whose keys begin at `from`, into this one.
+    /// Merges the right sibling `next`, whose separator key is `from`, into this node.
     fn absorb(&mut self, from: K, next: Self) {
         match (self, next) {
             (Self::Leaf(entries, guide), Self::Leaf(after, _)) => {
@@ -396,7 +406,8 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
     }
 }
 
-/// A child has lost an entry: if little is left of it, it becomes one with a neighbour.
+/// Called after the child at `at` has lost entries. Merges the child with a neighbour if it has fewer than `NODE_MIN`
+/// items and both fit into one node. An empty child that cannot be merged is removed.
 pub(super) fn merge_if_small<K: Ord + Clone, V: Clone, G: MutableGuide<K>>(
     children: &mut Vec<Child<K, V, G>>,
     at: usize,

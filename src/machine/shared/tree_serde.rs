@@ -1,4 +1,5 @@
-//! A tree is encoded as a map, whatever its guide is.
+//! Serializes and deserializes a `Tree` as an ordinary serde map. The type of its guide (the search aid in each node)
+//! does not affect the encoding.
 
 use crate::encoding::trial;
 use crate::shared::guide::MutableGuide;
@@ -42,7 +43,8 @@ where
         formatter.write_str("a map")
     }
 
-    /// The announced length is not believed: the tree grows by what is really there.
+    /// Inserts the entries one by one, without trusting the length that the input announces. Discards them instead
+    /// during a trial, which only checks that a checkpoint decodes.
     fn visit_map<A: MapAccess<'de>>(mut self, mut pairs: A) -> Result<Self, A::Error> {
         while let Some((key, value)) = pairs.next_entry()? {
             if !trial::is_active() {

@@ -1,4 +1,8 @@
-//! A host that tests call directly.
+//! Runs a state machine in a unit test, without Raft, disks or a network.
+//!
+//! The test `Host` wraps the real `Host` that runs machines in a server, and turns method calls into committed log
+//! entries. *Log time*, the machine's clock, advances only when the test says so. To *rebuild* the machine is to
+//! restore it from a checkpoint and from the log entries that it keeps, as a restart would.
 
 use crate::encoding::codec::{Decode, Encode};
 use crate::entries::command_header::CommandHeader;
@@ -26,20 +30,22 @@ const NAME: &str = "tested";
 const TIMEOUT_MS: u32 = 5_000;
 const TERM: Term = Term::new(1);
 
-/// Why a rebuilt machine can differ from the running one.
+/// The part of a failure message that explains why a rebuilt machine can differ from the running one.
 pub(super) const LOST_STATE: &str = "`freeze` or `restore` misses a field, `reinstate` does not do what `apply` \
                                      did, or there is state that neither the residual nor a kept entry has";
 
-/// A group of one machine, whose log is the calls made on it.
+/// Runs the state machine `M` in a test, like a group with a single replica. Commands and session changes are applied
+/// at once, each as the next log entry.
 pub struct Host<M> {
     registry: Registry,
     pub(super) host: crate::host::host::Host,
     answers: Answers,
     now: LogTime,
     clients: u64,
-    /// Events that sessions have received, and the test has not taken.
+    /// The encoded events that each session has received, and that the test has not taken yet.
     received: BTreeMap<SessionId, Vec<Vec<u8>>>,
-    /// The entries that the machine keeps, and some that it has released.
+    /// The log time and payload of each entry that the machine keeps, for rebuilds. Released entries stay here until
+    /// the next `rebuild`.
     log: BTreeMap<Index, (LogTime, Vec<u8>)>,
     is_rebuilding: bool,
     machine: PhantomData<fn(&M)>,
@@ -55,13 +61,13 @@ impl<M: Operations> Default for Host<M> {
 type CallResult = Result<Vec<u8>, Code>;
 
 impl<M: Operations> Host<M> {
-    /// A new group with the machine's default options.
+    /// Creates a group with the machine's default options.
     #[must_use]
     pub fn new() -> Self {
         Self::with_options(&[])
     }
 
-    /// A new group with these options.
+    /// Creates a group with these options.
     #[must_use]
     pub fn of(options: &M::Options) -> Self
     where
@@ -72,7 +78,7 @@ impl<M: Operations> Host<M> {
         Self::with_options(&bytes)
     }
 
-    /// A new group with encoded options.
+    /// Creates a group with options that are already encoded.
     ///
     /// # Panics
     /// If the machine does not accept the options.
@@ -81,11 +87,11 @@ impl<M: Operations> Host<M> {
         Self::of_version(M::VERSION, options)
     }
 
-    /// A new group with this version of the machine in force. `options` are in the encoding of that version; if they
-    /// are empty, the default applies. Commands whose [`crate::Apply::SINCE`] is a later version are refused.
+    /// Creates a group in which this version of the machine is in force. `options` are in the encoding of that version.
+    /// If they are empty, the default applies. Commands whose [`crate::Apply::SINCE`] is a later version are refused.
     ///
     /// # Panics
-    /// If the machine does not have the version, or does not accept the options.
+    /// If the machine does not support the version, or does not accept the options.
     #[must_use]
     pub fn of_version(version: u32, options: &[u8]) -> Self {
         let registry = Registry::new().machine::<M>(NAME);
@@ -112,13 +118,14 @@ impl<M: Operations> Host<M> {
         }
     }
 
-    /// Log time moves on; the next call sees it.
+    /// Advances log time (the machine's clock) without applying an entry. The next entry has the new time.
     pub fn advance(&mut self, by: Duration) {
         let nanoseconds = u64::try_from(by.as_nanos()).expect("a test is shorter than 584 years");
         self.now = self.now.plus_ns(nanoseconds);
     }
 
-    /// Lets time pass as in a real group: each timer fires at its deadline. Sessions do not expire by themselves.
+    /// Advances log time (the machine's clock) as in a real group, so that each timer fires at its deadline. Sessions
+    /// do not expire by themselves.
     pub fn pass(&mut self, time: Duration) {
         let begin = self.now;
         self.advance(time);
@@ -136,7 +143,7 @@ impl<M: Operations> Host<M> {
         self.now = end;
     }
 
-    /// The same host, which does [`Self::rebuild`] after each step.
+    /// Makes this host call [`Self::rebuild`] after each log entry.
     #[must_use]
     pub fn rebuilding(self) -> Self {
         Self {
@@ -145,7 +152,7 @@ impl<M: Operations> Host<M> {
         }
     }
 
-    /// Takes the events that a session has got since the last call.
+    /// Takes the events that `session` has received since they were last taken.
     pub fn events(&mut self, session: SessionId) -> Vec<M::Event> {
         let events = self.received.remove(&session).unwrap_or_default();
         let events = events.iter().map(|bytes| M::Event::decode(bytes));
@@ -154,19 +161,19 @@ impl<M: Operations> Host<M> {
             .collect()
     }
 
-    /// The keys of the timers that are set, in the order in which they fire.
+    /// Returns the keys of the pending timers, in the order in which they fire.
     #[must_use]
     pub fn timers(&self) -> Vec<TimerKey> {
         let timers = self.host.timers.iter().flat_map(|timers| timers.iter());
         timers.map(|timer| timer.key).collect()
     }
 
-    /// A session that was not open when the last step published to it.
+    /// Returns a session to which the last entry tried to publish although it was not open, if there is one.
     pub(super) fn missed(&self) -> Option<SessionId> {
         self.answers.effects.side.publications.missed
     }
 
-    /// A new client opens a session.
+    /// Opens a session for a new client.
     pub fn open(&mut self) -> SessionId {
         self.clients += 1;
         let client = ClientId::new(u128::from(self.clients).to_le_bytes());
@@ -174,13 +181,13 @@ impl<M: Operations> Host<M> {
         SessionId::new(self.apply(Input::Open(&open)).number())
     }
 
-    /// A session's client closes it.
+    /// Closes a session, as its client would.
     pub fn close(&mut self, session: SessionId) {
         self.apply(Input::Close(session));
     }
 
-    /// A session's client falls silent: its timeout of five seconds passes, as by [`Self::pass`], and it expires. The
-    /// other sessions stay.
+    /// Simulates a client that falls silent. Lets the session's timeout of five seconds pass, as [`Self::pass`] does,
+    /// and then expires the session. Other sessions stay open.
     ///
     /// # Panics
     /// If the session is not open.
@@ -191,24 +198,24 @@ impl<M: Operations> Host<M> {
         self.expire(session);
     }
 
-    /// The leader proposes to expire a session. This does nothing unless the session has been silent for five seconds:
+    /// Applies a leader's proposal to expire a session. The session ends only if it has been silent for five seconds:
     /// see [`Self::time_out`].
     pub fn expire(&mut self, session: SessionId) {
         self.apply(Input::Expire(&[SessionNumber::new(session)]));
     }
 
-    /// A tick: log time moves, and nothing else.
+    /// Applies a tick, which is an entry that only carries the current log time. Timers that are due fire.
     pub fn tick(&mut self) {
         self.apply(Input::Tick);
     }
 
-    /// The group goes on as after a restore or a forced recovery that has lost nothing: the next entry has a
-    /// [`crate::Context::serial`] of a new era.
+    /// Simulates a restore from a backup or a forced recovery that has lost no entries. This begins a new *era*: the
+    /// [`crate::Context::serial`] of the next entry jumps to a higher range.
     pub fn recover(&mut self) {
         self.host.on_recovered(1);
     }
 
-    /// Puts other rules in force, to test a machine in a cluster whose upgrade is not finalized.
+    /// Sets the cluster version (the *rules*), to test a machine in a cluster whose upgrade is not finalized.
     #[doc(hidden)]
     pub fn set_rules(&mut self, rules: Rules) {
         self.host.rules = rules;
@@ -217,7 +224,7 @@ impl<M: Operations> Host<M> {
     /// Puts the newest version of the machine in force, as `margay upgrade finalize` does.
     ///
     /// # Panics
-    /// If it is in force already, or does not accept the options of the group.
+    /// If the newest version is already in force, or does not accept the options of the group.
     pub fn raise(&mut self) {
         let (from, to) = (self.version(), M::VERSION);
         assert!(from < to, "version {to} is in force already");
@@ -228,10 +235,11 @@ impl<M: Operations> Host<M> {
         self.apply(Input::Raise(settings));
     }
 
-    /// Gives the group other options, as `margay keyspace alter` does.
+    /// Changes the options of the group, as `margay keyspace alter` does.
     ///
     /// # Errors
-    /// What [`Machine::may_alter`](crate::Machine::may_alter) says against it.
+    /// Returns the reason if the options cannot change, such as the error of
+    /// [`Machine::may_alter`](crate::Machine::may_alter).
     pub fn alter(&mut self, options: &M::Options) -> Result<(), String> {
         let mut bytes = Vec::new();
         M::write_options(options, &mut bytes);
@@ -242,15 +250,15 @@ impl<M: Operations> Host<M> {
         Ok(())
     }
 
-    /// The version in force.
+    /// Returns the version of the machine that is in force.
     pub(super) fn version(&self) -> u32 {
         self.host.machine().1
     }
 
-    /// Calls a command in a session.
+    /// Applies a command in a session, and returns its output.
     ///
     /// # Panics
-    /// If there is no output, because the session has ended or the output is too large.
+    /// If there is no output, for example because the session has ended or the output is too large.
     pub fn call<C: Command<M>>(&mut self, session: SessionId, command: &C) -> C::Output {
         let drawn = Drawn::command(command);
         let sequence = self.next_sequence(session);
@@ -259,10 +267,10 @@ impl<M: Operations> Host<M> {
         C::Output::decode(&bytes).expect("an output decodes as its own type")
     }
 
-    /// Calls a command of level `None`, which has no session.
+    /// Applies a command of the consistency level `None`, which has no session, and returns its output.
     ///
     /// # Panics
-    /// If the machine takes no such commands, or if there is no output.
+    /// If the machine does not set `TAKES_LOOSE_COMMANDS`, or if there is no output.
     pub fn call_loose<C: Command<M>>(&mut self, command: &C) -> C::Output {
         assert!(M::TAKES_LOOSE_COMMANDS, "set `TAKES_LOOSE_COMMANDS`");
         let bytes = self.apply_loose(&Drawn::command(command));
@@ -288,7 +296,7 @@ impl<M: Operations> Host<M> {
     /// Runs a query in a session, and passes the answer to `inspect`.
     ///
     /// # Panics
-    /// If there is no answer.
+    /// If the query fails.
     pub fn query<Q: Query<M>, R>(
         &self,
         session: SessionId,
@@ -299,7 +307,7 @@ impl<M: Operations> Host<M> {
         inspect(Q::Output::decode(&answer).expect("an answer decodes as its own type"))
     }
 
-    /// The indexes of the entries that the machine keeps, in ascending order.
+    /// Returns the indexes of the log entries that the machine keeps (see `ApplyKept`), in ascending order.
     #[must_use]
     pub fn live(&self) -> Vec<Index> {
         let entries = self.host.live().into_iter();
@@ -307,36 +315,37 @@ impl<M: Operations> Host<M> {
         entries.map(|entry| entry.index).collect()
     }
 
-    /// The parts that the machine keeps of the entry at `index`, in ascending order.
+    /// Returns the parts of the entry at `index` that the machine keeps, in ascending order.
     #[must_use]
     pub fn live_parts(&self, index: Index) -> Vec<u16> {
         let live = self.host.live().filter(|live| live.get(index).is_some());
         live.map_or_else(Vec::new, |live| live.parts(index).collect())
     }
 
-    /// The index of the last entry: that of a command, right after its call.
+    /// Returns the index of the last applied entry. Right after `call`, this is the index of that command.
     #[must_use]
     pub fn index(&self) -> Index {
         self.host.applied_index()
     }
 
-    /// The machine as it is now.
+    /// Returns the machine in its current state.
     ///
     /// # Panics
-    /// If it has panicked before.
+    /// If the machine has panicked before.
     #[must_use]
     pub fn machine(&self) -> &M {
         let machine: &dyn Any = self.host.machine.as_deref().expect("it has not stopped");
         machine.downcast_ref().expect("the host has no other type")
     }
 
-    /// The host itself.
+    /// Returns the underlying `Host`, the type that runs machines in a server.
     #[must_use]
     pub fn host(&self) -> &crate::host::host::Host {
         &self.host
     }
 
-    /// Takes a checkpoint, restores a machine from it and from the entries that it keeps, and continues with that one.
+    /// Simulates a restart. Takes a checkpoint, restores a new machine from the checkpoint and the kept log entries,
+    /// and continues with the new machine.
     ///
     /// # Panics
     /// If the restored machine differs from the running one.
@@ -394,7 +403,8 @@ impl<M: Operations> Host<M> {
             .filter(|answer| answer.recipient == wanted);
         let answer = found.next().expect("every command is answered");
         if answer.code == Code::Output {
-            // A repeated number gets the output of the first command that had it.
+            // A repeated sequence number gets the cached output of the first command with that number, which may have a
+            // different type.
             assert!(
                 answer.index < self.host.applied_index() || (drawn.is_output)(answer.output),
                 "the output of command {} does not read back",
@@ -446,7 +456,7 @@ impl<M: Operations> Host<M> {
     }
 }
 
-/// The encoded answer to a query.
+/// Runs a query, and returns its encoded answer.
 pub(super) fn answer<M>(
     host: &crate::host::host::Host,
     DrawnQuery(query): &DrawnQuery<M>,

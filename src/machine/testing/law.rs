@@ -1,4 +1,11 @@
-//! The law that holds for every machine, checked with random steps: replicas that take the same steps are equal.
+//! Checks with random steps the *law* that every state machine must obey: replicas that apply the same entries are
+//! equal.
+//!
+//! Two hosts run the machine and take the same steps. One of them is often *rebuilt*, which means restored from a
+//! checkpoint and from the log entries that the machine keeps. A difference between the hosts reveals nondeterminism,
+//! or state that a restart would lose.
+//!
+//! A run also simulates recoveries. Each begins a new *era*, in which `Context::serial` jumps to a higher range.
 
 use crate::entries::limits::TIMER_NS_MAX;
 use crate::guard;
@@ -18,33 +25,37 @@ const STEPS_PER_SEED: u64 = 120;
 const STEPS_PER_ALTER: u64 = 25;
 const STEPS_PER_ERA: u64 = 100;
 
-/// `freeze` runs on the thread of the shard, and may take this long.
+/// The time limit for `freeze`. In a server, `freeze` blocks a thread that many groups share.
 const FREEZE_TIME_MAX: Duration = Duration::from_millis(1);
-/// The fastest of so many tries counts, because the host may be busy.
+/// The number of attempts to meet `FREEZE_TIME_MAX`. One success is enough, because the computer may be busy.
 const FREEZE_TRIES: usize = 50;
 
-/// How many queries are drawn at each index.
+/// The number of random queries that are compared at each index.
 const QUERIES_PER_INDEX: usize = 2;
 
-/// Why two hosts with the same log can differ, if no state is lost.
+/// The part of a failure message that explains why two hosts with the same log can differ although no state was lost.
 const NONDETERMINISM: &str = "it uses the order of a hash map, a clock or a random number";
 
-/// What `reinstate` easily gets wrong in a later era.
+/// A hint that is added to a failure message after a new era has begun, about a common mistake in `reinstate`.
 const LOST_SERIAL: &str = ". A new era has begun, so `context.serial()` is no longer the index: a kept command must \
                            store its serial in the residual";
 
-/// The first `count` seeds.
+/// Returns the seeds `0..count`, for `check`.
 #[must_use]
 pub fn seeds(count: u64) -> core::ops::Range<u64> {
     0..count
 }
 
-/// Checks that the encoding can carry the types of the machine. Then checks the law for each seed, with random
-/// sessions, commands, queries, repetitions, times, eras and rebuilds. If the machine supports older versions, a run
-/// can begin with one of them and raise it.
+/// Checks that a state machine is deterministic, and that a restart loses none of its state.
+///
+/// First checks that the encoding can represent the types of the machine. Then, for each seed, runs two copies of the
+/// machine through the same random sessions, commands, queries, repeated commands, delays and recoveries. One copy is
+/// often rebuilt from a checkpoint, and both must stay equal. If the machine supports older versions, a run can begin
+/// with one of them and upgrade to the newest.
 ///
 /// # Panics
-/// With the flaws of the types. With the seed, when the law does not hold or the machine panics.
+/// If the types have flaws, which the message lists. Also if a run fails or the machine panics, in which case the
+/// message names the seed.
 pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
     let types = Types::of::<M>(guard::catch);
     let flaws: Vec<String> = types.flaws().iter().map(ToString::to_string).collect();
@@ -69,19 +80,19 @@ pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
     }
 }
 
-/// One seed: two hosts take the same steps, and one of them is rebuilt again and again.
+/// The run for one seed. Two hosts take the same steps, and one of them is rebuilt repeatedly.
 struct Run<M: Workload> {
     random: Random,
-    /// Queries have a source of their own, so that adding some does not change the commands of a seed.
+    /// A separate generator for queries, so that adding queries does not change the commands of a seed.
     query_random: Random,
-    /// So have options and eras.
+    /// A separate generator for changes of options, so that drawing options consumes no numbers from `random`.
     options_random: Random,
     era_random: Random,
     running: Host<M>,
     rebuilt: Host<M>,
     sessions: Vec<SessionId>,
     outputs: Vec<PastOutput>,
-    /// The law is known to hold at this index.
+    /// The last index at which `require_rebuilt_equal` has run.
     checked: Option<Index>,
 }
 
@@ -129,14 +140,15 @@ impl<M: Workload> Run<M> {
             }
         }
         self.require_quick_freeze();
-        // Long timers of open sessions must fire, too.
+        // In some runs, let the timers with distant deadlines fire while their sessions are still open.
         if self.random.below(4) == 0 {
             self.fire_timers();
         }
         self.end_sessions();
     }
 
-    /// Only the newest version is known to read the options that this type writes.
+    /// Occasionally changes the options, but only once the newest version is in force. An older version may be unable
+    /// to decode the current type of the options.
     fn alter_now_and_then(&mut self) {
         if self.running.version() == M::VERSION
             && self.options_random.below(STEPS_PER_ALTER) == 0
@@ -163,7 +175,7 @@ impl<M: Workload> Run<M> {
         );
     }
 
-    /// Closes all sessions, and fires the timers that are left.
+    /// Closes all sessions, and fires the remaining timers.
     fn end_sessions(&mut self) {
         for session in core::mem::take(&mut self.sessions) {
             self.both(|host| host.close(session));
@@ -183,7 +195,8 @@ impl<M: Workload> Run<M> {
         }
     }
 
-    /// A machine that is rebuilt at this index must equal the running one, and answer as that one does.
+    /// Asserts that a machine which is rebuilt at the current index equals the running machine, and gives the same
+    /// answers to random queries.
     fn require_rebuilt_equal(&mut self) {
         let index = self.running.index();
         if self.checked.replace(index) == Some(index) {
@@ -252,7 +265,7 @@ impl<M: Workload> Run<M> {
         self.require_rebuilt_equal();
     }
 
-    /// Any session, also one that has ended.
+    /// Takes `step` on both hosts for a random session, which may already have ended.
     fn with_session(&mut self, step: impl Fn(&mut Host<M>, SessionId)) {
         if !self.sessions.is_empty() {
             let session = *self.random.pick(&self.sessions);
@@ -311,10 +324,11 @@ impl<M: Workload> Run<M> {
     }
 }
 
-/// Decodes any bytes as commands and queries of a machine: nothing may panic.
+/// Checks that a machine does not panic on malformed requests. For each seed, decodes random bytes as a command and
+/// runs them as a query.
 ///
 /// # Panics
-/// With the seed, when a decoder does.
+/// If a decoder or a query panics. The message names the seed.
 pub fn check_decoding<M: Operations>(seeds: impl IntoIterator<Item = u64>) {
     let host = Host::<M>::new();
     for seed in seeds {

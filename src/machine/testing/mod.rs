@@ -1,4 +1,4 @@
-//! How an author tests a machine: a host to call by hand, and a law that holds for every machine.
+//! Tools for testing a state machine: a `Host` that a test calls directly, and the randomized test `check`.
 //!
 //! ```
 //! # use margay_machine::{testing, Apply, Commit, Context, Machine, Never, Residual, operations};
@@ -39,16 +39,20 @@
 //! testing::check::<Sum>(testing::seeds(20));
 //! ```
 //!
-//! The law: at every index, a machine rebuilt from its checkpoint and from the entries that it keeps equals the running
-//! one: in its digest, in its answers to [queries](Workload::draw_query), and in all that it does from there on. And a
-//! command that is repeated gets its first output and changes nothing. A failure names its seed, and `check([seed])`
-//! repeats it.
+//! `check` verifies two properties that every machine must have:
+//!
+//! * At every index, a machine that is rebuilt from its checkpoint and its kept log entries equals the running machine.
+//!   Both have the same digest, give the same answers to [queries](Workload::draw_query), and behave the same from then
+//!   on.
+//! * A repeated command gets its first output again, and changes nothing.
+//!
+//! A failure names its seed, and `check([seed])` reproduces it.
 //!
 //! # Older versions
 //!
-//! If a machine supports older versions, `check` begins with a random version and raises it at a random index.
-//! [`Host::of_version`] and [`Host::raise`] do the same by hand. Here, version 2 also counts the additions, for a new
-//! query:
+//! If a machine supports older versions, `check` begins with a random version, and upgrades to the newest at a random
+//! index. [`Host::of_version`] and [`Host::raise`] do the same by hand. In this example, version 2 also counts the
+//! additions, for a new query:
 //!
 //! ```
 //! # use margay_machine::{testing, Apply, Commit, Context, Machine, Never, Residual, operations};
@@ -124,8 +128,8 @@
 //! assert_eq!(host.query(session, &Count, |count| count), 1);
 //! ```
 //!
-//! This only shows that the new code agrees with itself. To check that it reads what the old code wrote, keep some
-//! bytes from the old code in a test, and pass them to `restore_old` and `options_of`.
+//! This only shows that the new code agrees with itself. To check that it can read the data of the old code, store some
+//! bytes that the old code wrote in a test, and pass them to `restore_old` and `options_of`.
 
 mod host;
 mod law;

@@ -1,4 +1,5 @@
-//! A test that fails when the bytes of a published operation change.
+//! The macro `wire_snapshot!`, which detects accidental changes to the encoding of a state machine's published
+//! operations.
 
 use crate::encoding::codec::Encode;
 use crate::interface::machine::Machine;
@@ -7,8 +8,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Makes a test that fails when the id or the bytes of a published operation change. Old clients and old logs still use
-/// them. List outputs and events as `value`. Begin with `""`: the failure shows what to write.
+/// Generates a test that fails when the id or the encoding of a published operation changes. Old clients and old logs
+/// still rely on both. List outputs and events as `value`. For a new line, begin with `""` as the expected text: the
+/// failure message shows the text to fill in.
 ///
 /// ```text
 /// wire_snapshot! { published_bytes_stay for Counter {
@@ -35,25 +37,25 @@ macro_rules! wire_snapshot {
     };
 }
 
-/// Writes the operations of the machine `M` as text.
+/// Formats the operations of the machine `M` as text, for `wire_snapshot!`.
 pub struct Of<M>(M);
 
 impl<M: Machine> Of<M> {
-    /// The id and the bytes of a command.
+    /// Returns the id of a command, and its encoding in hexadecimal.
     pub fn command<C: Command<M>>(command: &C) -> String {
         format!("{}: {}", C::OPERATION, Self::value(command))
             .trim_end()
             .into()
     }
 
-    /// The id and the bytes of a query.
+    /// Returns the id of a query, and its encoding in hexadecimal.
     pub fn query<Q: Query<M>>(query: &Q) -> String {
         format!("{}: {}", Q::OPERATION, Self::value(query))
             .trim_end()
             .into()
     }
 
-    /// The bytes of an output or an event.
+    /// Returns the encoding of a value, such as an output or an event, in hexadecimal.
     pub fn value(value: &impl Encode) -> String {
         let mut bytes = Vec::new();
         value.encode(&mut bytes);

@@ -1,4 +1,5 @@
-//! The trait that supplies random operations, and what it may know when it draws them.
+//! The trait `Workload`, with which a state machine supplies random commands and queries to `testing::check`, and the
+//! types that it uses.
 
 use crate::encoding::codec::Decode;
 use crate::interface::operations::{Command, Operations, Query};
@@ -6,23 +7,25 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 use margay_types::{OperationId, Random, SessionId};
 
-/// Random operations for testing a machine.
+/// Generates ("draws") random operations for testing a state machine with `check`.
 pub trait Workload: Operations {
-    /// Whether each timer belongs to a session. If so, `check` demands that none is left when all sessions have ended.
+    /// Whether each timer belongs to a session. If so, `check` requires that no timer is left after all sessions have
+    /// ended.
     const TIMERS_END_WITH_SESSIONS: bool = false;
 
-    /// Draws the next command. Few keys and values, so that commands meet each other.
+    /// Generates the next command. Use few distinct keys and values, so that commands often affect each other.
     fn draw(random: &mut Random) -> Drawn<Self>;
 
-    /// Draws the next command while this older version is in force. Implement it if a later version has added commands:
-    /// real groups refuse them until that version is in force.
+    /// Generates the next command while this older version is in force. Implement it if a later version has added
+    /// commands, because a group refuses those until their version is in force.
     fn draw_old(version: u32, random: &mut Random) -> Drawn<Self> {
         let _ = version;
         Self::draw(random)
     }
 
-    /// Draws the next command, knowing the state and earlier outputs. Implement it if commands need what chance would
-    /// not guess, such as a fence or a ticket. By default it calls [`Self::draw`] or [`Self::draw_old`].
+    /// Generates the next command, with access to the state and to earlier outputs. Implement it if commands need
+    /// values that cannot be guessed at random, such as a fencing token or a ticket. By default it calls [`Self::draw`]
+    /// or [`Self::draw_old`].
     fn draw_from(&self, past: &Past<'_, Self>, random: &mut Random) -> Drawn<Self> {
         match past.version() {
             version if version < Self::VERSION => Self::draw_old(version, random),
@@ -30,34 +33,35 @@ pub trait Workload: Operations {
         }
     }
 
-    /// Draws options, to which a run changes now and then if [`Machine::may_alter`](crate::Machine::may_alter) allows
-    /// it. Draw limits so low that commands meet them. By default the options stay.
+    /// Generates new options. A run occasionally switches to them, if [`Machine::may_alter`](crate::Machine::may_alter)
+    /// allows it. Choose limits that are low enough for commands to reach. By default the options never change.
     fn draw_options(random: &mut Random) -> Option<Self::Options> {
         let _ = random;
         None
     }
 
-    /// Draws a query, which the running and the rebuilt machine must answer alike. By default none is asked.
+    /// Generates a query, to which the running machine and a machine rebuilt from a checkpoint must give the same
+    /// answer. By default no queries are run.
     fn draw_query(&self, random: &mut Random) -> Option<DrawnQuery<Self>> {
         let _ = random;
         None
     }
 }
 
-/// One command that a workload has drawn.
+/// An encoded command that a `Workload` has generated.
 pub struct Drawn<M> {
     pub(super) operation: OperationId,
     pub(super) bytes: Vec<u8>,
-    /// Whether bytes decode as its output.
+    /// Returns whether the given bytes decode as the output of this operation.
     pub(super) is_output: fn(&[u8]) -> bool,
     machine: PhantomData<fn(&M)>,
 }
 
 impl<M: Operations> Drawn<M> {
-    /// Draws this command.
+    /// Encodes `command`, so that a `Workload` can return it.
     ///
     /// # Panics
-    /// If the encoding cannot carry it.
+    /// If the encoding cannot represent the command.
     #[must_use]
     pub fn command<C: Command<M>>(command: &C) -> Self {
         let mut bytes = Vec::new();
@@ -73,14 +77,14 @@ impl<M: Operations> Drawn<M> {
     }
 }
 
-/// One query that a workload has drawn.
+/// An encoded query that a `Workload` has generated.
 pub struct DrawnQuery<M>(pub(super) Drawn<M>);
 
 impl<M: Operations> DrawnQuery<M> {
-    /// Draws this query.
+    /// Encodes `query`, so that a `Workload` can return it.
     ///
     /// # Panics
-    /// If the encoding cannot carry it.
+    /// If the encoding cannot represent the query.
     #[must_use]
     pub fn new<Q: Query<M>>(query: &Q) -> Self {
         let mut bytes = Vec::new();
@@ -103,7 +107,7 @@ pub(super) struct PastOutput {
     pub(super) bytes: Vec<u8>,
 }
 
-/// What has happened in a run of `check` before a command is drawn.
+/// The history of a run of `check`, which `Workload::draw_from` can use to generate the next command.
 pub struct Past<'a, M> {
     pub(super) version: u32,
     pub(super) session: Option<SessionId>,
@@ -112,19 +116,20 @@ pub struct Past<'a, M> {
 }
 
 impl<M: Operations> Past<'_, M> {
-    /// The version of the machine in force. Draw no command of a later one.
+    /// Returns the version of the machine that is in force. Do not generate commands that a later version has added.
     #[must_use]
     pub fn version(&self) -> u32 {
         self.version
     }
 
-    /// The session that will send the command. It may have ended. `None` for a command of level `None`.
+    /// Returns the session that will send the command. The session may already have ended. Returns `None` for a command
+    /// of the consistency level `None`.
     #[must_use]
     pub fn session(&self) -> Option<SessionId> {
         self.session
     }
 
-    /// The outputs of all earlier commands of type `C`, the oldest first, each with the session that got it.
+    /// Returns the outputs of all earlier commands of type `C`, oldest first, each with the session that received it.
     pub fn outputs<C: Command<M>>(
         &self,
     ) -> impl DoubleEndedIterator<Item = (Option<SessionId>, C::Output)> {

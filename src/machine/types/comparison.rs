@@ -1,6 +1,8 @@
-//! Whether the types of a binary read the bytes of older types as those were meant.
+//! Checks whether the types of this binary decode the bytes of older types with their original meaning.
 //!
-//! Bytes have no names, so a name may change. But a name that is found at another place shows that something has moved.
+//! The check compares two *shapes*, which describe the structure of a state machine's types. The encoding identifies
+//! fields and variants by position and not by name, so renaming them is harmless. But if a name appears at a different
+//! position than before, the field or variant has moved, and old bytes would be misread.
 
 use crate::types::shape::{BYTES, ENUM, LIST, Node, Role, STRUCT, Shape, Variant};
 use alloc::collections::BTreeSet;
@@ -8,20 +10,22 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// How the types of a binary differ from older ones.
+/// The differences between the types of a state machine in this binary and an older version of these types.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Comparison {
-    /// New operations, and new variants at the end of enums, in words. Old bytes keep their meaning.
+    /// Descriptions of the compatible changes: new operations, and new variants at the end of enums. Old bytes keep
+    /// their meaning.
     pub additions: Vec<String>,
-    /// Changes by which old bytes would be read as something else, in words.
+    /// Descriptions of the incompatible changes, because of which old bytes would be misread.
     pub breaks: Vec<String>,
     pub(crate) new_commands: Vec<u16>,
-    /// The name of each enum that has grown, with the number of its first new variant.
+    /// The name of each enum that has gained variants, with the index of its first new variant.
     pub(crate) new_variants: Vec<(String, usize)>,
 }
 
-/// `old` is `None` if it cannot be read.
+/// Compares the shape `new` with the older shape `old`. Only the old types whose role passes `is_compared` are
+/// compared. `old` is `None` if it could not be decoded, which is reported as an incompatible change.
 pub(crate) fn compare(
     old: Option<&Shape>,
     new: &Shape,
@@ -67,7 +71,8 @@ pub(crate) fn compare(
     walk.found
 }
 
-/// A shape comes from a disk or a file.
+/// Returns whether all node indexes in `shape` are in range. A shape is read from a disk or a file, so it may be
+/// damaged.
 fn is_well_formed(shape: &Shape) -> bool {
     let fields = shape
         .nodes
@@ -86,7 +91,7 @@ struct Walk<'a> {
     new: &'a Shape,
     role: Role,
     seen: BTreeSet<(usize, usize)>,
-    /// Pairs of nodes that are still to be compared, each with the field that has them.
+    /// The pairs of an old and a new node that are still to be compared, each with the path of its field for messages.
     pending: Vec<(usize, usize, String)>,
     found: Comparison,
 }
@@ -95,7 +100,8 @@ impl Walk<'_> {
     fn nodes(&mut self, before: usize, now: usize, at: &str) {
         let (old, new) = (&self.old.nodes[before], &self.new.nodes[now]);
         let is_named = !old.name.is_empty() && !new.name.is_empty();
-        // A plain type is told of at each field that has it.
+        // Compare each pair of compound types only once. A primitive type is compared every time, so that a change is
+        // reported for each field that has it.
         if !old.variants.is_empty() && !self.seen.insert((before, now)) {
             return;
         }
@@ -188,7 +194,8 @@ impl Walk<'_> {
     }
 }
 
-/// The one field of a struct, which has the bytes of that struct.
+/// Returns the node of the only field, if `node` is a struct with exactly one field. Such a struct is encoded like its
+/// field.
 fn wrapped(node: &Node) -> Option<usize> {
     match &node.variants[..] {
         [
@@ -202,19 +209,20 @@ fn wrapped(node: &Node) -> Option<usize> {
     }
 }
 
-/// A struct that has gained or lost fields is no wrapper of the other.
+/// Returns whether `wrapper` may be treated as a wrapper around `other`. It may not if both are structs with the same
+/// name, because then one struct has gained or lost fields.
 fn may_unwrap(wrapper: &Node, other: &Node) -> bool {
     other.form != STRUCT || wrapper.name != other.name
 }
 
-/// A list of `u8` is encoded like bytes.
+/// Returns whether `node` is a byte string or a list of `u8`. Both have the same encoding.
 fn are_bytes(shape: &Shape, node: &Node) -> bool {
     let item = || node.variants.get(1)?.fields.first()?.1;
     node.form == BYTES
         || (node.form == LIST && item().is_some_and(|it| shape.nodes[it].form == "u8"))
 }
 
-/// The first name that both have, at different places.
+/// Describes the first name that occurs in both lists but at different positions, if there is one.
 fn moved(old: &[String], new: &[String], part: &str) -> Option<String> {
     old.iter()
         .enumerate()

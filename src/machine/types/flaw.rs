@@ -1,11 +1,12 @@
-//! What the encoding cannot carry, in words for the author of a machine.
+//! Describes *flaws* to the author of a state machine. A flaw is a property of a type that Margay's encoding cannot
+//! represent, usually a serde attribute that needs the names or types of values in the encoded bytes.
 
 use crate::types::shape::Role;
 use alloc::string::String;
 use core::fmt;
 
-/// A type whose values cannot be written, or are read back as something else. Its text names the type, the attribute
-/// and the remedy.
+/// A problem with a type whose values cannot be encoded, or would decode as different values. The `Display` text names
+/// the type, the offending attribute and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
     pub(crate) role: Option<Role>,
@@ -18,7 +19,7 @@ pub(crate) enum FlawCause {
     Flatten,
     Tag,
     Untagged,
-    /// It asks the bytes what they are.
+    /// The type calls `deserialize_any`, which needs a self-describing format.
     AnyValue,
     SkipIf {
         field: &'static str,
@@ -27,9 +28,9 @@ pub(crate) enum FlawCause {
         before: &'static str,
     },
     SkippedField,
-    /// No attribute was found that explains it.
+    /// A value does not survive encoding and decoding, and no known attribute explains that.
     RoundTripMismatch,
-    /// Its `Serialize` fails with this message.
+    /// The type's `Serialize` implementation fails with this message.
     Unwritable(String),
     Unordered,
     OldState {
@@ -46,7 +47,8 @@ impl Flaw {
         }
     }
 
-    /// Where the machine uses the type. `None` for the flaw of a single value.
+    /// Returns where the machine uses the flawed type. Returns `None` if the flaw was found while encoding a single
+    /// value.
     #[must_use]
     pub const fn role(&self) -> Option<Role> {
         self.role

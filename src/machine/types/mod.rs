@@ -1,14 +1,16 @@
-//! Checks the types of a machine before any data depends on them.
+//! Checks the types of a state machine before any data depends on them.
 //!
-//! The encoding has no names and no marks of types. So some attributes of serde cannot work, and a changed type reads
-//! old bytes as something else. Neither fails to compile.
+//! The encoding stores neither names nor type tags. So some serde attributes cannot work, and a type that has changed
+//! misreads old bytes. The compiler detects neither problem. This module finds the unusable attributes (*flaws*), and
+//! records the structure of the types (their *shape*), so that it can be compared with that of an older binary.
 //!
 //! ```text
-//!   type ── sampling: its Deserialize makes values of each variant ──> shape ── comparison ──> additions, breaks
-//!                 └── retracing: its Serialize writes them, and they must read back ──> flaws
+//!   type ── sampling: its Deserialize builds a value of each variant ──> shape ── comparison ──> additions, breaks
+//!                 └── retracing: its Serialize walks these values, which must also decode again ──> flaws
 //! ```
 //!
-//! `interface::inspector` does that for a machine. `host::type_state` is what a group remembers and admits.
+//! `interface::inspector` runs these steps for all types of a machine. `host::type_state` holds the shape that a group
+//! has stored, and decides which operations the group admits.
 
 #![cfg_attr(
     not(feature = "postcard"),

@@ -1,24 +1,31 @@
-//! Follows how a value writes itself, and writes nothing. It stops at what the encoding would write wrongly.
+//! A serde `Serializer` that walks through a value without writing anything.
+//!
+//! It fails at the first *flaw*, which is a part that the real encoding would write incorrectly, such as a field that
+//! `skip_serializing_if` omits. It can also record the enums and structs that it passes.
 
 use alloc::vec::Vec;
 
-/// The enums and structs in a value, in the order in which they are written.
+/// The state of a walk through a value. It can record the value's enums and structs, in the order in which they are
+/// serialized.
 #[derive(Debug, Default)]
 pub struct Trace {
-    /// Otherwise the lists stay empty, and a value without a flaw costs next to nothing.
+    /// Whether `enums` and `structs` are filled. Without recording, checking a value that has no flaw costs almost
+    /// nothing.
     is_recording: bool,
-    /// The name of each enum, with the number and the name of its variant.
+    /// The name of each enum, with the index and the name of its variant.
     pub(crate) enums: Vec<(&'static str, usize, &'static str)>,
     /// The name of each struct, with the number of its fields.
     pub(crate) structs: Vec<(&'static str, usize)>,
-    /// Whether a field may be skipped if nothing is written after it.
+    /// Whether a skipped field is tolerated, provided that no value is serialized after it.
     allows_short_end: bool,
-    /// The field that was skipped so.
+    /// The name of the last field that was skipped. Any further value makes the walk fail.
     skipped: Option<&'static str>,
 }
 
 impl Trace {
-    /// For a state. Its reader may take the end of the bytes for missing fields, and fails if it does not.
+    /// Creates a trace for a checkpoint's state, which tolerates skipped fields at the very end. The state's decoder
+    /// may treat the end of the bytes as missing fields. If it does not, decoding fails rather than producing a wrong
+    /// state.
     pub(crate) fn allowing_short_end() -> Self {
         Self {
             allows_short_end: true,
@@ -50,7 +57,7 @@ mod through_serde {
     }
 
     impl Trace {
-        /// Follows a value, or a part of one.
+        /// Walks through a value, or through a part of a value. A flaw that has no type name yet gets the name of `T`.
         #[inline]
         pub(crate) fn follow<T: Serialize + ?Sized>(&mut self, value: &T) -> TraceResult {
             if let Some(field) = self.skipped {

@@ -1,7 +1,13 @@
-//! Makes values of a type without any bytes: it answers what the type's `Deserialize` asks, and notes the questions.
+//! Discovers the structure of a type by building sample values of it, without any input bytes.
 //!
-//! Each run follows a *route* to one variant of one type. Beside the route it takes what has worked before, or else
-//! tries one variant after the other. So it gets past recursion, and past types that refuse some values.
+//! Rust has no reflection, but a type's `Deserialize` asks for its variants and fields one by one. The `Sampler`
+//! answers these requests with made-up values, and records each type that it meets as a `Node`. `sampling_serde`
+//! connects it to serde.
+//!
+//! A *run* is one attempt to build a sample. It follows a *route*, which is the sequence of variants and fields that
+//! leads from the root type to one variant of one nested type. Off the route, the sampler makes a *choice* of variant
+//! or sample value for each node. It takes the choice that has worked before, or else tries the choices one after
+//! another in repeated runs. In this way it gets past recursive types, and past types that reject some values.
 
 use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::shape::{BYTES, ENUM, LIST, MAP, Node, OPTION, STRUCT, TEXT, Variant};
@@ -9,45 +15,47 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// The values in one sample. Beyond this a run is given up.
+/// The maximum number of values in one sample. A run that exceeds it is abandoned.
 const VALUES_MAX: usize = 20_000;
 
-/// Texts that the usual types of times, numbers and addresses take.
+/// The sample strings. They include strings that common types for times, numbers and addresses accept.
 pub(crate) const TEXTS: [&str; 6] = ["", "a", "1", "2001-02-03T04:05:06Z", "2001-02-03", "a://b/"];
-/// The same for ids and hashes.
+/// The sample byte strings. They have the lengths that common types for ids and hashes accept.
 pub(crate) const BYTE_STRINGS: [&[u8]; 3] = [&[], &[1; 16], &[1; 32]];
 
-/// Ends a run.
+/// The error that ends a run without a sample.
 #[derive(Debug, thiserror::Error)]
 #[error("no sample")]
 pub struct Stop;
 
-/// What is known of a node beside its shape.
+/// The state of the search for a working choice for one node.
 struct NodeChoices {
-    /// The number of variants, or of the samples of a number or a text.
+    /// The number of possible choices: the variants of a compound type, or the sample values of a primitive type.
     choices: usize,
-    /// The choice that is tried next, until one has worked.
+    /// The choice that has worked, or else the choice to try next.
     choice: usize,
     has_worked: bool,
-    /// The names of the variants, as `Deserialize` lists them: with their aliases.
+    /// The names of an enum's variants as `Deserialize` lists them, which includes their aliases.
     listed: &'static [&'static str],
 }
 
-/// The types that were met so far.
+/// Builds sample values, and records the structure of all types that it has met so far.
 #[derive(Default)]
 pub struct Sampler {
     nodes: Vec<Node>,
     node_choices: Vec<NodeChoices>,
-    /// The nodes, by their form and the type of their visitor.
+    /// The index in `nodes` of each type, by its form (such as struct or list), its name, and the type name of its
+    /// visitor.
     numbers: BTreeMap<(&'static str, &'static str, &'static str), usize>,
     pub(crate) exploration: Exploration,
     run: Run,
 }
 
-/// What the runs for one role have found.
+/// The findings of all runs for one root type, such as a command or the state.
 #[derive(Default)]
 pub(crate) struct Exploration {
-    /// The nodes in the order in which they were met, each with its route: a variant, a field, a variant, and so on.
+    /// The indexes of the nodes, in the order in which they were met, each with the route to it. A route alternates
+    /// between the index of a variant and the index of a field.
     pub(crate) routes: Vec<(usize, Vec<usize>)>,
     pub(crate) flaws: Vec<Flaw>,
     pub(crate) is_recursive: bool,
@@ -56,18 +64,18 @@ pub(crate) struct Exploration {
 #[derive(Default)]
 struct Run {
     route: Vec<usize>,
-    /// Beside the route, it makes values that are not empty or zero.
+    /// Whether the run prefers values that are not empty or zero when it is off the route.
     is_full: bool,
-    /// The node, variant and field of each value that is being made, outermost first.
+    /// The node, variant and current field of each value that is under construction, outermost first.
     open: Vec<(usize, usize, usize)>,
-    /// How many of those follow the route.
+    /// The number of leading items of `open` that are on the route.
     on_route: usize,
     values: usize,
-    /// A node will choose otherwise in the next run.
+    /// Whether the run has failed in a way that makes a node try its next choice in the next run.
     has_learned: bool,
-    /// The node and the variant of each enum.
+    /// The node and the chosen variant of each enum in the sample.
     enums: Vec<(usize, usize)>,
-    /// The type whose value is asked for next.
+    /// The name of the type whose value is built next.
     type_name: &'static str,
 }
 
@@ -81,7 +89,7 @@ impl Sampler {
         };
     }
 
-    /// Whether the run that has failed is worth repeating.
+    /// Returns whether the failed run is worth repeating, because a node will make a different choice.
     pub(crate) const fn has_learned(&self) -> bool {
         self.run.has_learned
     }
@@ -90,7 +98,7 @@ impl Sampler {
         &self.nodes[number]
     }
 
-    /// The name and the variant of each enum in the last sample.
+    /// Returns the name and the variant index of each enum in the last sample.
     pub(crate) fn enums(&self) -> impl Iterator<Item = (&str, usize)> {
         self.run
             .enums
@@ -98,7 +106,7 @@ impl Sampler {
             .map(|(node, variant)| (&*self.nodes[*node].name, *variant))
     }
 
-    /// `Serialize` has told the name of the variant of this enum in the last sample.
+    /// Records the name that `Serialize` has reported for the variant of the enum at `position` in the last sample.
     pub(crate) fn name_variant(&mut self, position: usize, name: &str) {
         let (node, variant) = self.run.enums[position];
         self.nodes[node].variants[variant].name = name.to_string();
@@ -116,7 +124,8 @@ impl Sampler {
         self.nodes
     }
 
-    /// Begins a value. Returns its variant, or the number of its sample.
+    /// Begins a value of the type that `key` identifies. Returns the index of the variant or sample value to use. Fails
+    /// if the run would recurse endlessly, has too many values, or has no such choice.
     pub(crate) fn enter(
         &mut self,
         key: (&'static str, &'static str, &'static str),
@@ -161,7 +170,7 @@ impl Sampler {
         Ok(choice)
     }
 
-    /// The next field of the value that is being made has this type.
+    /// Begins the next field of the value that is under construction. `type_name` is the name of the field's type.
     pub(crate) fn enter_field(&mut self, type_name: &'static str) {
         let (node, variant, field) = self.run.open.last_mut().expect("a field is in a value");
         *field = field.wrapping_add(1);
@@ -172,7 +181,8 @@ impl Sampler {
         self.run.type_name = type_name;
     }
 
-    /// Ends a value. `names` are those of its fields, with their aliases.
+    /// Ends a value, and updates the choice of its node depending on whether the value could be built (`is_made`).
+    /// `names` are the names of its fields, including their aliases.
     pub(crate) fn leave(&mut self, is_made: bool, names: &[&str]) {
         let run = &mut self.run;
         let (number, choice, _) = run.open.pop().expect("it was entered");
@@ -208,21 +218,24 @@ impl Sampler {
         }
     }
 
-    /// The enum that is being made has no such variant: its list of names has aliases.
+    /// Records that the enum under construction has no variant with the chosen index. Its list of names includes
+    /// aliases, and so is longer than the number of its variants.
     pub(crate) fn on_no_variant(&mut self) {
         let (number, variant, _) = *self.run.open.last().expect("it is an enum");
         self.nodes[number].variants.truncate(variant);
         self.node_choices[number].choices = variant;
     }
 
-    /// The type that is being made has asked for what bytes without names cannot tell.
+    /// Records a flaw of the current type, and ends the run. Called when the type asks for information that the
+    /// encoding does not store.
     pub(crate) fn refuse(&mut self, cause: FlawCause) -> Stop {
         self.note(Flaw::new(self.run.type_name, cause));
         Stop
     }
 
-    /// It has asked for a name. For `serde(tag, content)`, that goes to a type which serde declares in the enum's
-    /// `deserialize`. For `serde(flatten)`, the type is that of the struct.
+    /// Records a flaw and ends the run, because the current type has asked for the name of a field or variant. With
+    /// `serde(tag, content)`, the current type is a helper that serde declares inside the enum's `deserialize`, and its
+    /// name contains the enum's name. With `serde(flatten)`, the current type is the struct itself.
     pub(crate) fn refuse_name(&mut self) -> Stop {
         let implementation = self.run.type_name.rsplit_once(">::deserialize::");
         match implementation.and_then(|(it, _)| it.split_once(" for ")) {

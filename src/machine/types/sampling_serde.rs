@@ -1,4 +1,8 @@
-//! The [`Sampler`] as serde sees it: a deserializer that asks for the same as postcard gives.
+//! Implements serde's `Deserializer` for the [`Sampler`], which builds sample values in order to discover the structure
+//! of a type.
+//!
+//! It supports the same requests as postcard, the real encoding. A request that postcard cannot serve is recorded as a
+//! *flaw* of the type.
 
 use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::sampling::{BYTE_STRINGS, Sampler, Stop, TEXTS};
@@ -18,7 +22,8 @@ impl serde::de::Error for Stop {
 }
 
 impl Sampler {
-    /// Makes a value for the visitor `V`, of the variant or sample that `make` is told.
+    /// Builds one value for the visitor `V`. `make` receives the index of the variant or sample value that the sampler
+    /// has chosen.
     fn value<'de, V: Visitor<'de>>(
         &mut self,
         (form, name): (&'static str, &'static str),
@@ -36,7 +41,8 @@ impl Sampler {
         seed.deserialize(self)
     }
 
-    /// A collection with a hasher of its own may have one order everywhere.
+    /// Records a flaw if `collection` is a standard hash map or hash set, whose order differs between processes. A
+    /// collection with a custom hasher is accepted, because its order may be the same everywhere.
     fn note_order(&mut self, collection: &'static str) {
         if collection.starts_with("std::collections::hash::") && !collection.contains("Hasher") {
             self.note(Flaw::new(collection, FlawCause::Unordered));
@@ -76,7 +82,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         false
     }
 
-    /// Only the name of the visitor tells which attribute asks for this.
+    /// Records a flaw. Only the type name of the visitor reveals which serde attribute has caused this request.
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
         let cause = match type_name::<V>() {
             name if name.contains("TaggedContentVisitor") => FlawCause::Tag,
@@ -90,7 +96,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         self.deserialize_any(visitor)
     }
 
-    /// The name of a field as the key of a map, or the name of a variant as a tag.
+    /// Records a flaw. A type makes this request to read a field name as the key of a map, or a variant name as a tag.
     fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
         Err(self.refuse_name())
     }
@@ -210,7 +216,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 }
 
-/// The fields of a value, or the items of a collection.
+/// Supplies the fields of a value, or the items of a collection.
 struct ItemSampler<'a> {
     sampler: &'a mut Sampler,
     left: usize,
@@ -269,11 +275,11 @@ impl<'de> MapAccess<'de> for ItemSampler<'_> {
     }
 }
 
-/// One variant of an enum.
+/// Supplies the chosen variant of an enum.
 struct VariantSampler<'a> {
     sampler: &'a mut Sampler,
     variant: usize,
-    /// Gets the names of its fields.
+    /// Receives the names of the variant's fields.
     fields: &'a mut Names,
 }
 

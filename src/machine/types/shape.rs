@@ -1,13 +1,18 @@
-//! The shape of a machine's types: all that decides how their bytes are read, and the names that tell what has moved.
+//! Defines the *shape* of a state machine's types, which a group stores in order to detect a binary with incompatible
+//! types.
+//!
+//! A shape contains everything that determines how the types are decoded. It also contains the names of fields and
+//! variants, which reveal when one of them has moved.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-/// A group does not remember a larger shape, because its settings are in each checkpoint.
+/// The size of the largest encoded shape that a group stores. The shape is part of the group's settings, which every
+/// checkpoint contains.
 pub(crate) const SHAPE_BYTES_MAX: usize = 32 << 10;
 
-/// Where a machine uses a type. Operations have their numbers.
+/// The purpose for which a state machine uses a type. The number in a variant is the id of the command or query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -20,11 +25,11 @@ pub enum Role {
     Query(u16),
     /// The answer to a query.
     Answer(u16),
-    /// The events.
+    /// The machine's events.
     Event,
-    /// The options.
+    /// The machine's options.
     Options,
-    /// The residual.
+    /// The residual, which is the state that the machine writes into a checkpoint.
     State,
 }
 
@@ -42,22 +47,23 @@ impl fmt::Display for Role {
     }
 }
 
-/// Groups store it, so its own encoding never changes.
+/// The structure of all types of a machine. Groups store it, so its own encoding must never change.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Shape {
-    /// The node of each role; `None` for a type with a codec of its own.
+    /// The index in `nodes` of the type that has each role. `None` for a type that implements `Decode` by hand.
     pub(crate) roots: Vec<(Role, Option<usize>)>,
     pub(crate) nodes: Vec<Node>,
 }
 
-/// One type. A struct has one variant, and a number none. An option, a list and a map have two: empty, and not.
+/// The structure of one type. A struct has one variant, and a primitive type has none. An option, a list and a map have
+/// two variants: empty and not empty.
 #[derive(Debug)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Node {
-    /// One of the constants below, or a type such as `u64`.
+    /// The kind of the type: one of the constants below, or the name of a primitive type such as `u64`.
     pub(crate) form: String,
-    /// Empty unless it is a struct or an enum.
+    /// The name of a struct or an enum. Empty for other types.
     pub(crate) name: String,
     pub(crate) variants: Vec<Variant>,
 }
@@ -73,11 +79,12 @@ pub(crate) const BYTES: &str = "bytes";
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "postcard", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Variant {
-    /// Empty if it is not known.
+    /// The name of the variant, or an empty string if it is not known.
     pub(crate) name: String,
-    /// The name and the node of each field. A type that refuses all samples hides the fields after it.
+    /// The name and the node index of each field. Fields are discovered by building sample values, so if the type of a
+    /// field rejects all samples, the fields after it are missing.
     pub(crate) fields: Vec<(String, Option<usize>)>,
-    /// Whether no field is hidden.
+    /// Whether `fields` is known to be complete.
     pub(crate) is_whole: bool,
 }
 

@@ -93,14 +93,14 @@ pub struct Limits {
     pub sessions_max: u32,
     /// The maximum total size of one session's cached outputs, in bytes. If a command's output might not fit, the
     /// leader refuses the command with `WindowFull`, without appending it.
-    /// Tests:
-    /// `outputs_under_way_count_against_the_cache_before_anything_is_written`, `a_command_that_lets_go_of_outputs_has_their_room`.
+    /// Tests: `outputs_under_way_count_against_the_cache_before_anything_is_written`,
+    /// `a_command_that_lets_go_of_outputs_has_their_room`.
     pub session_cache_bytes_max: u64,
     /// The maximum total size of the cached outputs of all sessions, in bytes. If a command's output might not fit, the
     /// leader refuses the command with `Overloaded`, without appending it. A command can also be refused when its entry
     /// is applied, and its sequence number can then be used again.
-    /// Tests:
-    /// `outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group`, `a_full_group_cache_refuses_and_leaves_the_number_free`.
+    /// Tests: `outputs_of_all_sessions_under_way_count_against_the_cache_of_the_group`,
+    /// `a_full_group_cache_refuses_and_leaves_the_number_free`.
     pub group_cache_bytes_max: u64,
     /// The maximum size of one output, in bytes, even if its operation declares a higher limit. A larger output is
     /// replaced by an error. Test: `an_output_above_the_limit_is_replaced_by_an_error_that_is_kept`.

@@ -1,7 +1,11 @@
-//! Carries one answer from the driver of a client to the caller: a task that awaits it, or a thread that blocks.
+//! A channel that carries the result of one call from the client's driver (the thread or task that does its I/O) to the
+//! caller. The caller may be a task that awaits the answer, or a thread that blocks.
 //!
-//! Either side may be dropped first. An answer without a receiver is dropped. A receiver whose sender is gone gets
-//! `None`. The sender may send interim answers before the last one; each replaces the one before it.
+//! Before the final answer, the sender may send interim answers, for example to report that a command has missed its
+//! deadline but is still in flight. Each answer replaces an earlier answer that has not been read.
+//!
+//! Either side may be dropped first. If the receiver is gone, answers are discarded. If the sender is gone and has left
+//! no answer, the receiver gets `None`.
 
 use crate::clock::{nanoseconds, now_ns};
 use core::any::Any;
@@ -13,47 +17,49 @@ use std::task::Wake;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-/// The state that both sides share.
+/// The state that the sender and the receiver share.
 #[derive(Debug)]
 enum AnswerSlot<T> {
-    /// No answer yet; holds the waker of the receiver.
+    /// No answer is ready to be read. Holds the receiver's waker, if the receiver is waiting.
     Empty(Option<Waker>),
     Filled {
         answer: T,
         is_last: bool,
     },
-    /// One side is gone.
+    /// The sender or the receiver was dropped, or the final answer was read.
     Closed,
 }
 
-/// The sending side.
+/// The sending half of the channel.
 #[derive(Debug)]
 pub(crate) struct AnswerSender<T>(Arc<Mutex<AnswerSlot<T>>>, Permit);
 
-/// The room that a request takes within a limit. It is free when its last share is dropped.
+/// The capacity that a request occupies under a concurrency limit, if any. The capacity is freed when the last clone of
+/// the permit is dropped.
 pub(crate) type Permit = Option<Arc<dyn Any + Send + Sync>>;
 
-/// The receiving side. Receives `None` when the sender was dropped without an answer.
+/// The receiving half of the channel. Resolves to `None` if the sender was dropped without an answer.
 #[derive(Debug)]
 pub(crate) struct AnswerReceiver<T>(Arc<Mutex<AnswerSlot<T>>>);
 
-/// Identifies an answer to the sending side.
+/// Identifies a channel, so that a caller can name the call that it wants to cancel.
 #[derive(Debug)]
 pub(crate) struct Ticket<T>(Arc<Mutex<AnswerSlot<T>>>);
 
-/// Creates both sides of an answer.
+/// Creates the two halves of a channel.
 pub(crate) fn answer_channel<T>() -> (AnswerSender<T>, AnswerReceiver<T>) {
     let slot = Arc::new(Mutex::new(AnswerSlot::Empty(None)));
     (AnswerSender(Arc::clone(&slot), None), AnswerReceiver(slot))
 }
 
-/// No code leaves the state half changed while it holds the lock, so a panic of the other side does no harm.
+/// Locks the slot and ignores poisoning. No code leaves the slot half updated while it holds the lock, so a panic on
+/// the other side does no harm.
 fn lock<T>(slot: &Mutex<AnswerSlot<T>>) -> MutexGuard<'_, AnswerSlot<T>> {
     slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Stores `next`, unless one side is gone. The previous content is dropped after the lock is released, because its
-/// destructor may do more than free memory.
+/// Stores `next` and wakes the receiver, unless the slot is closed. The previous content is dropped after the lock is
+/// released, because its destructor may do more than free memory.
 fn put<T>(slot: &Mutex<AnswerSlot<T>>, next: AnswerSlot<T>) {
     let mut guard = lock(slot);
     let before = match *guard {
@@ -67,7 +73,7 @@ fn put<T>(slot: &Mutex<AnswerSlot<T>>, next: AnswerSlot<T>) {
 }
 
 impl<T> AnswerSender<T> {
-    /// Keeps this room taken until the last answer is sent, even if the caller has gone.
+    /// Makes the sender hold `permit` until the final answer is sent, even if the caller has dropped the receiver.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks drop their calls")
@@ -77,24 +83,24 @@ impl<T> AnswerSender<T> {
         self
     }
 
-    /// Sends the last answer. Does nothing if the receiver is gone.
+    /// Sends the final answer. Does nothing if the receiver is gone.
     pub(crate) fn send(self, answer: T) {
         let is_last = true;
         put(&self.0, AnswerSlot::Filled { answer, is_last });
     }
 
-    /// Sends an interim answer. The last one is still to come.
+    /// Sends an interim answer, and keeps the channel open for the final answer.
     pub(crate) fn send_interim(&self, answer: T) {
         let is_last = false;
         put(&self.0, AnswerSlot::Filled { answer, is_last });
     }
 
-    /// Whether the ticket identifies this answer.
+    /// Returns whether `ticket` belongs to this channel.
     pub(crate) fn has_ticket(&self, ticket: &Ticket<T>) -> bool {
         Arc::ptr_eq(&self.0, &ticket.0)
     }
 
-    /// Whether the receiver is gone.
+    /// Returns whether the receiver is gone.
     pub(crate) fn is_closed(&self) -> bool {
         matches!(*lock(&self.0), AnswerSlot::Closed)
     }
@@ -120,12 +126,12 @@ impl<T> AnswerReceiver<T> {
         }
     }
 
-    /// Like [`Self::wait`], but for at most `timeout`.
+    /// Blocks this thread until an answer arrives. Returns `Pending` if `timeout` passes first.
     pub(crate) fn wait_for(&mut self, timeout: Duration) -> Poll<Option<T>> {
         block_on(timeout, |context| Pin::new(&mut *self).poll(context))
     }
 
-    /// Identifies this answer to the sending side.
+    /// Returns a ticket that the sender of this channel recognises with `has_ticket`.
     pub(crate) fn ticket(&self) -> Ticket<T> {
         Ticket(Arc::clone(&self.0))
     }
@@ -158,7 +164,7 @@ impl<T> Drop for AnswerReceiver<T> {
     }
 }
 
-/// Blocks this thread until `poll` is ready, for at most `timeout`.
+/// Blocks this thread until `poll` returns `Ready`. Returns `Pending` if `timeout` passes first.
 pub(crate) fn block_on<T>(
     timeout: Duration,
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
@@ -177,7 +183,8 @@ pub(crate) fn block_on<T>(
     }
 }
 
-/// Blocks this thread until a future is ready, for at most `timeout`. The future must need no runtime.
+/// Blocks this thread until `future` completes. Returns `None` if `timeout` passes first. The future must not depend on
+/// an async runtime.
 pub(crate) fn wait_within<F: Future>(timeout: Duration, future: F) -> Option<F::Output> {
     let mut future = core::pin::pin!(future);
     match block_on(timeout, |context| future.as_mut().poll(context)) {
@@ -186,12 +193,12 @@ pub(crate) fn wait_within<F: Future>(timeout: Duration, future: F) -> Option<F::
     }
 }
 
-/// The same without a limit, for a future that has a deadline of its own.
+/// Blocks this thread until `future` completes, without a timeout. Meant for a future that has its own deadline.
 pub(crate) fn wait<F: Future>(future: F) -> F::Output {
     wait_within(Duration::MAX, future).expect("centuries have not passed")
 }
 
-/// Wakes a thread that waits.
+/// A waker that unparks a blocked thread.
 struct ThreadWaker(Thread);
 
 impl Wake for ThreadWaker {

@@ -1,4 +1,9 @@
-//! The open calls of a client: each waits for a map, a session, or the outcome of a command or a query.
+//! Tracks the open calls of a client, and answers each call when its result is known.
+//!
+//! `Protocol`, the client's I/O-free state machine, reports results as *completions* and does not know who waits for
+//! them. The table passes each call to the protocol, keeps the channel to the caller, and sends the matching completion
+//! there. A call waits for the cluster map (the list of nodes, keyspaces and Raft groups), for a session to open or
+//! close, or for the outcome of a command or a query.
 
 use super::limits::{ENDED_SESSIONS_MAX, MAP_CALLS_MAX, QUERIES_MAX, SESSIONS_MAX};
 use super::map_call::MapCall;
@@ -18,7 +23,8 @@ use margay_wire::Refusal;
 use margay_wire::admin::{Map, SlotMap};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Whether a turn changed anything. If not, the driver sleeps: everything that can cause a change wakes it.
+/// Whether an iteration of the driver's event loop changed anything. If not, the driver sleeps, which is safe because
+/// every source of change wakes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     Idle,
@@ -31,29 +37,30 @@ impl Progress {
     }
 }
 
-/// A call that waits for the answer to a query.
+/// A call that waits for the result of a query, or of another request that the protocol completes like a query.
 struct QueryCall {
-    /// It is a command without a session, and so may change something.
+    /// Whether the request is a command without a session. Unlike a query, such a command may change the state.
     is_loose: bool,
     group: GroupId,
     answer: AnswerSender<Fate>,
 }
 
-/// The calls of one client.
+/// The open calls of one client.
 pub(super) struct CallTable {
-    /// The addresses that the user gave, for error texts.
+    /// The node addresses that the user gave, for error messages.
     addresses: String,
     maps: Vec<MapCall>,
     sessions: BTreeMap<SessionKey, SessionCalls>,
     queries: BTreeMap<QueryKey, QueryCall>,
-    /// The reasons of lost sessions that may still have a handle, oldest first.
+    /// The lost sessions that may still have a handle, each with the reason for its loss, oldest first.
     ended: VecDeque<(SessionKey, Refusal)>,
-    /// Lower bound of the deadlines that the protocol does not track.
+    /// A lower bound on the deadlines that this table enforces itself. The protocol tracks the other deadlines.
     deadline_ns: u64,
 }
 
 impl Drop for CallTable {
-    /// A caller whose answer is only dropped concludes that its command was never sent.
+    /// Reports an unknown outcome for each unanswered command without a session. If its channel were simply dropped,
+    /// the caller would conclude that the command was never sent.
     fn drop(&mut self) {
         let calls = core::mem::take(&mut self.queries).into_values();
         for call in calls.filter(|it| it.is_loose) {
@@ -76,18 +83,19 @@ impl CallTable {
         }
     }
 
-    /// The latest time for the next call of [`Self::on_time`].
+    /// Returns the time by which [`Self::on_time`] must be called again.
     pub(super) const fn due_ns(&self) -> u64 {
         self.deadline_ns
     }
 
-    /// Whether all sessions have ended and no call waits for an answer.
+    /// Returns whether all sessions have ended and no caller still waits for an entry of `queries`.
     pub(super) fn is_settled(&self) -> bool {
         let is_awaited = |call: &QueryCall| !call.answer.is_closed();
         self.sessions.is_empty() && !self.queries.values().any(is_awaited)
     }
 
-    /// Answers with the present map if it has the requested keyspace. Otherwise waits for a newer one.
+    /// Answers at once if the current cluster map contains `keyspace`. Otherwise, or if `keyspace` is `None`, requests
+    /// a newer map and answers later.
     pub(super) fn map(
         &mut self,
         protocol: &mut Protocol,
@@ -111,7 +119,8 @@ impl CallTable {
         self.maps.push(call);
     }
 
-    /// Opens a session, unless there are too many.
+    /// Starts to open a session. Fails the call if the client has too many sessions, or if `strategy` reads at a node
+    /// that has no replica of the group.
     pub(super) fn open(
         &mut self,
         protocol: &mut Protocol,
@@ -134,7 +143,8 @@ impl CallTable {
         self.sessions.insert(key, calls);
     }
 
-    /// Asks a query. Refuses one that is too large, or whose session is gone.
+    /// Sends a query. Fails the call if its session is gone, the query is too large, too many queries are unanswered,
+    /// or a query without a session is addressed to a node that has no replica of the group.
     pub(super) fn ask(
         &mut self,
         protocol: &mut Protocol,
@@ -179,7 +189,8 @@ impl CallTable {
         );
     }
 
-    /// Asks a group for its identity.
+    /// Asks a group for its `Identity`, which distinguishes it from other groups that had the same id, and whether it
+    /// has reached `index`.
     pub(super) fn identify(
         &mut self,
         protocol: &mut Protocol,
@@ -203,7 +214,7 @@ impl CallTable {
         );
     }
 
-    /// Submits a command. Refuses one that is too large, or whose session is gone.
+    /// Submits a command in a session. Fails the call if the command is too large or the session is gone.
     pub(super) fn submit(
         &mut self,
         protocol: &mut Protocol,
@@ -211,7 +222,8 @@ impl CallTable {
         command: Command,
     ) {
         let Some(calls) = self.sessions.get_mut(&session) else {
-            // After any other end, a new session could take the command.
+            // Report the reason only if the group was deleted. In all other cases, a new session could still run the
+            // command, which `NotOpen` tells the caller.
             let deleted = self.ended(session).filter(|why| *why == Refusal::NotFound);
             let error = deleted.map_or(SubmitError::NotOpen.into(), ClientError::Refused);
             command.answer.send(Fate::NotSent(error));
@@ -228,7 +240,7 @@ impl CallTable {
         calls.submit_waiting(session, protocol);
     }
 
-    /// Submits a command of level `None`.
+    /// Submits a command without a session (consistency level `None`). Such a command may be applied more than once.
     pub(super) fn submit_loose(
         &mut self,
         protocol: &mut Protocol,
@@ -252,7 +264,7 @@ impl CallTable {
         );
     }
 
-    /// A new reader of a session's events.
+    /// Returns a new reader of a session's events, or `NotOpen` if the session has not opened or is gone.
     pub(super) fn events(&mut self, session: SessionKey) -> Result<EventReader> {
         self.subscribers(session)
             .map(EventSubscribers::subscribe)
@@ -276,7 +288,7 @@ impl CallTable {
         }
     }
 
-    /// Closes a session. Succeeds if the session is already gone.
+    /// Closes a session, and answers when the session has ended. Succeeds at once if the session is already gone.
     pub(super) fn close(
         &mut self,
         protocol: &mut Protocol,
@@ -294,14 +306,14 @@ impl CallTable {
         calls.submit_waiting(session, protocol);
     }
 
-    /// Why a session was lost; `None` if it was not lost.
+    /// Returns why a session was lost, or `None` if no loss is recorded for it.
     pub(super) fn ended(&self, session: SessionKey) -> Option<Refusal> {
         let mut ended = self.ended.iter();
         let found = ended.find(|(ended, _)| *ended == session);
         found.map(|(_, refusal)| *refusal)
     }
 
-    /// Closes a session that has no handle any more.
+    /// Closes a session whose last handle was dropped, and forgets the reason if the session was lost.
     pub(super) fn release(&mut self, protocol: &mut Protocol, session: SessionKey) {
         self.ended.retain(|(ended, _)| *ended != session);
         if let Some(calls) = self.sessions.get_mut(&session) {
@@ -318,7 +330,8 @@ impl CallTable {
         }
     }
 
-    /// Passes the protocol's completions on to the calls.
+    /// Answers the calls for which the protocol has a result, and updates the status of sessions that were confirmed or
+    /// suspended.
     pub(super) fn deliver(&mut self, protocol: &mut Protocol) -> Progress {
         let mut progress = Progress::Idle;
         while self.deliver_one(protocol) == Progress::Made {
@@ -410,7 +423,7 @@ impl CallTable {
         }
     }
 
-    /// Remembers the reason, because a handle of the session may ask for it.
+    /// Records why a session was lost, because a handle of the session may ask for the reason later.
     fn note_lost(&mut self, session: SessionKey, refusal: Refusal) {
         if self.ended.len() >= ENDED_SESSIONS_MAX {
             self.ended.pop_front();
@@ -418,7 +431,8 @@ impl CallTable {
         self.ended.push_back((session, refusal));
     }
 
-    /// Ends calls whose deadline has passed and whose request was not sent.
+    /// Fails the calls whose deadline has passed while they wait for a map, for a session to open or close, or for
+    /// their command to be sent.
     pub(super) fn on_time(&mut self, protocol: &mut Protocol, now_ns: u64) {
         if self.deadline_ns > now_ns {
             return;
@@ -442,13 +456,13 @@ impl CallTable {
     }
 }
 
-/// Why a request to a group was not sent in time.
+/// Returns the most specific error for a request to `group` that has timed out.
 fn timeout_error(protocol: &Protocol, group: GroupId) -> ClientError {
     if let Some(refusal) = protocol.stranger() {
         return ClientError::Refused(refusal);
     }
     match protocol.map() {
-        // A newer map was requested, and the group may be in it.
+        // While a newer map has been requested, the group may still turn out to exist.
         Some(map) if map.group(group).is_none() && !protocol.is_map_wanted() => {
             ClientError::NoGroup(group)
         }
@@ -456,7 +470,7 @@ fn timeout_error(protocol: &Protocol, group: GroupId) -> ClientError {
     }
 }
 
-/// The error if the program has named a node to read at, and the map shows that it has no replica of the group.
+/// Returns an error if `read_at` names a node which, according to the cluster map, has no replica of `group`.
 fn missing_replica_error(
     protocol: &mut Protocol,
     group: GroupId,
@@ -468,7 +482,7 @@ fn missing_replica_error(
     if protocol.map()?.group(group)?.members.contains(&node) {
         return None;
     }
-    // The next call may then find that it has got one.
+    // The map may be out of date. Refresh it, so that a later call succeeds if the node has gained a replica.
     protocol.refresh_map();
     Some(no_replica(node, group))
 }

@@ -1,4 +1,8 @@
-//! Takes the requests of a client's handles, and ends the client.
+//! Dispatches the requests of a client's handles to its table of open calls, and shuts the client down.
+//!
+//! The client's driver (the thread or task that does its I/O) owns a `Dispatcher` and calls it from its event loop. A
+//! client that shuts down first closes its sessions, so that their locks are freed without waiting for the session
+//! timeout:
 //!
 //! ```text
 //!   Running ──end requested, or last handle gone──> Ending ──sessions closed, or deadline passed──> (finish)
@@ -13,24 +17,25 @@ use crate::error::ClientError;
 use crate::protocol::Protocol;
 use margay_types::ClusterId;
 
-/// The stage of a client.
+/// Whether a client is running or shutting down.
 enum ClientStage {
     Running,
-    /// The sessions are being closed. At the deadline the client ends without waiting for them.
+    /// The client is closing its sessions. At the deadline, it stops even if some are still open.
     Ending {
         deadline_ns: u64,
         answers: Vec<AnswerSender<Result<()>>>,
     },
 }
 
-/// The calls of one client, and its stage.
+/// The open calls of one client, and the state of its shutdown.
 pub(crate) struct Dispatcher {
     calls: CallTable,
     stage: ClientStage,
     state: StatePublisher,
 }
 
-/// The state of a client, for its handles. It is `Closed` when the driver is gone, in whatever way.
+/// Publishes the `ClientState` to the client's handles. Publishes `Closed` on drop, so that the handles see that state
+/// however the driver ends.
 struct StatePublisher {
     shared: WatchCell<ClientState>,
     last: ClientState,
@@ -51,7 +56,8 @@ impl Drop for StatePublisher {
 }
 
 impl Dispatcher {
-    /// `addresses` are those that the user gave, for error texts.
+    /// Creates the dispatcher of a new client. `addresses` are the node addresses that the user gave, for error
+    /// messages.
     pub(crate) fn new(addresses: String) -> Self {
         Self {
             calls: CallTable::new(addresses),
@@ -63,17 +69,17 @@ impl Dispatcher {
         }
     }
 
-    /// A handle to the state of the client.
+    /// Returns a cell through which a handle can read the client's state and wait for changes.
     pub(crate) fn state(&self) -> WatchCell<ClientState> {
         self.state.shared.clone()
     }
 
-    /// Whether the client is ending. It then takes only the requests that are already in the queue.
+    /// Returns whether the client is shutting down. It then opens no more sessions and sends no new queries.
     pub(crate) const fn is_ending(&self) -> bool {
         matches!(self.stage, ClientStage::Ending { .. })
     }
 
-    /// Whether nothing is left to do.
+    /// Returns whether the shutdown is complete or its deadline has passed. The driver should then call `finish`.
     pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         match self.stage {
             ClientStage::Running => false,
@@ -83,7 +89,7 @@ impl Dispatcher {
         }
     }
 
-    /// The latest time for the next call of [`Self::on_time`].
+    /// Returns the time by which [`Self::on_time`] must be called again.
     pub(crate) fn due_ns(&self, protocol: &Protocol) -> u64 {
         let end_ns = match self.stage {
             ClientStage::Running => u64::MAX,
@@ -92,13 +98,13 @@ impl Dispatcher {
         protocol.due_ns().min(self.calls.due_ns()).min(end_ns)
     }
 
-    /// Advances the time of the protocol, and ends calls whose deadline has passed.
+    /// Advances the protocol's clock, and fails the calls whose deadline has passed.
     pub(crate) fn on_time(&mut self, protocol: &mut Protocol, now_ns: u64) {
         protocol.on_time(now_ns);
         self.calls.on_time(protocol, now_ns);
     }
 
-    /// Passes the protocol's completions on to the calls.
+    /// Publishes the client's state, and answers the calls for which the protocol has a result.
     pub(crate) fn deliver(&mut self, protocol: &mut Protocol) -> Progress {
         self.state.set(match protocol.is_connected() {
             _ if self.is_ending() => ClientState::Closed,
@@ -116,7 +122,7 @@ impl Dispatcher {
                 deadline_ns,
                 answer,
             } => calls.map(protocol, keyspace.as_deref(), deadline_ns, answer),
-            // The answer is dropped, which tells the caller.
+            // The request's answer channel is dropped, so the caller learns that the client was closed.
             Request::Open { .. } | Request::Ask { .. } | Request::Identify { .. } if is_ending => {}
             Request::Open {
                 group,
@@ -186,7 +192,8 @@ impl Dispatcher {
         }
     }
 
-    /// Stops accepting new work and closes all sessions. Later calls do not change the deadline.
+    /// Begins the shutdown: stops accepting new work and closes all sessions. If the shutdown has already begun, its
+    /// deadline stays unchanged.
     pub(crate) fn begin_end(&mut self, protocol: &mut Protocol, deadline_ns: u64) -> Progress {
         match self.stage {
             ClientStage::Ending { .. } => Progress::Idle,
@@ -202,7 +209,8 @@ impl Dispatcher {
         }
     }
 
-    /// The client is over. Commands that were not sent never will be, and requests that came too late are answered.
+    /// Completes the shutdown. Fails the commands that were not sent, handles the `late` requests that were still in
+    /// the queue, and tells the callers of `Request::End` whether the shutdown finished in time.
     pub(crate) fn finish(
         &mut self,
         protocol: &mut Protocol,

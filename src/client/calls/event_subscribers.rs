@@ -1,4 +1,9 @@
-//! The readers of one session's events. Each gets all events from the moment at which it joined.
+//! Distributes the events of one session to its readers. An event is a message from the group's state machine to the
+//! session.
+//!
+//! Each reader has its own queue (a `Mailbox`), and receives the events that arrive after it has subscribed. Events can
+//! arrive before the program has had a chance to subscribe. A new session therefore buffers its events for the first
+//! reader, until it submits its first command or query.
 
 use crate::calls::mailbox::{EventReader, Mailbox, mailbox};
 use crate::calls::status::SessionStatus;
@@ -6,17 +11,19 @@ use margay_types::{Index, SessionId};
 use margay_wire::Refusal;
 use std::sync::Arc;
 
-/// What is kept for a session that has made no call yet, and may never want events.
+/// The maximum size of the events that are buffered for a first reader that has not subscribed yet. The limit is small,
+/// because the program may never read events.
 const UNCLAIMED_BYTES_MAX: usize = 2 * margay_machine::EVENT_BYTES_MAX;
 
-/// The readers of an open session. Without any, no event is kept.
+/// The event readers of an open session. Events are discarded while there is no reader, not even `first`.
 #[derive(Debug)]
 pub(super) struct EventSubscribers {
     session: SessionId,
-    /// The last event that was passed on.
+    /// The number of the last event that was distributed.
     last: u64,
     mailboxes: Vec<Mailbox>,
-    /// Has the events from the opening on, in case the first call of the session asks for events.
+    /// A reader that has buffered the events since the session opened. The first subscriber gets this reader, unless
+    /// the session submits a command or a query before that.
     first: Option<EventReader>,
     status: Option<SessionStatus>,
 }
@@ -33,7 +40,8 @@ impl EventSubscribers {
         }
     }
 
-    /// The session has a command or a query.
+    /// Called when the session submits a command or a query. Discards the buffered events if no reader has claimed
+    /// them.
     pub(super) fn on_call(&mut self) {
         if self.first.take().is_some() {
             self.mailboxes.clear();
@@ -65,12 +73,12 @@ impl EventSubscribers {
         }
     }
 
-    /// The state of the session may have changed.
+    /// Wakes all readers, so that they check whether the session was suspended or has resumed.
     pub(super) fn wake(&self) {
         self.mailboxes.iter().for_each(Mailbox::wake);
     }
 
-    /// The session is lost.
+    /// Notifies all readers that the session was lost for the reason `why`.
     pub(super) fn end(&self, why: Refusal) {
         self.mailboxes.iter().for_each(|mailbox| mailbox.end(why));
     }

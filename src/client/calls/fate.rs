@@ -1,15 +1,18 @@
-//! What is known about a command or a query when its call ends. All drivers use this table.
+//! Defines `Fate`, the outcome of a command or a query as far as the client knows it.
 //!
-//! | fate | reason | applied |
+//! A caller that gets no output must know whether its command was applied, to decide whether it can safely retry. The
+//! blocking driver and the Tokio driver classify outcomes in the same way:
+//!
+//! | outcome | cause | applied |
 //! | --- | --- | --- |
-//! | `Done` | it was answered | once |
-//! | `NotSent` | no room or space, no session, too large; or deadline, session or client ended first | never |
-//! | `Refused` | the cluster refused it for good, or it was cancelled in time | never |
-//! | `OutputGone` | it was decided long ago, or its output is too large | once |
-//! | `UnderWay` | it was sent, and its deadline has passed | at most once, now or later |
-//! | `Unknown` | it was sent, and its session or its client ended | at most once, and nobody can tell |
+//! | `Done` | the cluster answered | once |
+//! | `NotSent` | queue or disks full, no session, too large; timeout, or session or client ended first | never |
+//! | `Refused` | the cluster refused the command for good, or it was cancelled in time | never |
+//! | `OutputGone` | the command was applied long ago, or its output is too large or does not decode | once |
+//! | `UnderWay` | the command was sent, and its deadline has passed | at most once, possibly later |
+//! | `Unknown` | the command was sent, and then its session or client ended | at most once |
 //!
-//! A query changes nothing, so one that was cancelled or whose session ended counts as not sent.
+//! A query changes nothing, so a query that timed out or whose session ended counts as `NotSent`.
 
 use crate::error::Conclusion;
 use crate::error::{ClientError, SubmitError};
@@ -18,36 +21,41 @@ use margay_machine::DecodeOwned;
 use margay_types::Index;
 use margay_wire::Refusal;
 
-/// An output, and its position in the log of its group.
+/// The encoded output of a command or a query, with its position in the log of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// The index of the command's entry, or of the state on which a query ran.
+    /// The log index of the command's entry, or of the state on which the query ran.
     pub index: Index,
     /// The encoded output.
     pub bytes: Vec<u8>,
 }
 
-/// What is known about a call that has ended. The errors are those that the call itself returns.
+/// The outcome of a command or a query. Without an output, the variant says whether a command was applied, and thus
+/// whether it is safe to retry. Each variant other than `Done` holds the error that `into_result` returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "only this says whether it may be done again"]
 pub enum Fate<T = Reply> {
-    /// Applied or answered, exactly once.
+    /// The command was applied exactly once, or the query was answered. Holds the output.
     Done(T),
-    /// It was not applied and never will be. Safe to repeat.
+    /// The command was not applied and never will be. It is safe to retry.
     NotSent(ClientError),
-    /// The cluster refused it, and it was never applied. If repeated, it is refused again.
+    /// The command was not applied, because the cluster refused it or the caller cancelled it in time. A retry of a
+    /// refused command is refused again.
     Refused(ClientError),
-    /// Applied once, but its output is not available.
+    /// The command was applied once, but its output is not available.
     OutputGone(ClientError),
-    /// Sent, but not answered yet. It may still be applied, at most once, as long as its session lives, and before the
-    /// session's next command. A call from `submit` can be awaited again, or cancelled.
+    /// The command is in flight: it was sent, but has not been answered yet. While its session is open, it may still be
+    /// applied, at most once and before the session's next command. A call returned by `submit` can be awaited again,
+    /// or cancelled.
     UnderWay(ClientError),
-    /// Applied once, or never. If repeated, it may be applied twice.
+    /// The command was applied once or not at all, and the client cannot tell which. A retry may apply it a second
+    /// time.
     Unknown(ClientError),
 }
 
 impl<T> Fate<T> {
-    /// Whether the session ended before this was sent. Another session may then take it.
+    /// Returns whether the request was not sent because its session had ended. It can then be retried in another
+    /// session.
     pub(crate) const fn has_no_session(&self) -> bool {
         match self {
             Self::NotSent(ClientError::Submit(SubmitError::NotOpen)) => true,
@@ -61,10 +69,10 @@ impl<T> Fate<T> {
         }
     }
 
-    /// The output, or the error that explains why there is none.
+    /// Returns the output, or the error that explains why there is none.
     ///
     /// # Errors
-    /// The error of the call.
+    /// Fails for every variant other than `Done`, with the error that the variant holds.
     pub fn into_result(self) -> Result<T, ClientError> {
         match self {
             Self::Done(output) => Ok(output),
@@ -78,7 +86,7 @@ impl<T> Fate<T> {
 }
 
 impl Fate {
-    /// The fate that follows from the protocol's outcome of a command or a query.
+    /// Converts the `Outcome` that the protocol reports for a command or a query.
     pub(crate) fn of(index: Index, outcome: Outcome<'_>) -> Self {
         match outcome {
             Outcome::Done(bytes) => Self::Done(Reply {
@@ -94,7 +102,7 @@ impl Fate {
         }
     }
 
-    /// Decodes the output. If that fails, the output is gone.
+    /// Decodes the output. Returns `OutputGone` if decoding fails.
     pub(crate) fn decoded<O: DecodeOwned>(self) -> Fate<O> {
         self.then(|reply| match O::decode(&reply.bytes) {
             Ok(output) => Fate::Done(output),
@@ -102,7 +110,7 @@ impl Fate {
         })
     }
 
-    /// The same fate, unless there is a reply: then what `next` makes of that.
+    /// Applies `next` to the reply of `Done`, and passes the other variants through unchanged.
     pub(crate) fn then<O>(self, next: impl FnOnce(Reply) -> Fate<O>) -> Fate<O> {
         match self {
             Self::Done(reply) => next(reply),
@@ -115,30 +123,37 @@ impl Fate {
     }
 }
 
-/// The reason when none is known.
+/// The text of an `OutcomeUnknown` error when the reason for the loss of the session is not known.
 pub(crate) const LOST: &str = "the session was lost";
 
-/// The result of a command of level `Linearizable`.
+/// The result of a command of consistency level `Linearizable`. Such a command also waits until the events that it
+/// publishes have been received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Delivered<T> {
     /// The output of the command.
     pub output: T,
-    /// Whether each session has received the command's events, or has ended. An [`OwnSession`](crate::sync::OwnSession)
-    /// that has expired was suspended before. Otherwise a session has lost them, or the command stopped waiting and
-    /// they may still arrive.
+    /// Whether every session to which the command published events has received them or has ended. An
+    /// [`OwnSession`](crate::sync::OwnSession) is suspended before it expires, so its owner was warned that it might
+    /// miss events.
+    ///
+    /// If this is `false`, either a session has lost the events, or the command stopped waiting and the events may
+    /// still arrive.
     pub is_received_by_all: bool,
-    /// Whether its idempotency key had this output before the call began.
+    /// Whether the command had already been applied under the same idempotency key before this call began. `output` is
+    /// then the output of that earlier call.
     pub is_repeated: bool,
 }
 
-/// The output of a command of level `None`. Unlike a query, it may have had an effect although it was not answered.
+/// Decodes the output of a command without a session (consistency level `None`), and corrects its errors. The protocol
+/// completes such a command like a query. But unlike a query, the command may have had an effect even though it was not
+/// answered.
 pub(crate) fn loose_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError> {
     fate.decoded().into_result().map_err(|error| {
         if error == ClientError::Refused(Refusal::OutputTooLarge) {
             ClientError::NoOutput(Refusal::OutputTooLarge)
         } else if error == ClientError::Refused(Refusal::StoppedMachine) {
-            // It may be in the log, and is then applied when the machine runs again.
+            // The command may be in the log, and would then be applied when the state machine runs again.
             ClientError::OutcomeUnknown(error.to_string())
         } else if error.conclusion() == Conclusion::NotApplied {
             ClientError::OutcomeUnknown("not answered in time".to_owned())

@@ -1,5 +1,12 @@
-//! Calls that take several requests: finding a keyspace, and giving and taking tokens. They need no runtime, so both
-//! clients use them.
+//! Implements the calls that need several requests to the client's driver: looking up a keyspace, and creating and
+//! accepting tokens. The functions need no async runtime, so the blocking client and the Tokio client share them.
+//!
+//! A *token* records up to which index a client has seen the logs of some Raft groups. Another client that accepts the
+//! token reads no older state. An index is meaningful only in the log that it came from, so a token has two more values
+//! for each group:
+//!
+//! * The *stamp* distinguishes different groups that were given the same id.
+//! * The *recovery number* counts the group's forced recoveries, which may discard log entries.
 
 use crate::calls::answer::{AnswerReceiver, AnswerSender, answer_channel};
 use crate::calls::fate::{Fate, Reply};
@@ -16,23 +23,23 @@ use margay_wire::client::{Identity, Position, Token};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Groups that are asked at the same time.
+/// The maximum number of groups that `identify` queries concurrently.
 const GROUPS_AT_ONCE: usize = 256;
 
-/// The names of ready machines that a server may have given to its own.
+/// The names of built-in state machines under which a server may have registered a machine of its own.
 const REPLACEABLE_MACHINES: [&str; 3] = ["lock", "queue", "kv"];
 
-/// The queue to the driver of a client.
+/// The request queue of a client's driver (the thread or task that does its I/O).
 pub(crate) trait RequestQueue: Sync {
-    /// Puts a request into it.
+    /// Adds a request to the queue.
     fn put(&self, request: Request) -> impl Future<Output = Result<()>> + Send;
-    /// The error when the driver has ended.
+    /// Returns the error to report when the driver has ended.
     fn closed_error(&self) -> ClientError;
-    /// Where queries without a session go, and the deadline of a call that begins now.
+    /// Returns which replica should answer queries without a session, and the deadline of a call that begins now.
     fn read_at_and_deadline(&self) -> (ReadAt, u64);
 }
 
-/// The stamps of groups. They never change, so each is asked for once.
+/// A cache of the stamps of groups. A group's stamp never changes, so it has to be fetched only once.
 #[derive(Debug, Default)]
 pub(crate) struct StampCache(Mutex<BTreeMap<GroupId, Stamp>>);
 
@@ -45,12 +52,12 @@ async fn request<T>(
     receiver.await.ok_or_else(|| queue.closed_error())
 }
 
-/// The id of the cluster that the client is connected to.
+/// Returns the id of the cluster that the client is connected to.
 pub(crate) async fn cluster_of(queue: &impl RequestQueue) -> Result<ClusterId> {
     Ok(request(queue, Request::Positions).await?.0)
 }
 
-/// The stamp of a group; 0 if its servers are too old to tell.
+/// Fetches the stamp of a group. Returns 0 if the group's servers are too old to report stamps.
 pub(crate) async fn stamp_of(queue: &impl RequestQueue, group: GroupId) -> Result<Stamp> {
     match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
         Err(ClientError::Refused(Refusal::VersionRefused)) => Ok(Stamp::new(0)),
@@ -58,7 +65,8 @@ pub(crate) async fn stamp_of(queue: &impl RequestQueue, group: GroupId) -> Resul
     }
 }
 
-/// Asks groups for their identities, and whether they have reached an index each.
+/// Asks each group for its `Identity`, and returns the replies in the order of `groups`. The index of a reply is below
+/// the given index only if the group has not reached that index.
 async fn identify(
     queue: &impl RequestQueue,
     groups: &[(GroupId, Index)],
@@ -89,7 +97,8 @@ async fn identify(
     Ok(replies)
 }
 
-/// The groups that not even a new map knows of. A question to one would wait for its birth until the deadline.
+/// Returns the groups that even a freshly fetched cluster map neither contains nor knows to be deleted. A query to such
+/// a group would wait until its deadline for the group to be created.
 async fn unmapped(
     queue: &impl RequestQueue,
     positions: &[(GroupId, Index)],
@@ -111,7 +120,8 @@ fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
     Identity::decode(&reply.bytes).map_err(|error| ClientError::BadAnswer(error.to_string()))
 }
 
-/// The slots of a keyspace, unless it runs another machine than `M`.
+/// Returns the slots of a keyspace, which map its keys to groups. Fails if the keyspace runs a state machine other than
+/// `M`.
 pub(crate) async fn slots_of<M: Machine>(
     queue: &impl RequestQueue,
     known: &SlotMap,
@@ -125,7 +135,7 @@ pub(crate) async fn slots_of<M: Machine>(
     if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) && !is_replaceable {
         return Ok(slots);
     }
-    // A server can register any machine under any name, so only the group knows which type it runs.
+    // A server can register any machine under any name, so ask the group which type of machine it runs.
     let group = *keyspace.groups.first().ok_or_else(missing)?;
     let reply = identify(queue, &[(group, Index::ZERO)]).await?.remove(0);
     let is_other = match reply {
@@ -140,7 +150,7 @@ pub(crate) async fn slots_of<M: Machine>(
     }
 }
 
-/// The slots of a keyspace, and which machine it runs.
+/// Returns the slots of a keyspace, which map its keys to groups, and the names of the state machine that it runs.
 pub(crate) async fn machine_of(
     queue: &impl RequestQueue,
     known: &SlotMap,
@@ -152,7 +162,7 @@ pub(crate) async fn machine_of(
     let group = *keyspace.groups.first().ok_or_else(missing)?;
     let registered = keyspace.machine.clone();
     let own = match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
-        // The nodes are too old to tell, so the name is all there is.
+        // The nodes are too old to report the machine's own name, so use the registered name.
         Err(ClientError::Refused(Refusal::VersionRefused)) => Some(registered.clone()),
         reply => identity_of(&reply?)?.machine.map(str::to_owned),
     };
@@ -164,7 +174,8 @@ impl StampCache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A token of all that the client has seen of one group, or of all.
+    /// Creates a token for everything that the client has seen of the group `only`, or of all groups if `only` is
+    /// `None`.
     pub(crate) async fn token(
         &self,
         queue: &impl RequestQueue,
@@ -186,8 +197,9 @@ impl StampCache {
         Ok(Token::new(cluster, positions.collect()))
     }
 
-    /// Checks a token against its groups, and makes the client's queries wait for it. Nothing of a bad one is taken:
-    /// an index that is never reached would block all queries of its group.
+    /// Validates a token against its groups, and makes the client's later queries wait for the token's indexes. An
+    /// invalid token is rejected as a whole, because an index that is never reached would block all queries of its
+    /// group.
     pub(crate) async fn at_least(
         &self,
         queue: &impl RequestQueue,
@@ -223,13 +235,15 @@ impl StampCache {
                 Err(error) => return Err(error),
             }
         }
-        // Its maker may not have known yet that one of many keyspaces was deleted. The others still count.
+        // The token's creator may not have known yet that one of its keyspaces was deleted. The positions in the other
+        // groups are still valid, so fail only if all groups are gone.
         if gone.len() == token.positions().len()
             && let Some(error) = gone.pop()
         {
             return Err(error);
         }
-        // If the map was only too old for such a group, queries must still wait for its position.
+        // A group may be missing only because the map is out of date, so queries must still wait for the positions that
+        // could not be checked.
         self.lock()
             .extend(unchecked.iter().map(|it| (it.group, it.stamp)));
         Ok(queue

@@ -1,4 +1,8 @@
-//! Carries the events of a session from the driver of a client to one reader: a task, or a thread that blocks.
+//! A bounded queue that carries the events of a session from the client's driver (the thread or task that does its I/O)
+//! to one reader. The reader may be a task or a blocking thread.
+//!
+//! The driver never waits for a slow reader. When the queue is full, its oldest events are dropped. Events are
+//! numbered, so the reader notices the gap and reports the loss.
 
 use crate::calls::limits::UNREAD_EVENT_BYTES_MAX;
 use crate::calls::status::{SessionState, SessionStatus};
@@ -11,44 +15,46 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What an event counts in addition to its payload.
+/// The bytes that each event counts towards the queue's limit in addition to its payload.
 const OVERHEAD_BYTES: usize = 64;
 
-/// After passing over this many events, a reader lets its caller look at the time.
+/// The number of unwanted events after which `poll_until` yields, so that its caller can check its timeout.
 const EVENTS_PER_POLL: usize = 32;
 
-/// The state that both sides share.
+/// The state that the driver and the reader share.
 #[derive(Debug, Default)]
 struct UnreadEvents {
-    /// With their numbers, and the indexes of their entries.
+    /// The unread events, oldest first. Each has its number, the index of the log entry that published it, and its
+    /// payload.
     events: VecDeque<(u64, Index, Arc<[u8]>)>,
     bytes: usize,
-    /// A lower limit than the usual one, which the program may change.
+    /// An optional limit below `UNREAD_EVENT_BYTES_MAX`. The program may change its value at any time.
     bytes_max: Option<Arc<AtomicUsize>>,
-    /// Why no more events come.
+    /// Why the session ended, once it has ended.
     end: Option<Refusal>,
     waker: Option<Waker>,
 }
 
-/// The sending side.
+/// The driver's end of the queue.
 #[derive(Debug)]
 pub(crate) struct Mailbox(Arc<Mutex<UnreadEvents>>);
 
-/// The receiving side.
+/// The reader's end of the queue.
 #[derive(Debug)]
 pub(crate) struct EventReader {
     unread: Arc<Mutex<UnreadEvents>>,
     pub(crate) session: SessionId,
-    /// The last event that was read or reported as lost.
+    /// The number of the last event that was read or reported as lost.
     last: u64,
     is_over: bool,
-    /// Only if the reader is to be told of suspensions.
+    /// The status of the session, if the reader reports suspensions. A session is *suspended* while its group has not
+    /// confirmed it for so long that it may expire.
     pub(crate) status: Option<SessionStatus>,
-    /// What it was told last.
+    /// Whether the reader has reported `Suspended`, and no `Resumed` since.
     is_suspended: bool,
 }
 
-/// Creates both sides, for the events of a session behind `last`.
+/// Creates both ends of a queue for the events of `session` whose numbers are greater than `last`.
 pub(crate) fn mailbox(
     session: SessionId,
     last: u64,
@@ -68,7 +74,7 @@ pub(crate) fn mailbox(
     )
 }
 
-/// No code that can panic runs while the lock is held.
+/// Locks the queue and ignores poisoning. No code that can panic runs while the lock is held.
 fn lock(unread: &Mutex<UnreadEvents>) -> MutexGuard<'_, UnreadEvents> {
     unread.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -104,12 +110,12 @@ impl Mailbox {
         });
     }
 
-    /// Drops the oldest events beyond this size.
+    /// Drops the oldest events until the rest fit into `bytes_max`.
     pub(crate) fn trim(&self, bytes_max: usize) {
         lock(&self.0).trim(bytes_max);
     }
 
-    /// The session has ended. The first reason counts.
+    /// Records that the session has ended. If this is called more than once, the first reason is kept.
     pub(crate) fn end(&self, why: Refusal) {
         self.change(|unread| unread.end = unread.end.or(Some(why)));
     }
@@ -144,13 +150,14 @@ impl EventReader {
         lock(&self.unread).events.front().map(|it| it.1)
     }
 
-    /// The next event. The end of the session is reported once, and then there is `None`.
+    /// Polls for the next event. The end of the session is reported once as an error, and after that as `None`.
     pub(crate) fn poll_next<E: DecodeOwned>(
         &mut self,
         context: &Context<'_>,
     ) -> Poll<Option<Result<E, EventError>>> {
         let mut unread = lock(&self.unread);
-        // This overtakes the events that are not read yet: they are no reason to feel up to date.
+        // Report a suspension ahead of the unread events. Otherwise, the program could take those events as a sign that
+        // it is up to date.
         let is_suspended = match self.status.as_ref().map(|it| it.value().state()) {
             None | Some(SessionState::Open) => false,
             Some(SessionState::Suspended) => true,
@@ -188,7 +195,7 @@ impl EventReader {
         ))
     }
 
-    /// The next event that `is_wanted` accepts, or the first error.
+    /// Polls for the next event that `is_wanted` accepts, and discards the events before it. Stops at the first error.
     pub(crate) fn poll_until<E: DecodeOwned>(
         &mut self,
         context: &Context<'_>,

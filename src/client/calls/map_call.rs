@@ -1,4 +1,8 @@
-//! A call that waits for a map. For half of its time it waits for one that group 0 has confirmed.
+//! Tracks a call that waits for a new cluster map (the list of nodes, keyspaces and Raft groups).
+//!
+//! A node that has no contact with a quorum of group 0, the metadata group, marks its map as *unconfirmed*, because the
+//! map may be out of date. For the first half of its timeout, a call waits while the protocol searches for a confirmed
+//! map. After that, it also accepts an unconfirmed map.
 
 use super::request::Result;
 use crate::calls::answer::AnswerSender;
@@ -8,18 +12,19 @@ use crate::protocol::Protocol;
 use margay_wire::Refusal;
 use margay_wire::admin::SlotMap;
 
-/// A call that waits for a map.
+/// A call that waits for a new cluster map.
 pub(super) struct MapCall {
-    /// The number of the first map that answers the call.
+    /// The protocol numbers its map requests. The map from the request with this number, or from a later request,
+    /// answers the call.
     number: u64,
-    /// From when on any map will do. `None` once that time has come.
+    /// The time from which the call accepts an unconfirmed map. `None` once that time has passed.
     accept_unconfirmed_ns: Option<u64>,
     deadline_ns: u64,
     answer: AnswerSender<Result<SlotMap>>,
 }
 
 impl MapCall {
-    /// Asks for a newer map.
+    /// Requests a newer map, and returns the call that waits for it.
     pub(super) fn begin(
         protocol: &mut Protocol,
         deadline_ns: u64,
@@ -33,7 +38,8 @@ impl MapCall {
         }
     }
 
-    /// The latest time for the next call of [`Self::on_time`]. If it has passed after that call, the time is up.
+    /// Returns the time by which [`Self::on_time`] must be called again. If the result is still in the past after that
+    /// call, the deadline has passed.
     pub(super) fn due_ns(&self) -> u64 {
         self.accept_unconfirmed_ns.unwrap_or(self.deadline_ns)
     }
@@ -43,7 +49,8 @@ impl MapCall {
             .take_if(|accept_unconfirmed_ns| *accept_unconfirmed_ns <= now_ns);
     }
 
-    /// Whether there is no reason to wait any longer.
+    /// Returns whether the call can be answered: an acceptable map has arrived, or the addresses belong to another
+    /// cluster.
     pub(super) fn is_settled(&self, protocol: &Protocol) -> bool {
         self.has_map(protocol) || is_wrong_cluster(protocol)
     }
@@ -55,7 +62,8 @@ impl MapCall {
         }
     }
 
-    /// Answers with the map, or with the reason why there is none. `addresses` are those that the user gave.
+    /// Answers the call with the map, or with the reason why there is none. `addresses` are the node addresses that the
+    /// user gave, for the error message.
     pub(super) fn end(self, protocol: &Protocol, addresses: &str) {
         let result = if self.has_map(protocol) {
             Ok(protocol.slot_map().expect("one was answered"))
@@ -73,7 +81,7 @@ impl MapCall {
     }
 }
 
-/// Whether all endpoints belong to clusters with another name than the expected one.
+/// Returns whether all addresses that the user gave belong to clusters whose name is not the expected one.
 fn is_wrong_cluster(protocol: &Protocol) -> bool {
     protocol.map().is_none() && protocol.stranger() == Some(Refusal::OtherCluster)
 }

@@ -1,13 +1,18 @@
-//! Tracks the open calls of a client and answers them. All drivers with callers share this code.
+//! Tracks the open calls of a client and answers them.
+//!
+//! `Protocol` is the client's I/O-free state machine. It reports results as *completions*, and does not know who waits
+//! for them. A *driver* is the thread or task that runs the protocol and does its I/O. The blocking driver and the
+//! Tokio driver both use this module to connect the protocol to the program's handles:
 //!
 //! ```text
-//!   handles ──requests──> desk ──> ledger ──> Protocol       the driver moves bytes and calls the desk
-//!      ▲                             │
-//!      └───────── answers ───────────┘
+//!   handles ──requests──> Dispatcher ──> CallTable ──> Protocol
+//!      ▲                                     │
+//!      └────────────── answers ──────────────┘
 //! ```
 //!
-//! Requests enter through the desk, completions of the protocol through `deliver`, and time through `on_time`. Results
-//! go to the calls; results for dropped calls are discarded. `fate` defines what a result says.
+//! The driver passes requests to `Dispatcher::on_request`, has `deliver` collect the protocol's completions, and passes
+//! the time to `on_time`. Each result goes to the call that waits for it, or is discarded if that call was dropped. The
+//! module `fate` defines what a result says about whether a command was applied.
 
 pub(crate) mod answer;
 pub(crate) mod answered;
@@ -27,8 +32,9 @@ pub(crate) mod watch_cell;
 pub(crate) use call_table::Progress;
 pub(crate) use dispatcher::Dispatcher;
 
-/// The latest time at which a waiting call may still be sent. The last tenth of its time is left for the answer.
-/// Otherwise, when too many calls wait, each would be sent just before its deadline, and its outcome would be unknown.
+/// Returns the latest time at which a waiting call may still be sent. The last tenth of the remaining time is reserved
+/// for the response. Without that margin, an overloaded client would send each call just before its deadline, and every
+/// outcome would be unknown.
 pub(crate) const fn send_deadline_ns(now_ns: u64, deadline_ns: u64) -> u64 {
     deadline_ns - deadline_ns.saturating_sub(now_ns) / 10
 }

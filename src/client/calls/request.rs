@@ -1,4 +1,5 @@
-//! The requests that handles send to the driver of their client.
+//! Defines the requests that a client's handles send to its driver (the thread or task that does the client's I/O). A
+//! request that has a result carries the channel on which the driver answers.
 
 use crate::calls::answer::{AnswerReceiver, AnswerSender, Permit, Ticket, answer_channel};
 use crate::calls::fate::Fate;
@@ -18,10 +19,11 @@ use std::collections::BTreeMap;
 /// The result of a call that is neither a command nor a query.
 pub(crate) type Result<T> = core::result::Result<T, ClientError>;
 
-/// A recovery number and an index for each group.
+/// The position up to which the client has seen each group's log: the number of forced recoveries of the group, and a
+/// log index.
 type SeenPositions = BTreeMap<GroupId, (u32, Index)>;
 
-/// A command that has no sequence number yet.
+/// A command that has not been given a sequence number in a session yet.
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) operation: OperationId,
@@ -31,18 +33,21 @@ pub(crate) struct Command {
     pub(crate) extra: ExtraAnswer,
 }
 
-/// What the caller of a command wants besides its output. It is answered before the command is.
+/// A second result that the caller of a command wants besides the output. The driver sends this result before the
+/// output.
 #[derive(Debug)]
 pub(crate) enum ExtraAnswer {
     Nothing,
-    /// Level `Linearizable`, and whether all sessions have received the events.
+    /// Submits the command at consistency level `Linearizable`, and reports whether all sessions have received the
+    /// events that it published.
     Receipt(AnswerSender<bool>),
-    /// The events that follow the answer.
+    /// Returns a reader for the session's events that follow the command's output.
     Events(AnswerSender<EventReader>),
 }
 
 impl ExtraAnswer {
-    /// A new wish for each attempt to send a command. `last_receiver` has the answer to the last one.
+    /// Returns a closure that creates a new `ExtraAnswer` for each attempt to send a command. The closure stores the
+    /// receiver of the latest attempt in `last_receiver`.
     pub(crate) fn per_attempt<T>(
         extra: fn(AnswerSender<T>) -> Self,
         last_receiver: &mut Option<AnswerReceiver<T>>,
@@ -54,7 +59,8 @@ impl ExtraAnswer {
         }
     }
 
-    /// The answer to the wish of a command that has its output. It is there already, so this does not block.
+    /// Returns the second result of a command whose output has arrived. That result is sent before the output, so this
+    /// does not block.
     pub(crate) fn take_answer<T>(last_receiver: Option<AnswerReceiver<T>>) -> T {
         last_receiver
             .and_then(AnswerReceiver::wait)
@@ -62,16 +68,17 @@ impl ExtraAnswer {
     }
 }
 
-/// A request of a handle.
+/// A request from a handle to the driver.
 #[derive(Debug)]
 pub(crate) enum Request {
-    /// Asks for the present map if it has this keyspace, otherwise for a newer one.
+    /// Asks for the cluster map: the current map if it contains `keyspace`, and otherwise a newer map.
     Map {
         keyspace: Option<String>,
         deadline_ns: u64,
         answer: AnswerSender<Result<SlotMap>>,
     },
-    /// With a renewal in the strategy, the session has a status, and its readers are told of that.
+    /// Opens a session. If `strategy` has a `renewal`, the session gets a `SessionStatus`, and its event readers are
+    /// notified when it is suspended or resumes.
     Open {
         group: GroupId,
         deadline_ns: u64,
@@ -83,7 +90,7 @@ pub(crate) enum Request {
         session: SessionKey,
         command: Command,
     },
-    /// The caller cancels this call.
+    /// Cancels the command that `call` identifies.
     GiveUp {
         session: SessionKey,
         call: Ticket<Fate>,
@@ -94,22 +101,23 @@ pub(crate) enum Request {
         bytes: Vec<u8>,
         answer: AnswerSender<Fate>,
     },
-    /// Asks a group for its identity, and whether it has reached an index.
+    /// Asks a group for its `Identity`, and whether it has reached the given log index.
     Identify {
         position: (GroupId, Index),
         read_at: ReadAt,
         deadline_ns: u64,
         answer: AnswerSender<Fate>,
     },
-    /// Asks for the cluster, and the recovery number and index that the client has seen of each group.
+    /// Asks for the id of the cluster, and for the position up to which the client has seen each group's log.
     Positions(AnswerSender<(ClusterId, SeenPositions)>),
-    /// Asks which of these groups are later than all that the present map knows of.
+    /// Asks which of these groups are too new for the current map, which neither contains them nor knows them to be
+    /// deleted.
     Unmapped(Vec<GroupId>, AnswerSender<Vec<GroupId>>),
-    /// Later queries must reflect these positions.
+    /// Makes later queries reflect at least these log positions.
     AtLeast(Vec<Position>),
-    /// A command of level `None`.
+    /// Submits a command without a session (consistency level `None`).
     Loose { group: GroupId, command: Command },
-    /// Asks for the events of a session.
+    /// Asks for a new reader of a session's events.
     Events {
         session: SessionKey,
         answer: AnswerSender<Result<EventReader>>,
@@ -119,33 +127,34 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: AnswerSender<Result<()>>,
     },
-    /// Asks why a session ended; `None` if it was not lost.
+    /// Asks why a session was lost. The answer is `None` if it was not lost.
     Ended {
         session: SessionKey,
         answer: AnswerSender<Option<Refusal>>,
     },
-    /// Asks how often the group of an open session was recovered.
+    /// Asks how many forced recoveries the group of an open session has gone through.
     Recoveries {
         session: SessionKey,
         answer: AnswerSender<Option<u32>>,
     },
-    /// Asks how well the client is in touch with its cluster.
+    /// Asks which nodes the client failed to reach, and whether its cluster map is unconfirmed.
     Contact(AnswerSender<Contact>),
-    /// The last handle of a session was dropped.
+    /// Closes a session whose last handle was dropped.
     Release(SessionKey),
-    /// Closes all sessions and ends the client.
+    /// Closes all sessions and shuts the client down.
     End {
         deadline_ns: u64,
         answer: AnswerSender<Result<()>>,
     },
 }
 
-/// What to do with a session when its last handle is dropped.
+/// The callback to run when the last handle of a session is dropped, and the session's permit under the limit on
+/// sessions.
 pub(crate) struct ReleaseHook(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>, Permit);
 
 impl ReleaseHook {
-    /// Calls `release` when the last handle of the session is dropped. The session takes `permit` until then, and until
-    /// it is closed.
+    /// Creates a hook that calls `release` when the last handle of the session is dropped. `permit` is held until that
+    /// has happened and the session is closed.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks hold sessions by handles")
@@ -161,7 +170,7 @@ impl ReleaseHook {
         self.1.clone()
     }
 
-    /// Leaves the session open until it is closed or its client ends.
+    /// Creates a hook that does nothing. The session then stays open until it is closed explicitly or its client ends.
     pub(crate) const fn none() -> Self {
         Self(None, None)
     }
@@ -177,12 +186,14 @@ impl core::fmt::Debug for ReleaseHook {
     }
 }
 
-/// The right to use a session. The driver passes it to a handle. Dropping it releases the session.
+/// The owner of an open session, which the driver passes to a handle. Dropping the guard runs the session's
+/// `ReleaseHook`.
 #[derive(Debug)]
 pub(crate) struct SessionGuard {
     pub(crate) key: SessionKey,
     pub(crate) status: Option<SessionStatus>,
-    /// Whether the command of its idempotency key was applied before.
+    /// For a session that represents an idempotency key: whether the key's command had already been applied when the
+    /// session opened.
     pub(crate) was_used: bool,
     release: ReleaseHook,
 }

@@ -1,20 +1,24 @@
-//! One session as its driver sees it: its stage, and the calls that wait for something.
+//! Tracks one session for the client's driver (the thread or task that does its I/O): the session's stage, and the
+//! calls that wait on it.
 //!
 //! ```text
 //!   Opening ──opened──> Open ──close, release──> Closing ──closed──> (removed)
-//!      └──────── not in time ───────────────────────▲
+//!      └──────── timed out ─────────────────────────▲
 //! ```
 //!
+//! The protocol accepts only a limited *window* of commands in flight per session, and gives each a sequence number.
+//! Further commands wait here. When the deadline of a command passes, the result depends on the queue that it is in:
+//!
 //! ```text
-//!   submitted ──> waiting (no number yet) ──window has room──> in flight (numbered) ──> answered
-//!                    └─ late: withdrawn, never sent               └─ late: reported as under way, stays in flight
+//!   submitted ──> waiting (no number yet) ──window not full──> in flight (numbered) ──> answered
+//!                    └─ timeout: fails, is never sent             └─ timeout: `UnderWay`, stays in flight
 //! ```
 //!
 //! Invariants:
-//! * Commands pass both queues in the order in which they were submitted.
-//! * The commands in flight here are exactly those in flight in the protocol. A late command keeps its place, and its
-//!   call also receives the final outcome.
-//! * The protocol closes a session only when no command of it waits any more.
+//! * Commands pass through both queues in the order in which they were submitted.
+//! * The commands in flight here are exactly those in flight in the protocol. A command that times out in flight keeps
+//!   its position. Its call also receives the final outcome, unless `on_pending` has already failed the call.
+//! * The protocol is asked to close a session only when no command is waiting.
 
 use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
 use super::request::{Command, ReleaseHook, Result, SessionGuard};
@@ -42,7 +46,7 @@ enum Stage {
         answer: AnswerSender<Result<SessionGuard>>,
     },
     Open,
-    /// The session closes after all commands that wait or are in flight.
+    /// The session accepts no more commands, and closes once the waiting and in-flight commands are complete.
     Closing(CloseRequest),
 }
 
@@ -73,15 +77,15 @@ pub(super) struct SessionCalls {
     waiting: VecDeque<Command>,
     waiting_bytes: usize,
     in_flight: VecDeque<InFlightCommand>,
-    /// Calls whose commands were in flight when the session was lost. They are answered when the reason is known, which
-    /// follows.
+    /// The calls whose commands were in flight when the session was lost. The protocol reports the reason for the loss
+    /// after it has completed the commands, so `end` answers these calls.
     unknown_outcomes: Vec<AnswerSender<Fate>>,
     close_waiters: Vec<CloseWaiter>,
-    /// The readers of its events, once it is open.
+    /// The readers of the session's events. `None` until the session has opened.
     pub(super) subscribers: Option<EventSubscribers>,
-    /// Whether the program wants to know how the session stands.
+    /// Whether the program wants to observe the session's state (open, suspended or ended).
     is_watched: bool,
-    /// What it knows then, once the session is open.
+    /// The status that the program observes. `None` until the session has opened, or if `is_watched` is false.
     status: Option<SessionStatus>,
     _permit: Permit,
 }
@@ -113,16 +117,15 @@ impl SessionCalls {
         }
     }
 
-    /// The group of the session.
     pub(super) const fn group(&self) -> GroupId {
         self.group
     }
 
-    /// The session is open: passes it to the call that asked for it. If that call is gone, dropping the answer releases
-    /// the session.
+    /// Called when the session has opened. Passes a `SessionGuard` to the call that requested the session. If that call
+    /// was dropped, the guard is dropped too, which runs the session's `ReleaseHook`.
     pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId, protocol: &Protocol) {
         self.status = self.is_watched.then(|| {
-            // If the protocol has lost the session already, the next completion says so.
+            // The defaults apply if the protocol has already lost the session. A later completion reports that loss.
             SessionStatus::new(SessionFacts {
                 id,
                 recoveries: protocol.recoveries(key).unwrap_or(0),
@@ -142,12 +145,13 @@ impl SessionCalls {
                 hold.was_used = protocol.was_used(key);
                 answer.send(Ok(hold));
             }
-            // It opened too late, and is already being closed.
+            // The session opened too late, and is already being closed.
             Stage::Open | Stage::Closing(_) => self.stage = stage,
         }
     }
 
-    /// The session was confirmed or suspended.
+    /// Called when the group has confirmed the session, or when the session was suspended for lack of confirmations.
+    /// Updates the status, and closes the session if its `close_after_ns` has passed.
     pub(super) fn on_changed(&mut self, key: SessionKey, protocol: &mut Protocol) {
         if let Some((status, confirmed_ns)) = self.status.as_ref().zip(protocol.confirmed_ns(key)) {
             status.change(|known| known.confirmed_ns = confirmed_ns);
@@ -163,7 +167,7 @@ impl SessionCalls {
         self.status.iter().for_each(|it| it.end(why));
     }
 
-    /// Queues a command, or refuses it before it has a number.
+    /// Queues a command. Fails its call at once if the queue is full or the session is not open.
     pub(super) fn submit(&mut self, command: Command) {
         self.subscribers
             .iter_mut()
@@ -186,8 +190,8 @@ impl SessionCalls {
         }
     }
 
-    /// Passes commands to the protocol while it has room. Closes the session when it should close and nothing waits any
-    /// more.
+    /// Passes waiting commands to the protocol until the window is full. If the session is closing and no command is
+    /// left waiting, asks the protocol to close it.
     pub(super) fn submit_waiting(&mut self, key: SessionKey, protocol: &mut Protocol) {
         while protocol.has_room(key) {
             let Some(command) = self.waiting.pop_front() else {
@@ -195,7 +199,8 @@ impl SessionCalls {
             };
             self.waiting_bytes -= command.bytes.len();
             let (operation, deadline_ns) = (command.operation, command.deadline_ns);
-            // A late command is not sent: afterwards, nobody could rule out that it was applied.
+            // Do not send a command whose deadline has passed. If it stays unsent, the caller knows that it was not
+            // applied.
             if deadline_ns <= now_ns() {
                 command.answer.send(Fate::NotSent(ClientError::TimedOut));
                 continue;
@@ -224,10 +229,11 @@ impl SessionCalls {
         }
     }
 
-    /// The outcome of a command is known.
+    /// Called when the protocol has completed a command. Answers its call, except that an unknown outcome is held back
+    /// for `end`.
     ///
     /// # Panics
-    /// When it is not the oldest in flight.
+    /// Panics if the command is not the oldest in flight.
     pub(super) fn on_decided(
         &mut self,
         sequence: SequenceNumber,
@@ -257,8 +263,11 @@ impl SessionCalls {
         }
     }
 
-    /// The deadline of a command has passed. It stays in flight. With a `refusal` only its number does, and its call
-    /// ends.
+    /// Called when the deadline of a command in flight has passed. Reports `UnderWay` to the caller, and keeps the
+    /// command in flight.
+    ///
+    /// A `refusal` means that the protocol has abandoned the command, because the group's disks are full. The call then
+    /// fails with `NotSent`, and only the sequence number stays in flight.
     pub(super) fn on_pending(
         &mut self,
         sequence: SequenceNumber,
@@ -278,9 +287,9 @@ impl SessionCalls {
         }
     }
 
-    /// The caller cancels a command. A command that waits is not sent. For a command with a number, the group is asked
-    /// to skip that number, and the answer says whether the command or the skip was applied. Call `submit_waiting`
-    /// afterwards.
+    /// Cancels a command. A command that is still waiting is never sent. If the command has a sequence number, the
+    /// group is asked to skip that number, and the call's result says whether the command or the skip was applied. Call
+    /// `submit_waiting` afterwards.
     pub(super) fn give_up(
         &mut self,
         key: SessionKey,
@@ -302,10 +311,11 @@ impl SessionCalls {
         }
     }
 
-    /// Stops accepting commands. The session closes after those that were accepted. A call that waits for the session
-    /// to open fails with `why`. Call `submit_waiting` afterwards.
+    /// Stops accepting commands. The session closes after the commands that were already accepted. If a call is still
+    /// waiting for the session to open, it fails with `why`. Call `submit_waiting` afterwards.
     pub(super) fn close(&mut self, why: ClientError) {
-        // The group frees what the session holds before its answer is here.
+        // Publish the end now, because the group frees the session's locks and other resources before its response
+        // arrives here.
         self.publish_end(Refusal::SessionClosed);
         let stage = core::mem::replace(&mut self.stage, Stage::Closing(CloseRequest::Unsent));
         match stage {
@@ -325,8 +335,8 @@ impl SessionCalls {
         });
     }
 
-    /// The session is gone. `refusal` is the reason, unless it was closed on request. Commands that still wait were
-    /// never sent.
+    /// Answers all remaining calls after the session has ended. `refusal` is the reason, or `None` if the session was
+    /// closed on request. Commands that are still waiting fail with `NotSent`.
     pub(super) fn end(mut self, refusal: Option<Refusal>) {
         self.publish_end(refusal.unwrap_or(Refusal::SessionClosed));
         let stage = core::mem::replace(&mut self.stage, Stage::Closing(CloseRequest::Sent));
@@ -350,8 +360,8 @@ impl SessionCalls {
         }
     }
 
-    /// Ends calls that are late, with `why` when their commands were not sent. Returns the earliest deadline of the
-    /// rest. Call `submit_waiting` afterwards.
+    /// Fails the calls whose deadline has passed. Waiting commands and a call that waits for the session to open fail
+    /// with `why`. Returns the earliest remaining deadline. Call `submit_waiting` afterwards.
     pub(super) fn expire(&mut self, now_ns: u64, why: &ClientError) -> u64 {
         if let Stage::Opening { deadline_ns, .. } = self.stage
             && deadline_ns <= now_ns
@@ -390,8 +400,8 @@ impl SessionCalls {
 }
 
 impl Drop for SessionCalls {
-    /// Tells callers that the outcome of their commands is unknown. If the answers were only dropped, callers would
-    /// conclude that the commands were never sent.
+    /// Reports an unknown outcome for the commands that were sent. If their channels were simply dropped, the callers
+    /// would conclude that the commands were never sent.
     fn drop(&mut self) {
         self.publish_end(Refusal::SessionClosed);
         let in_flight = self.in_flight.drain(..).map(|command| command.answer);
@@ -402,7 +412,7 @@ impl Drop for SessionCalls {
     }
 }
 
-/// Splits the items into the late ones and the rest. Both keep their order.
+/// Splits the items into those for which `is_late` holds and the rest, preserving their order.
 fn split<T, Late: Default + Extend<T>, Rest: Default + Extend<T>>(
     all: impl IntoIterator<Item = T>,
     is_late: impl Fn(&T) -> bool,

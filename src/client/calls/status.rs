@@ -1,4 +1,8 @@
-//! How a client and a session stand.
+//! Defines the states of a client and of a session, which a program can read and wait on.
+//!
+//! A Raft group expires a session that it has not heard from for the session timeout, and frees the session's locks. A
+//! client that is cut off is not notified of that. It therefore derives the state of a session from the time of the
+//! group's last confirmation.
 
 use crate::calls::watch_cell::WatchCell;
 use crate::clock::now_ns;
@@ -6,15 +10,16 @@ use crate::protocol::suspension_ns;
 use margay_types::SessionId;
 use margay_wire::Refusal;
 
-/// The state of a client.
+/// Whether a client is connected to its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClientState {
-    /// It has a connection to some node of its cluster. Whether a group works is told by the state of a session.
+    /// The client has a connection to at least one node of its cluster. To learn whether a particular group is
+    /// available, check the `SessionState` of a session in that group.
     Connected,
-    /// It has none, and keeps trying.
+    /// The client has no connection to any node, and keeps trying to connect.
     Suspended,
-    /// It was closed, or the runtime of its task has ended.
+    /// The client was closed, or its background thread or task has ended, for example with the Tokio runtime.
     Closed,
 }
 
@@ -27,17 +32,23 @@ pub enum ClientState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionState {
-    /// The group has confirmed the session within nine tenths of its timeout, so it cannot have expired it.
+    /// The group has confirmed the session within the last nine tenths of the session timeout, so the session cannot
+    /// have expired.
     Open,
-    /// The group has not confirmed it for too long, and may expire it at any moment. Do not rely on its locks, or on
-    /// hearing of changes. It stays so until the client reaches a leader.
+    /// The group has not confirmed the session for too long, and may expire it at any moment. Do not rely on the
+    /// session's locks, or on receiving its events. The session stays suspended until the client reaches a leader.
     Suspended,
-    /// It is over: `SessionExpired`, `SessionClosed` by this program, `UnknownSession` after a recovery or long after
-    /// its end, `NotFound` if its keyspace was deleted, or `OtherCluster`.
+    /// The session has ended, for one of these reasons:
+    ///
+    /// * `SessionExpired`: the group has expired the session.
+    /// * `SessionClosed`: this program has closed the session.
+    /// * `UnknownSession`: the group went through a forced recovery, or the session ended long ago.
+    /// * `NotFound`: the session's keyspace was deleted.
+    /// * `OtherCluster`: the client's addresses lead to another cluster.
     Ended(Refusal),
 }
 
-/// What is known of a session that has opened.
+/// The data about an opened session from which its `SessionState` is computed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionFacts {
     pub(crate) id: SessionId,
@@ -45,16 +56,18 @@ pub(crate) struct SessionFacts {
     pub(crate) timeout_ms: u32,
     pub(crate) confirmed_ns: u64,
     pub(crate) end: Option<Refusal>,
-    /// The program has given the session up. If it is confirmed after this time, it is closed.
+    /// If the session is confirmed after this time, the driver closes it. A lock guard sets this when it has given up
+    /// its lock. Otherwise the value is `u64::MAX`.
     pub(crate) close_after_ns: u64,
 }
 
-/// The driver of a client keeps this up to date for a session of the program's own.
+/// The shared `SessionFacts` of an `OwnSession`, a session whose state the program can observe. The client's driver
+/// (the thread or task that does its I/O) keeps them up to date.
 pub(crate) type SessionStatus = WatchCell<SessionFacts>;
 
 impl SessionFacts {
-    /// The state now. After a pause of the process, the program may run before the driver does. So this reads the
-    /// clock itself.
+    /// Returns the current state. This reads the clock instead of relying on the driver, because after a pause of the
+    /// process, the program may run before the driver does.
     pub(crate) fn state(self) -> SessionState {
         match self.end {
             Some(why) => SessionState::Ended(why),
@@ -67,18 +80,18 @@ impl SessionFacts {
 }
 
 impl SessionStatus {
-    /// The first reason counts.
+    /// Records that the session has ended. If this is called more than once, the first reason is kept.
     pub(crate) fn end(&self, why: Refusal) {
         self.change(|facts| facts.end = facts.end.or(Some(why)));
     }
 
-    /// Waits until the state is another than `from`.
+    /// Waits until the state differs from `from`, and returns the new state.
     pub(crate) async fn changed(&self, from: SessionState) -> SessionState {
         let other = |facts: SessionFacts| Some(facts.state()).filter(|state| *state != from);
         self.until(other).await
     }
 
-    /// Waits until the session has ended.
+    /// Waits until the session has ended, and returns the reason.
     pub(crate) async fn ended(&self) -> Refusal {
         self.until(|facts| facts.end).await
     }

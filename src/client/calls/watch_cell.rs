@@ -1,11 +1,12 @@
-//! A value that the driver of a client changes, and that any number of tasks and threads can read and wait for.
+//! A shared value that any number of tasks and threads can read and wait on, without an async runtime. The client uses
+//! it to publish its own state and the states of its sessions.
 
 use core::future::{Future, poll_fn};
 use core::task::{Poll, Waker};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Clones are handles to the same value.
+/// A handle to a shared value. Clones refer to the same value.
 #[derive(Debug)]
 pub(crate) struct WatchCell<T>(Arc<Mutex<Shared<T>>>);
 
@@ -16,7 +17,7 @@ struct Shared<T> {
     waiter_count: u64,
 }
 
-/// The place of one future among the wakers. A future that is dropped leaves nothing behind.
+/// The key of one future in `wakers`. Dropping it removes the future's waker, so cancelled futures leak nothing.
 struct Waiter<'a, T>(&'a WatchCell<T>, u64);
 
 impl<T> Clone for WatchCell<T> {
@@ -34,12 +35,12 @@ impl<T> WatchCell<T> {
         })))
     }
 
-    /// No code that can panic runs while the lock is held.
+    /// Locks the value and ignores poisoning. No code that can panic runs while the lock is held.
     fn lock(&self) -> MutexGuard<'_, Shared<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the value, and wakes all who wait.
+    /// Changes the value, and wakes all waiting futures.
     pub(crate) fn change(&self, change: impl FnOnce(&mut T)) {
         let mut shared = self.lock();
         change(&mut shared.value);
@@ -54,7 +55,7 @@ impl<T: Copy> WatchCell<T> {
         self.lock().value
     }
 
-    /// Waits until `find` finds something in the value.
+    /// Waits until `find` returns `Some` for the value, and returns that result.
     pub(crate) fn until<R>(&self, find: impl Fn(T) -> Option<R>) -> impl Future<Output = R> {
         let mut shared = self.lock();
         shared.waiter_count += 1;

@@ -1,7 +1,8 @@
-//! Ends a wait on Linux at its nanosecond.
+//! A timerfd that ends an epoll wait with nanosecond precision, on Linux.
 //!
-//! `epoll_wait` counts milliseconds, which is too coarse to pace a load. `epoll_pwait2` is exact, but needs Linux 5.11,
-//! and older seccomp profiles refuse it. So a timer lies among the sockets.
+//! The timeout of `epoll_wait` is in milliseconds, which is too coarse to pace a load generator. `epoll_pwait2` is
+//! exact, but needs Linux 5.11, and older seccomp profiles refuse it. So a timerfd is registered with the same epoll
+//! instance as the sockets.
 
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
@@ -13,7 +14,7 @@ use rustix::time::{
 use std::io;
 use std::time::Duration;
 
-/// A timer on the client's clock. Nobody reads it, because each ring is an edge of its own.
+/// A timerfd on the client's clock. It is never read, because edge-triggered epoll reports each expiry anyway.
 pub(super) struct Alarm {
     timer: OwnedFd,
     due_ns: u64,
@@ -26,8 +27,9 @@ impl Alarm {
         Ok(Self { timer, due_ns: 0 })
     }
 
-    /// Makes it ring at `until_ns`, which is after `now_ns`, or earlier. A busy client moves its deadline ahead with
-    /// every turn, and one early ring costs less than a system call each time.
+    /// Ensures that the timer fires no later than `until_ns`, which must be after `now_ns`. A timer that is already set
+    /// to fire earlier is left alone. A busy client postpones its deadline in every loop iteration, and one early
+    /// wake-up costs less than a system call per iteration.
     pub(super) fn arm(&mut self, until_ns: u64, now_ns: u64) -> io::Result<()> {
         if self.due_ns <= now_ns || until_ns < self.due_ns {
             let time = Itimerspec {

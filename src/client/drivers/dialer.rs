@@ -1,12 +1,16 @@
-//! Resolves the names that the protocol dials, without ever waiting for a name service.
+//! Resolves the host names of the connections that the protocol wants to open (its *dials*), without blocking the
+//! driver's event loop.
+//!
+//! A name service is often slow when the network has problems, which is exactly when clients reconnect. So a dial uses
+//! the last known addresses of a name if there are any, and waits for a lookup only if there are none:
 //!
 //! ```text
-//!   dial n1:7400 ──known──> its last address                    a lookup runs in parallel, for the next dial
-//!                └─new────> waits for the lookup
+//!   dial n1:7400 ──known name──> uses a cached address, while a lookup refreshes the cache for the next dial
+//!                └─new name────> waits for the lookup
 //! ```
 //!
-//! A name service is often slow when the network has problems, which is just when clients dial. The system's resolver
-//! cannot be interrupted, so each lookup runs in its own thread. There is at most one lookup per name at a time.
+//! The system's resolver cannot be interrupted, so each lookup runs in its own thread. There is at most one lookup per
+//! name at a time.
 
 use crate::local_route::fixed_address;
 use crate::protocol::ConnectionId;
@@ -17,10 +21,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{io, thread};
 
-/// Asks the name service. Blocks as long as the service takes.
+/// A function that resolves `host:port`. It blocks for as long as the name service takes.
 pub(crate) type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
 
-/// The results of lookups, and the waker of the driver that wants them.
+/// The finished lookups that the driver has not collected yet, and the waker with which lookup threads notify the
+/// driver.
 #[derive(Debug, Default)]
 struct LookupResults {
     names: Vec<(String, io::Result<Vec<SocketAddr>>)>,
@@ -32,14 +37,14 @@ struct LookupResults {
 pub(crate) struct Dialer {
     look_up: Resolver,
     known: BTreeMap<String, Vec<SocketAddr>>,
-    /// Names that are being looked up now.
+    /// The names for which a lookup is in progress.
     resolving: BTreeSet<String>,
     results: Arc<Mutex<LookupResults>>,
     waiting: Vec<Dial>,
     ready: Vec<ResolvedDial>,
 }
 
-/// A connection with the address to dial, or the reason why there is none.
+/// A connection with the address to connect to, or the reason why its name did not resolve.
 pub(crate) type ResolvedDial = (ConnectionId, Result<SocketAddr, String>);
 
 impl Dialer {
@@ -54,7 +59,7 @@ impl Dialer {
         }
     }
 
-    /// Accepts a dial. [`Self::next`] returns it when its address is known.
+    /// Starts to resolve the address of a dial. [`Self::next`] returns the result when it is known.
     pub(crate) fn dial(&mut self, dial: Dial) {
         if let Some(address) = fixed_address(&dial.address) {
             self.ready.push((dial.connection, Ok(address)));
@@ -70,12 +75,12 @@ impl Dialer {
         }
     }
 
-    /// Drops a dial whose connection is no longer needed.
+    /// Drops the dial of a connection that is no longer needed, if it is still waiting for a lookup.
     pub(crate) fn forget(&mut self, connection: ConnectionId) {
         self.waiting.retain(|dial| dial.connection != connection);
     }
 
-    /// The next connection whose address is known. `waker` is woken when there may be more.
+    /// Returns a dial whose name has been resolved or has failed to resolve. `waker` is woken when a lookup finishes.
     pub(crate) fn next(&mut self, waker: &Waker) -> Option<ResolvedDial> {
         if self.ready.is_empty() && !self.resolving.is_empty() {
             self.take_results(waker);
@@ -102,7 +107,7 @@ impl Dialer {
                 let address = addresses.and_then(|addresses| pick(dial.connection, addresses));
                 self.ready.push((dial.connection, address));
             }
-            // After a failure the last known addresses are kept: they are better than none.
+            // After a failed lookup, keep the last known addresses, which are better than none.
             if let Ok(addresses) = outcome {
                 self.known.insert(name, addresses);
             }
@@ -139,7 +144,8 @@ fn publish_result(
     }
 }
 
-/// Each dial of a name tries the next one of its addresses.
+/// Picks one of a name's addresses. `connection.life` counts the attempts to connect, so each attempt tries the next
+/// address.
 fn pick(connection: ConnectionId, addresses: &[SocketAddr]) -> Result<SocketAddr, String> {
     let turn = usize::try_from(connection.life).unwrap_or_default();
     let position = turn.checked_rem(addresses.len());

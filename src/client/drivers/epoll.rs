@@ -1,13 +1,15 @@
-//! Programs use [`crate::Client`] or [`crate::sync::Client`]; this is the driver for load generators.
+//! The low-level driver for load generators. Most programs should use [`crate::Client`] or [`crate::sync::Client`]
+//! instead.
 //!
-//! It runs many sessions on one thread, with all sockets of a protocol in one epoll, or one kqueue on macOS.
+//! The driver does the I/O of a `Protocol`, the client's I/O-free state machine. It runs many sessions on the calling
+//! thread, with all sockets in one epoll instance, or in one kqueue on macOS.
 //!
-//! Each turn sends what is unsent, waits for events, and passes received bytes to the protocol. Per turn, a connection
-//! needs one send and one receive.
+//! A *turn* is one iteration of the event loop. It sends the pending bytes, waits for events, and passes the received
+//! bytes to the protocol. A connection needs one send and one receive per turn.
 //!
 //! Events are edge-triggered, so a socket that may have more to read is registered again. The driver asks for
-//! writability only while a connection is being established or its socket buffer is full. The bell wakes the thread,
-//! because lookups and some callers run in other threads.
+//! writability only while a connection is being established or its socket buffer is full. Name lookups and some callers
+//! run in other threads, and interrupt the wait with a waker.
 
 use crate::clock::now_ns;
 #[cfg(target_os = "linux")]
@@ -28,10 +30,10 @@ use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
 
-/// Most bytes received from one connection at a time.
+/// The maximum number of bytes that one read takes from a connection.
 const RECEIVE_BYTES: usize = 256 << 10;
 
-/// Most events handled in one turn.
+/// The maximum number of events that one turn handles.
 const EVENTS_MAX: usize = 256;
 
 /// The state of a socket.
@@ -39,7 +41,7 @@ const EVENTS_MAX: usize = 256;
 enum SocketState {
     Connecting,
     Open,
-    /// The socket buffer is full.
+    /// The socket's send buffer is full.
     Full,
 }
 
@@ -50,26 +52,28 @@ struct Socket {
     state: SocketState,
 }
 
-/// The token of a socket is the number of its link. No link gets these two.
+/// The token of the waker. A socket's token is the `link` field of its `ConnectionId`, which never has this value or
+/// that of `ALARM`.
 const WAKER: Token = Token(usize::MAX);
 const ALARM: Token = Token(usize::MAX - 1);
 
-/// Wakes a driver that waits.
+/// Interrupts the driver's wait for events.
 struct PollWaker(mio::Waker);
 
 impl Wake for PollWaker {
     fn wake(self: Arc<Self>) {
-        // It fails only when no driver is left to wake.
+        // This fails only if the driver no longer exists.
         let _ = self.0.wake();
     }
 }
 
-/// Programs use [`crate::Client`] or [`crate::sync::Client`]; this is a protocol with its sockets, for generating load.
+/// A `Protocol` together with its sockets, for generating load. Most programs should use [`crate::Client`] or
+/// [`crate::sync::Client`] instead.
 pub struct Driver {
-    /// The protocol. Submit to it and take its completions between turns.
+    /// The client's protocol state machine. Submit requests to it and take its completions between calls to `turn`.
     pub protocol: Protocol,
     poll: Poll,
-    /// `None` while a turn uses it.
+    /// The buffer for epoll events. `None` before the first turn, and while a turn uses the buffer.
     events: Option<Events>,
     #[cfg(target_os = "linux")]
     alarm: Alarm,
@@ -90,10 +94,10 @@ impl core::fmt::Debug for Driver {
 }
 
 impl Driver {
-    /// Creates a driver and sets the protocol's clock. Timeouts and pauses count from now on.
+    /// Creates a driver and sets the protocol's clock. Timeouts and retry delays count from now on.
     ///
     /// # Errors
-    /// When the kernel cannot create an epoll, an eventfd or a timer.
+    /// Fails if the kernel cannot create an epoll instance, an eventfd or a timer.
     pub fn new(mut protocol: Protocol) -> io::Result<Self> {
         protocol.on_time(now_ns());
         protocol.complete_tls(None);
@@ -112,22 +116,24 @@ impl Driver {
         })
     }
 
-    /// The present time of the protocol's clock.
+    /// Returns the current time of the protocol's clock, in nanoseconds.
     #[must_use]
     pub fn now_ns(&self) -> u64 {
         now_ns()
     }
 
-    /// Wakes the driver from any thread: ends the present turn's wait, or the next one's.
+    /// Returns a waker that any thread can use to interrupt the driver. It ends the wait of the current call to `turn`,
+    /// or of the next call.
     #[must_use]
     pub fn waker(&self) -> Waker {
         self.waker.clone()
     }
 
-    /// Sends what is unsent, waits for events until `until_ns` at most, and handles them.
+    /// Runs one iteration of the event loop: sends the pending bytes, waits for events until `until_ns` at the latest,
+    /// and handles them.
     ///
     /// # Errors
-    /// When epoll itself fails. Connections that fail are reported to the protocol.
+    /// Fails if epoll itself fails. The failure of a connection is not an error here, but is reported to the protocol.
     pub fn turn(&mut self, until_ns: u64) -> io::Result<()> {
         self.protocol.on_time(now_ns());
         self.flush();
@@ -149,7 +155,8 @@ impl Driver {
             let timeout = match until_ns.saturating_sub(began_ns) {
                 #[cfg(target_os = "linux")]
                 1.. => self.alarm.arm(until_ns, began_ns).map(|()| None)?,
-                // kqueue refuses a very long time, and may not count a suspension.
+                // Wait at most a second: kqueue rejects very long timeouts, and may not count the time during which the
+                // host is suspended.
                 left_ns => Some(Duration::from_nanos(left_ns).min(Duration::from_secs(1))),
             };
             match self.poll.poll(events, timeout) {
@@ -170,7 +177,7 @@ impl Driver {
             while let Some(dial) = self.protocol.next_dial() {
                 self.dialer.dial(dial);
             }
-            // A dial that fails may cause another one.
+            // A failed connection attempt may make the protocol request another, hence the outer loop.
             let Some((connection, address)) = self.dialer.next(&self.waker) else {
                 break;
             };
@@ -275,7 +282,8 @@ impl Driver {
         }
     }
 
-    /// Puts a socket into a state, and asks for the events of that. If it is ready already, the next turn hears so.
+    /// Sets the state of a socket, and registers the socket for the events that this state needs. If the socket is
+    /// already ready, epoll reports it in the next turn.
     fn reregister(&mut self, connection: ConnectionId, state: SocketState) {
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return;

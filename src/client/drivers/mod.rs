@@ -1,10 +1,16 @@
-//! The drivers, which move the protocol's bytes, and the code that they share.
+//! The drivers, and the code that they share. `Protocol`, the client's state machine, does no I/O. A *driver* connects
+//! it to sockets and a clock.
 //!
-//! * `epoll` runs many sessions on the thread of the program, which polls for completions.
+//! * `epoll` runs many sessions on a thread of the program, which polls for results.
 //! * `blocking` has a thread for each client, and its calls block.
 //! * `tokio` has a task for each client, and its calls are futures.
-//! * `start` creates a client, `dialer` resolves addresses without waiting, and `socket_options` configures sockets.
-//! * `alarm` ends a wait on Linux.
+//!
+//! The drivers use these helpers:
+//!
+//! * `start` creates the `Protocol` of a new client.
+//! * `dialer` resolves host names without blocking.
+//! * `socket_options` configures sockets.
+//! * `alarm` ends an epoll wait at a precise time, on Linux.
 
 #[cfg(target_os = "linux")]
 mod alarm;

@@ -1,8 +1,9 @@
-//! The socket options of all client connections, for every driver.
+//! Sets the TCP options of client connections, for all drivers.
 //!
 //! A connection may be idle for hours. Firewalls silently forget idle connections, and servers may vanish. While the
-//! protocol waits for an answer, it checks by itself that the connection is alive. The kernel's keep-alive probes cover
-//! the rest of the time: they keep an idle connection open, or end a dead one. The server sets the same options.
+//! protocol waits for a response, it checks by itself that the connection is alive. The kernel's keep-alive probes
+//! cover the rest of the time: they keep an idle connection open, and close a dead connection. The server sets the same
+//! options.
 
 use margay_wire::vanishing::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, UNACKNOWLEDGED_MAX};
 use rustix::fd::AsFd;
@@ -10,7 +11,7 @@ use rustix::net::sockopt;
 use std::io;
 use std::time::Duration;
 
-/// Sends small frames at once, and detects a server that vanished, whether or not something was sent to it.
+/// Configures a socket to send small frames at once, and to detect a vanished server whether or not data is in flight.
 pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
     let socket = socket.as_fd();
     sockopt::set_tcp_nodelay(socket, true)?;
@@ -20,7 +21,8 @@ pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
     let milliseconds = |time: Duration| u32::try_from(time.as_millis()).expect("some seconds");
     #[cfg(target_os = "linux")]
     sockopt::set_tcp_user_timeout(socket, milliseconds(UNACKNOWLEDGED_MAX))?;
-    // Other systems count the probes. That covers idle connections, and the protocol covers the rest.
+    // Other systems get a limit on the number of keep-alive probes instead. That covers idle connections, and the
+    // protocol's own checks cover the rest.
     #[cfg(not(target_os = "linux"))]
     sockopt::set_tcp_keepcnt(
         socket,

@@ -1,4 +1,5 @@
-//! Creates the protocol of a client, with a unique client id.
+//! Creates the `Protocol` (the I/O-free state machine) of a new client, with validated addresses and a random client
+//! id.
 
 use crate::error::{ClientError, not_reached};
 use crate::input::Endpoint;
@@ -9,10 +10,11 @@ use crate::tls::Tls;
 use getrandom::fill_random;
 use margay_types::ClientId;
 
-/// Creates a client of the cluster at these addresses, which must have this name if there is one.
+/// Creates the protocol for a client of the cluster at `endpoints`. If `name` is given, the client accepts only a
+/// cluster with that name.
 ///
 /// # Errors
-/// `NotReached` when the list is empty, an address is invalid, or the kernel returns no random bytes.
+/// Returns `NotReached` if the list is empty, an address is invalid, or the kernel returns no random bytes.
 pub(crate) fn start(
     name: Option<&str>,
     tls: Option<&Tls>,
@@ -43,7 +45,7 @@ pub(crate) fn split_addresses(addresses: &str) -> Vec<String> {
     addresses.map(|address| address.trim().to_owned()).collect()
 }
 
-/// A random client id, and a random seed.
+/// Returns a random client id, and a random seed for the protocol's jitter.
 fn random_id_and_seed() -> Result<(ClientId, u64), String> {
     let mut bytes = [0; 24];
     fill_random(&mut bytes).map_err(|error| error.to_string())?;
@@ -54,7 +56,8 @@ fn random_id_and_seed() -> Result<(ClientId, u64), String> {
     Ok((ClientId::new(*id), u64::from_le_bytes(seed)))
 }
 
-/// Asks the kernel itself, because a static program may run in a root without `/dev/urandom`.
+/// Fills `bytes` using the `getrandom` system call, because a static binary may run in a root file system without
+/// `/dev/urandom`.
 #[cfg(target_os = "linux")]
 fn fill_random(bytes: &mut [u8]) -> std::io::Result<()> {
     use rustix::rand::{GetRandomFlags, getrandom};

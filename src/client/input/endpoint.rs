@@ -1,14 +1,15 @@
-//! Reads the address of a node as people write it: `HOST:PORT`.
+//! Parses the address of a node as a user writes it: `HOST:PORT`, or only `HOST` for the default port. Common mistakes
+//! get an error message that shows the correct form.
 
 use core::fmt;
 use core::net::Ipv6Addr;
 use core::str::FromStr;
 
-/// The port of a node when only its host is given.
+/// The default port of a node, which is used when an address names only the host.
 pub const PORT: u16 = 7400;
 
-/// The address of a node: a name or an IP address, and a port. IPv6 addresses are in brackets, with their zone if they
-/// have one.
+/// The address of a node: a host name or an IP address, and a port. An IPv6 address is kept in brackets, including its
+/// zone if it has one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     host: String,
@@ -26,7 +27,7 @@ impl FromStr for Endpoint {
         if text.contains(|character: char| character.is_whitespace() || ",;".contains(character)) {
             return Err("separate nodes with commas: n1:7400,n2:7400".to_owned());
         }
-        // The resolver would read a number as an IP address.
+        // The resolver would interpret a plain number as an IP address.
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err("a number is no address: write HOST:PORT, such as n1:7400".to_owned());
         }
@@ -57,9 +58,11 @@ impl FromStr for Endpoint {
     }
 }
 
-/// Reads an IPv6 address without brackets that is followed by a port. When the last part could also belong to the
-/// address, brackets are required. The exception is `::1:7400`, which means port 7400 of `::1`: no node has an address
-/// that begins with twelve zero bytes, except for `::1` itself.
+/// Parses an IPv6 address without brackets that is followed by a port. Returns `None` if the whole text is also a valid
+/// IPv6 address, because the last part is then ambiguous.
+///
+/// The exception is a text such as `::1:7400`, which means port 7400 of `::1`. Read as a whole, it would be an address
+/// that begins with twelve zero bytes, and no node has such an address except `::1` itself.
 fn bare_ipv6(text: &str) -> Option<Endpoint> {
     let is_address = |whole: Ipv6Addr| whole.segments()[..6] != [0; 6];
     if text.parse().is_ok_and(is_address) {

@@ -1,6 +1,7 @@
-//! Reads what people write: addresses, rates, sizes and times. All programs and the library use the same rules.
+//! Parses user input: addresses, rates, sizes and durations. Margay's programs and this library share these parsers, so
+//! they all accept the same syntax.
 //!
-//! The error for a refused text says what a valid one looks like.
+//! The error message for an invalid input says what a valid input looks like.
 
 mod endpoint;
 mod rate;

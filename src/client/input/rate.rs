@@ -1,17 +1,17 @@
-//! Rates as people write them: `5000`, `200k`, `1.5M`, `10_000/s`.
+//! Parses rates as users write them: `5000`, `200k`, `1.5M`, `10_000/s`.
 
 use super::size::scale_exactly;
 
 /// Units and their factors.
 const UNITS: [(&str, u64); 4] = [("k", 1_000), ("K", 1_000), ("M", 1_000_000), ("", 1)];
 
-/// The error text: says what a rate looks like.
+/// The error message for an invalid rate.
 const EXAMPLE: &str = "a rate is operations per second: 5000, 200k or 1.5M";
 
-/// Reads a rate, in operations per second.
+/// Parses a rate such as `5000`, `200k` or `1.5M/s`, and returns it in operations per second.
 ///
 /// # Errors
-/// A text that says what a rate looks like.
+/// Fails if `text` is not a valid rate, with a message that shows valid examples.
 pub fn rate(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let text = text.strip_suffix("/s").unwrap_or(text).trim_end();

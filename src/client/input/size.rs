@@ -1,7 +1,9 @@
-//! Sizes as people write them: `4096`, `256B`, `64 MiB`, `1.5GiB`, `1_000_000`.
+//! Parses sizes as users write them: `4096`, `256B`, `64 MiB`, `1.5GiB`, `1_000_000`.
 //!
-//! `k`, `M` and `kB` mean powers of 1,000 to some people and of 1,024 to others, so they are refused. The server
-//! compiles this file, too, to read the settings of a node. So it must not use anything else of the client.
+//! `k`, `M` and `kB` mean powers of 1,000 to some people and powers of 1,024 to others, so they are rejected.
+//!
+//! The server also compiles this file, to parse the settings of a node. The file must therefore not use any other part
+//! of the client crate.
 
 /// Units and their size in bytes. A number without a unit is in bytes.
 const UNITS: [(&str, u64); 6] = [
@@ -13,13 +15,13 @@ const UNITS: [(&str, u64); 6] = [
     ("", 1),
 ];
 
-/// The error text: says what a size looks like.
+/// The error message for an invalid size.
 const EXAMPLE: &str = "it must be a size in bytes, such as 67108864 or 64MiB";
 
-/// Reads a size, in bytes.
+/// Parses a size such as `4096` or `1.5GiB`, and returns it in bytes.
 ///
 /// # Errors
-/// A text that says what a size looks like.
+/// Fails if `text` is not a valid size or has an ambiguous unit such as `kB`. The message shows a valid form.
 pub fn size(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let is_digit = |character: char| character.is_ascii_digit() || "._".contains(character);
@@ -45,7 +47,8 @@ pub fn size(text: &str) -> Result<u64, String> {
     scale_exactly(number, *factor).ok_or_else(|| EXAMPLE.to_owned())
 }
 
-/// A decimal number times a factor; `None` when the result is not a whole number.
+/// Multiplies the decimal `number` by `factor`. Returns `None` if `number` is malformed, or if the product overflows or
+/// is not a whole number.
 pub(super) fn scale_exactly(number: &str, factor: u64) -> Option<u64> {
     let digits = number.replace('_', "");
     let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, "0"));

@@ -1,4 +1,4 @@
-//! Times as people write them: `500ms`, `5 s`, `1.5s`, `1m30s`, `2 hours`.
+//! Parses durations as users write them: `500ms`, `5 s`, `1.5s`, `1m30s`, `2 hours`.
 
 use core::time::Duration;
 
@@ -17,16 +17,17 @@ const UNITS: [(&[&str], u64); 8] = [
 const SECOND_NS: u64 = 1_000_000_000;
 const DAY_NS: u64 = 24 * 3_600 * SECOND_NS;
 
-/// The longest time, in days. No program waits or measures longer, and every clock can count this far.
+/// The longest accepted duration, in days. No program needs a longer duration, and every clock can count this far.
 const DAYS_MAX: u64 = 36_500;
 
-/// The error text: says what a time looks like.
+/// The error message for an invalid duration.
 const EXAMPLE: &str = "a time has a number and a unit, such as 500ms, 5s or 1m";
 
-/// Reads a time.
+/// Parses a duration such as `500ms`, `1.5s` or `1m30s`.
 ///
 /// # Errors
-/// A text that says what a time looks like, or what the longest one is.
+/// Fails if `text` is not a valid duration, or exceeds 36,500 days. The message shows valid examples or states the
+/// limit.
 pub fn time(text: &str) -> Result<Duration, String> {
     let mut rest = text.trim();
     let mut sum_ns: u64 = 0;
@@ -54,8 +55,8 @@ pub fn time(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_nanos(sum_ns))
 }
 
-/// Nanoseconds of a unit. Upper case is accepted, as in `S` and `Sec`, except for `M`, which some people use for
-/// months.
+/// Returns the length of a unit in nanoseconds. Upper case is accepted, as in `S` and `Sec`, except for `M`, which some
+/// people use for months.
 fn unit_ns(unit: &str) -> Option<u64> {
     let mut units = UNITS.iter();
     let is_meant = |name: &&str| name.eq_ignore_ascii_case(unit) && unit != "M";
@@ -63,8 +64,8 @@ fn unit_ns(unit: &str) -> Option<u64> {
     known.map(|(_, factor_ns)| *factor_ns)
 }
 
-/// A decimal number of units, in nanoseconds. Smaller fractions are dropped. A time that is too long becomes the
-/// longest.
+/// Converts a decimal `number` of units, each `factor_ns` long, to nanoseconds. Fractions of a nanosecond are dropped,
+/// and the result saturates at `u64::MAX`. Returns `None` if `number` is malformed.
 fn nanoseconds(number: &str, factor_ns: u64) -> Option<u64> {
     let digits = number.replace('_', "");
     let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, "0"));

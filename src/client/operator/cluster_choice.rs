@@ -1,7 +1,8 @@
-//! Finds out which cluster a list of endpoints means, before anything is asked of it.
+//! Determines which cluster a list of endpoints (node addresses) refers to, before the caller sends its real requests.
 //!
-//! An address may have passed to a node of another cluster. Whoever asks only the first endpoint that answers would
-//! then read and write there.
+//! An address may have been reassigned to a node of another cluster. A program that simply used the first endpoint that
+//! answers could then read and write in the wrong cluster. So all endpoints are asked in parallel, and their answers
+//! are compared.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -15,10 +16,12 @@ use std::thread;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Silent endpoints get a quarter of the timeout, but no more than this.
+/// The longest wait for endpoints that stay silent. They get a quarter of the timeout, but no more than this. The limit
+/// does not apply while a cluster name is expected and no member of that cluster has answered.
 const SILENT_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
-/// What they get once most endpoints have named the same cluster.
+/// The longest further wait for silent endpoints, once a majority of the endpoints has answered as members of a
+/// cluster. If a name is expected, only members of a cluster with that name count.
 const MAJORITY_GRACE: Duration = Duration::from_millis(200);
 
 /// An endpoint, and the cluster of the node that answers there.
@@ -27,37 +30,38 @@ const MAJORITY_GRACE: Duration = Duration::from_millis(200);
 pub struct Sighting {
     /// The endpoint, as the caller wrote it.
     pub address: String,
-    /// The id of its cluster.
+    /// The id of the cluster that the node belongs to.
     pub cluster: ClusterId,
-    /// The name of its cluster.
+    /// The name of the cluster that the node belongs to.
     pub name: String,
 }
 
-/// The cluster that a list of endpoints means.
+/// The cluster that a list of endpoints refers to, with the endpoints classified by their answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChosenCluster {
-    /// Its name; `None` if no member has answered, or nobody was asked.
+    /// The name of the cluster. `None` if no member answered, or if no endpoint was asked.
     pub name: Option<String>,
-    /// The endpoints at which its members have answered, in the order of the list.
+    /// The endpoints at which members of the cluster answered, in the order of the list.
     pub members: Vec<String>,
-    /// The endpoints that are silent or blank.
+    /// The endpoints that did not answer or were not asked, or whose node belongs to no cluster yet.
     pub unknown: Vec<String>,
-    /// The endpoints of clusters with another name than the expected one.
+    /// The endpoints that belong to a cluster whose name is not the expected one.
     pub strangers: Vec<Sighting>,
 }
 
-/// Why a list of endpoints means no cluster. Nothing was changed.
+/// Why a list of endpoints does not identify a cluster. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ChoiceError {
-    /// No name was expected, or several clusters have it. Correct the list.
+    /// The endpoints belong to different clusters, and either no name was expected or several of the clusters have the
+    /// expected name. Correct the list of endpoints.
     #[error("the nodes belong to different clusters: {}", listed(.0))]
     Several(Vec<Sighting>),
-    /// Only clusters with other names answer. Correct the name or the list.
+    /// Only clusters with other names than the expected one answered. Correct the name or the list of endpoints.
     #[error("only other clusters answer: {}", listed(.0))]
     Others(Vec<Sighting>),
-    /// A name was expected, and no member of any cluster has answered.
+    /// A name was expected, but no member of any cluster answered.
     #[error(transparent)]
     Unanswered(OperatorError),
 }
@@ -74,11 +78,14 @@ fn listed(sightings: &[Sighting]) -> String {
     texts.join(", ")
 }
 
-/// Asks all endpoints in parallel for their cluster. With an `expected` name, nodes of other clusters are passed over,
-/// and a member must answer within the timeout. Without one, all that answer must belong to the same cluster.
+/// Asks all endpoints in parallel which cluster they belong to, and chooses the cluster to use.
+///
+/// With an `expected` name, nodes of other clusters are skipped, and a member of the named cluster must answer within
+/// `timeout`. Without a name, all nodes that answer must belong to the same cluster, and a single endpoint is not asked
+/// at all.
 ///
 /// # Errors
-/// See [`ChoiceError`].
+/// Fails if the answers do not identify one cluster. See [`ChoiceError`].
 pub fn choose_cluster(
     endpoints: &[String],
     expected: Option<&str>,
@@ -114,7 +121,8 @@ pub fn choose_cluster(
     })
 }
 
-/// The clusters at the endpoints that answer in time, in the order of the list, and why another one names none.
+/// Asks all endpoints in parallel for their cluster. Returns the answers that arrive in time, in the order of the list.
+/// Also returns the last error of an endpoint, or `TimedOut` if no endpoint failed.
 fn identify_clusters(
     endpoints: &[String],
     expected: Option<&str>,
@@ -123,7 +131,8 @@ fn identify_clusters(
     let (sender, receiver) = channel();
     for address in endpoints.iter().cloned() {
         let sender = sender.clone();
-        // The caller may be gone when the answer comes. An endpoint without a thread counts as silent.
+        // This function may have returned by the time the answer arrives. If the thread cannot be spawned, the endpoint
+        // counts as silent.
         let _ = thread::Builder::new()
             .name("sighting".to_owned())
             .spawn(move || sender.send(Sighting::at(address, deadline)));

@@ -1,13 +1,14 @@
-//! The deadline of a request.
+//! Defines `Deadline`, which bounds the total time of an admin request across its connection attempts and retries.
 
 use crate::clock::{nanoseconds, now_ns};
 use std::thread;
 use std::time::Duration;
 
-/// An attempt with less time would time out, and so hide why the attempts before it have failed.
+/// The least time that is worth giving to an attempt. A shorter attempt would time out, and that timeout would hide why
+/// the earlier attempts failed.
 pub(super) const ATTEMPT_MIN: Duration = Duration::from_millis(20);
 
-/// The time at which callers stop waiting.
+/// The point in time at which a caller stops waiting for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
     start_ns: u64,
@@ -15,7 +16,7 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    /// Ends in `timeout` from now.
+    /// Creates a deadline that is `timeout` from now.
     #[must_use]
     pub fn after(timeout: Duration) -> Self {
         let start_ns = now_ns();
@@ -26,35 +27,35 @@ impl Deadline {
         }
     }
 
-    /// An equal part of the remaining time, for the next of `askings` attempts. So one silent node cannot use up the
-    /// time of the others.
+    /// Returns the deadline for the next of `askings` remaining attempts, which gets an equal share of the remaining
+    /// time. This keeps one silent node from using up the time of the other nodes.
     #[must_use]
     pub fn share(&self, askings: usize) -> Self {
         let askings = u32::try_from(askings).unwrap_or(u32::MAX).max(1);
         Self::after(self.left().unwrap_or_default() / askings)
     }
 
-    /// The same end, or `time` from now if that is earlier.
+    /// Returns a deadline that ends when this deadline does, or `time` from now if that is earlier.
     #[must_use]
     pub fn at_most(&self, time: Duration) -> Self {
         Self::after(self.left().unwrap_or_default().min(time))
     }
 
-    /// Time since this deadline was created.
+    /// Returns the time since this deadline was created.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         Duration::from_nanos(now_ns().saturating_sub(self.start_ns))
     }
 
-    /// Remaining time; `None` when the deadline has passed.
+    /// Returns the remaining time, or `None` if the deadline has passed.
     #[must_use]
     pub fn left(&self) -> Option<Duration> {
         let left_ns = self.end_ns.saturating_sub(now_ns());
         (left_ns > 0).then(|| Duration::from_nanos(left_ns))
     }
 
-    /// Sleeps before the next attempt. Returns false if no time is left for that attempt, and at once if none is left
-    /// for the pause.
+    /// Sleeps for `pause` before a retry, and returns whether enough time is left for that retry. Returns `false`
+    /// without sleeping if the deadline would pass during the pause.
     #[must_use]
     pub fn pause(&self, pause: Duration) -> bool {
         let has_time = self.left().is_some_and(|left| left > pause);

@@ -1,4 +1,8 @@
-//! Finds the address at which each node answers from here. Behind a forwarded port, that is not the one in the map.
+//! Finds the address at which this host can reach each node.
+//!
+//! The cluster map lists each node's own address. Behind a forwarded port (`docker -p`, `ssh -L`), that address may be
+//! unreachable, and the node answers only at an *endpoint*, an address that the user gave. So each endpoint that is not
+//! in the map is asked which node it leads to, and is used if that node's own address does not answer.
 
 use super::deadline::Deadline;
 use super::requests::ask;
@@ -8,14 +12,17 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-/// How long an endpoint has to say which node it is.
+/// The timeout for asking an endpoint which node it leads to.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long the own address of that node has to answer, too.
+/// The timeout for checking whether a node that answered at an endpoint also answers at its own address.
 const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The address at which to ask each node: its own, unless it answers only at one of the endpoints. Nobody is asked if
-/// the map names all endpoints. It takes at most half of the time that is left.
+/// Returns the address at which to reach each of `nodes`. That is the node's own address from the cluster map, unless
+/// the node answers only at one of the `endpoints`, as behind a forwarded port.
+///
+/// Sends no request if all endpoints are addresses of `nodes`. Takes at most half of the time that is left until
+/// `deadline`.
 #[must_use]
 pub fn locate(
     endpoints: &[String],

@@ -1,4 +1,6 @@
-//! Why a request to a node has no answer, and what the caller can conclude.
+//! Defines the errors of admin requests, and says whether a failed request may still have been carried out.
+//!
+//! The error depends on the step that failed. A *hello* is the handshake message that each side sends first.
 //!
 //! ```text
 //!   name ──> connection ──> hello, both ways ──> request ──────> answer
@@ -13,13 +15,13 @@ use crate::error::{Conclusion, conclusion_of};
 use margay_wire::Refusal;
 use thiserror::Error;
 
-/// Why there is no answer. `address` is the node that was asked, as the caller wrote it.
+/// Why an admin request to a node failed. `address` is the address of that node, as the caller wrote it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum OperatorError {
     /// The list of addresses is empty.
     #[error("no node address was given")]
     NoAddress,
-    /// The name has no address, or the resolver did not answer. Nothing was sent. Check the spelling.
+    /// The host name has no address, or the resolver did not answer. Nothing was sent. Check the spelling.
     #[error("{address}: the name does not resolve: {reason}")]
     NameNotResolved {
         /// The node that was asked.
@@ -28,22 +30,22 @@ pub enum OperatorError {
         reason: String,
     },
     /// Nothing listens at the address, or there is no route to it. Nothing was changed. Start the node, or ask another
-    /// one.
+    /// node.
     #[error("{address}: unreachable: {reason}")]
     NotReached {
         /// The node that was asked.
         address: String,
-        /// The error of the system.
+        /// The error of the operating system.
         reason: String,
     },
-    /// There was no answer in time, and nothing was changed. Safe to repeat.
+    /// The node did not answer in time, and nothing was changed. The request is safe to retry.
     #[error("{address}: no answer in time; nothing was changed")]
     TimedOut {
         /// The node that was asked.
         address: String,
     },
-    /// The request was sent and not answered, so it may or may not have been carried out. Check the cluster, or repeat
-    /// it.
+    /// The request was sent but not answered, so it may or may not have been carried out. Check the state of the
+    /// cluster, or retry the request.
     #[error("{address}: the outcome is unknown: {reason}")]
     OutcomeUnknown {
         /// The node that was asked.
@@ -56,7 +58,7 @@ pub enum OperatorError {
     NotMargay {
         /// The node that was asked.
         address: String,
-        /// How its answer differs from the protocol.
+        /// How the response differs from Margay's protocol.
         reason: String,
     },
     /// The node runs an incompatible version of Margay. Use the binary of the cluster's version.
@@ -64,9 +66,9 @@ pub enum OperatorError {
     OtherProtocol {
         /// The node that was asked.
         address: String,
-        /// The oldest protocol version that it speaks.
+        /// The oldest protocol version that the node speaks.
         protocol_min: u16,
-        /// The newest protocol version that it speaks.
+        /// The newest protocol version that the node speaks.
         protocol_max: u16,
     },
     /// The node belongs to a different cluster.
@@ -80,19 +82,19 @@ pub enum OperatorError {
     Refused {
         /// The node that was asked.
         address: String,
-        /// The reason of the node.
+        /// The reason that the node gave.
         refusal: Refusal,
     },
     /// The request does not fit in a frame, and was not sent.
     #[error("the request cannot be sent: {reason}")]
     TooLarge {
-        /// The part that is too large.
+        /// Which part of the request is too large.
         reason: String,
     },
 }
 
 impl OperatorError {
-    /// Whether the request was carried out, as far as this error tells.
+    /// Returns whether the request may have been carried out, as far as this error shows.
     #[must_use]
     pub const fn conclusion(&self) -> Conclusion {
         match self {
@@ -109,7 +111,7 @@ impl OperatorError {
         }
     }
 
-    /// The refusal, if the node answered with one.
+    /// Returns the node's refusal if this error is `Refused`.
     #[must_use]
     pub const fn refusal(&self) -> Option<&Refusal> {
         if let Self::Refused { refusal, .. } = self {
@@ -119,8 +121,9 @@ impl OperatorError {
         }
     }
 
-    /// Whether the same node may answer the same request a moment later, because an election is under way, the node is
-    /// starting, its name is new, or the answer was lost.
+    /// Returns whether the error may be transient, so that the same request to the same node may succeed a moment
+    /// later. For example, an election may be in progress, the node may be starting, its host name may not resolve yet,
+    /// or the response may have been lost.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         match self {

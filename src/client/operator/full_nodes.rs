@@ -1,4 +1,5 @@
-//! Which nodes are full, when a command was refused for lack of space.
+//! Finds the nodes that lack disk space or memory, to explain why a command was refused with `NoSpace`. The refusal
+//! does not name those nodes, so each node is asked for its health.
 
 use super::deadline::Deadline;
 use super::endpoint_fallback::locate;
@@ -15,18 +16,20 @@ const DISK_CODE: u16 = 212;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FullNode {
-    /// Its number.
+    /// The id of the node.
     pub node: NodeId,
-    /// Its address in the cluster.
+    /// The address of the node in the cluster map.
     pub address: String,
-    /// The number of the message code: 212 for its disk, 255 for its memory, 256 for a state that does not fit.
+    /// The number of the message code that the node reports: 212 if its disk is full, 255 if its memory is full, and
+    /// 256 if a group's state does not fit into its memory.
     pub code: u16,
-    /// What it lacks, with the figures.
+    /// A text that says what the node lacks, with the amounts.
     pub reason: String,
 }
 
 impl FullNode {
-    /// The codes that make a node count as full. Of several reasons, that with the first code is given.
+    /// The message codes that make a node count as full, in order of priority. If a node reports several, `code` is the
+    /// first of them in this list.
     pub const CODES: [u16; 3] = [255, DISK_CODE, 256];
 }
 
@@ -40,11 +43,12 @@ impl fmt::Display for FullNode {
     }
 }
 
-/// The nodes that are the reason of [`Refusal::NoSpace`](crate::Refusal::NoSpace), but for those that do not answer.
-/// It asks all nodes, so call it once for many refusals.
+/// Returns the nodes that lack disk space or memory, and thus cause [`Refusal::NoSpace`](crate::Refusal::NoSpace).
+/// Nodes that do not answer are left out. This asks every node, so call it once for many refusals rather than once for
+/// each.
 ///
 /// # Errors
-/// No endpoint knows the cluster. Nothing is changed.
+/// Fails if no endpoint returns the cluster map. Nothing is changed.
 pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNode>, OperatorError> {
     let deadline = Deadline::after(timeout);
     let map = ask_cluster(endpoints, &MapRequest, deadline)?;
@@ -55,7 +59,7 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
     };
     let check_node = |node: &MapNode| {
         let status = ask(&addresses[&node.node], &request, deadline).ok()?;
-        // The code of the disk also stands for a forecast.
+        // A node also reports the disk's code when it only predicts a shortage. Ignore the code in that case.
         let has_disk_space = status.shards.iter().all(|it| it.space == SpaceMark::Free);
         let reason = FullNode::CODES
             .iter()
@@ -69,7 +73,7 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
         })
     };
     Ok(thread::scope(|scope| {
-        // A process that is short of memory itself may get no thread.
+        // Spawning can fail if this process is itself short of memory. The node is then skipped.
         let spawn = |node| {
             thread::Builder::new()
                 .spawn_scoped(scope, move || check_node(node))

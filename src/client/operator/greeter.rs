@@ -1,11 +1,15 @@
-//! Greets several nodes and asks the first one that answers, so that a node that hangs does not block the others.
+//! Connects to the nodes of a list with staggered starts, so that a node that hangs does not block a request to the
+//! others.
+//!
+//! To *greet* a node is to connect to it and exchange hellos (handshake messages). The caller sends its request to the
+//! first node that answers:
 //!
 //! ```text
-//!   n1 ──hello──> ...................... silent      later rounds see that it still owes a hello, and skip it
-//!   n2      └ 200 ms ──hello──> hello ──> asked
+//!   n1 ──hello──> ...................... silent      later rounds do not greet n1 while this hello is pending
+//!   n2      └ 200 ms ──hello──> hello ──> request
 //! ```
 //!
-//! Each greeting runs in its own thread, which ends at the deadline at the latest. Results that come too late are
+//! Each greeting runs in its own thread, which ends at the deadline at the latest. Results that arrive too late are
 //! dropped.
 
 use super::deadline::Deadline;
@@ -15,27 +19,28 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-/// A node that is silent for this long is busy or hangs. The next node is then greeted in parallel.
+/// How long to wait for a node before greeting the next node in parallel. A node that is silent for this long is busy
+/// or hangs.
 const NEXT_NODE_DELAY: Duration = Duration::from_millis(200);
 
-/// The nodes of a list, and which of them have not answered the greeting yet.
+/// A list of nodes, with the greetings that are still pending.
 pub(super) struct Greeter<'a> {
     endpoints: &'a [String],
     deadline: Deadline,
     sender: Sender<GreetingResult>,
     receiver: Receiver<GreetingResult>,
-    /// Whether the node at this position of the list still owes an answer.
+    /// For each node of the list, whether a greeting is pending.
     is_awaited: Vec<bool>,
 }
 
-/// The position of a node in the list, and a connection to it or the reason why there is none.
+/// The position of a node in the list, and either a connection to the node or the reason why the greeting failed.
 pub(super) type GreetingResult = (usize, Result<Link, OperatorError>);
 
-/// One pass over the list, which greets each node once.
+/// One pass over the list, which greets each node at most once and yields the results.
 pub(super) struct Round<'a, 'b> {
     greeter: &'a mut Greeter<'b>,
     next: usize,
-    /// Whether a node answered in this round. The round then waits only briefly for the others.
+    /// Whether a greeting has succeeded in this round. The round then waits only briefly for the other nodes.
     has_answer: bool,
 }
 
@@ -51,7 +56,7 @@ impl<'a> Greeter<'a> {
         }
     }
 
-    /// Greets the nodes in order, and returns each as it answers.
+    /// Starts a round, which greets the nodes in order and yields each result as it arrives.
     pub(super) fn round(&mut self) -> Round<'_, 'a> {
         Round {
             greeter: self,
@@ -67,7 +72,7 @@ impl<'a> Greeter<'a> {
         let (address, deadline) = (self.endpoints[position].clone(), self.deadline);
         let sender = self.sender.clone();
         let greeting = move || {
-            // The caller may be gone.
+            // The `Greeter` may have been dropped by now.
             let _ = sender.send((position, Link::open(&address, deadline)));
         };
         let started = thread::Builder::new()
@@ -106,12 +111,13 @@ impl Iterator for Round<'_, '_> {
         let timeout = if self.has_answer {
             left.min(NEXT_NODE_DELAY)
         } else {
-            // The greeting itself reports that its deadline has passed, a moment later.
+            // Wait a little beyond the deadline, so that the greeting's thread can report its own timeout.
             left + NEXT_NODE_DELAY
         };
         let result = self.greeter.take(timeout);
         if result.is_none() && !self.has_answer {
-            // The kernel rounds long timeouts of sockets up, so that report may come too late.
+            // The kernel rounds long socket timeouts up, so the thread may not have reported its timeout yet. Report
+            // the timeout here instead.
             self.greeter.is_awaited.fill(false);
             let address = self.greeter.endpoints[position].clone();
             return Some((position, Err(OperatorError::TimedOut { address })));

@@ -1,4 +1,5 @@
-//! Asks the leader of a group, wherever it is. The endpoints need not have a replica of the group.
+//! Sends an admin request to the leader of a Raft group. The addresses that the user gave need not have a replica of
+//! the group, so the group's members are looked up in the cluster map.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -9,14 +10,16 @@ use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
 
-/// While no leader answers, the map is read again this often: the group may have moved, or be deleted.
+/// How often the cluster map is fetched again while no leader answers. The group may have moved to other nodes, or may
+/// have been deleted.
 const MAP_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Asks the leader of a group: the members that the map names, then the endpoints, and the leader that one of them
-/// names. It asks again until the deadline while that can help. Returns `None` if the cluster has no such group.
+/// Sends a request to the leader of `group`. Tries the members that `map` lists and then the `endpoints`, and follows a
+/// redirect to the leader. Retries until the deadline as long as the failures are transient. Returns `None` if the
+/// cluster has no such group.
 ///
 /// # Errors
-/// As [`ask_cluster`].
+/// Fails like [`ask_cluster`].
 pub fn ask_leader<Q: Question>(
     endpoints: &[String],
     (map, group): (&Map, GroupId),
@@ -52,7 +55,8 @@ pub fn ask_leader<Q: Question>(
     Ok(None)
 }
 
-/// The addresses of the members of a group, beginning with the one that is said to lead.
+/// Returns the addresses of a group's members, starting with the leader according to `map`. Returns `None` if the map
+/// lacks the group.
 fn members_of(map: &Map, group: GroupId) -> Option<Vec<String>> {
     let group = map.group(group)?;
     let leader = group.leader.map(|leader| leader.node);

@@ -1,6 +1,7 @@
-//! A connection for one request at a time.
+//! A blocking connection to a node that carries one admin request at a time. The connection starts with an exchange of
+//! *hellos*, the handshake messages that state each side's protocol versions.
 //!
-//! Most requests open a new connection. Operators ask rarely, and a connection that is not kept cannot be stale.
+//! Most requests open a new connection. Admin requests are rare, and a new connection cannot be stale.
 
 use super::deadline::{ATTEMPT_MIN, Deadline};
 use super::error::OperatorError;
@@ -17,29 +18,31 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-/// The request number; a connection has only one request at a time.
+/// The request number in every frame. A constant is enough, because only one request is in flight per connection.
 pub(super) const REQUEST: u64 = 1;
-/// Most bytes read from the socket at once.
+/// The maximum number of bytes that one read takes from the socket.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// A connection to a node, which exchanges hellos first.
+/// A connection to a node for admin requests.
 pub(super) struct Link {
     address: String,
     stream: Socket,
     deadline: Deadline,
-    /// The effect of what was sent. After a change, silence does not say whether it was carried out.
+    /// Whether the last request only reads or may change something. If a change gets no response, its outcome is
+    /// unknown.
     effect: Effect,
     newest_rules: Rules,
     has_checksums: bool,
 }
 
 impl Link {
-    /// Connects to the first address of the node that accepts, and exchanges hellos.
+    /// Resolves `address`, connects to the first resulting socket address that accepts, and exchanges hellos.
     pub(super) fn open(address: &str, deadline: Deadline) -> Result<Self, OperatorError> {
         Self::open_at(address, &resolve(address, deadline)?, deadline)
     }
 
-    /// Connects to the first of `socket_addresses` that accepts, as the node `address`, and exchanges hellos.
+    /// Connects to the first of `socket_addresses` that accepts, and exchanges hellos. `address` names the node, for
+    /// TLS and for error messages.
     pub(super) fn open_at(
         address: &str,
         socket_addresses: &[SocketAddr],
@@ -48,7 +51,8 @@ impl Link {
         let mut last = io::Error::from(ErrorKind::TimedOut);
         for (tried, socket_address) in socket_addresses.iter().enumerate() {
             let share = deadline.share(socket_addresses.len() - tried);
-            // Also a caller that was held up should learn that nothing listens.
+            // Try briefly even if the deadline has passed, so that a delayed caller still learns that nothing listens
+            // at the address.
             let left = share.left().unwrap_or(ATTEMPT_MIN);
             let connected = TcpStream::connect_timeout(socket_address, left);
             match connected.and_then(|it| Socket::new(it, address, deadline)) {
@@ -64,7 +68,7 @@ impl Link {
                     link.greet()?;
                     return Ok(link);
                 }
-                // What TLS has to say about one address is more than that nothing listens at the next.
+                // Keep an earlier TLS error. It is more informative than a failure to connect to a later address.
                 Err(_) if last.kind() == ErrorKind::Other => {}
                 Err(error) => last = error,
             }
@@ -72,17 +76,18 @@ impl Link {
         Err(connection_error(address, Effect::Reads, &last))
     }
 
-    /// The node, as the caller wrote it.
+    /// Returns the address of the node, as the caller wrote it.
     pub(super) fn address(&self) -> &str {
         &self.address
     }
 
-    /// The newest rules that the node supports.
+    /// Returns the newest *rules* (cluster version) that the node supports.
     pub(super) fn newest_rules(&self) -> Rules {
         self.newest_rules
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for the response. If the node is too old to know the request, fails with `BadRequest`
+    /// without sending it.
     pub(super) fn ask<Q: Question>(
         &mut self,
         question: &Q,
@@ -196,7 +201,7 @@ impl Link {
         }
     }
 
-    /// Limits the next socket call to the remaining time.
+    /// Sets the socket's timeouts to the time that is left until the deadline. Fails if the deadline has passed.
     fn set_timeouts(&self) -> Result<(), OperatorError> {
         let Some(left) = self.deadline.left() else {
             return Err(self.connection_error(&ErrorKind::TimedOut.into()));
@@ -212,7 +217,7 @@ impl Link {
         connection_error(&self.address, self.effect, error)
     }
 
-    /// The other side sent something that is not a hello.
+    /// Returns the error for a peer that does not speak Margay's protocol.
     fn not_margay(&self, reason: impl Display) -> OperatorError {
         OperatorError::NotMargay {
             address: self.address.clone(),
@@ -220,7 +225,8 @@ impl Link {
         }
     }
 
-    /// The hello was valid, but the answer is not. After a change, the outcome is therefore unknown.
+    /// Returns the error for a response that does not decode, although the hello was valid. If the request may change
+    /// something, its outcome is unknown.
     fn decode_error(&self, reason: impl Display) -> OperatorError {
         let reason = format!("cannot decode its answer: {reason}");
         match self.effect {
@@ -233,8 +239,8 @@ impl Link {
     }
 }
 
-/// The error for a lost connection. A request that only reads has changed nothing; for one that changes something, the
-/// outcome is unknown.
+/// Returns the error for a connection that failed or timed out. A request that only reads has changed nothing. For a
+/// request that may change something, the outcome is unknown.
 fn connection_error(address: &str, effect: Effect, error: &io::Error) -> OperatorError {
     let address = address.to_owned();
     // A read or write that times out reports `WouldBlock`.

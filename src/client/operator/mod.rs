@@ -1,12 +1,18 @@
-//! The requests of operators to nodes: one connection, one request, one answer.
+//! Sends admin requests to nodes, for example to read a node's status or to create a keyspace. The calls block, and
+//! most requests use a connection of their own.
+//!
+//! `ask` sends a request to one node, once. `ask_cluster` tries a list of nodes, follows redirects to the leader, and
+//! retries until its deadline:
 //!
 //! ```text
-//!   ask            one node, once                       ask_cluster    any node that can answer, until the deadline
-//!    └─ name ──> link ──> hello ──> request ──> answer       └─ ask each node, and the leader that one names
+//!   ask:          resolve the name ──> connect ──> exchange hellos (handshake) ──> request ──> response
+//!   ask_cluster:  for each node: ask ──> if the node names a leader, ask that leader
 //! ```
 //!
-//! Requests that change nothing can be repeated on any node. Requests that change something are designed to be safe to
-//! repeat. Still, when such a request was sent and not answered, the error says that the outcome is unknown.
+//! Requests that only read can be retried on any node. Requests that change something are designed to be safe to retry
+//! too. Still, if such a request was sent and not answered, the error says that its outcome is unknown.
+//!
+//! *Group 0* is the Raft group that stores the cluster's metadata, such as its nodes and keyspaces.
 
 mod cluster_choice;
 mod deadline;
@@ -48,15 +54,15 @@ use std::time::Duration;
 /// Asks a node for its identity.
 ///
 /// # Errors
-/// See [`OperatorError`]. Nothing is changed.
+/// Fails if the node does not answer or refuses; see [`OperatorError`]. Nothing is changed.
 pub fn node_info(address: &str, timeout: Duration) -> Result<NodeInfo, OperatorError> {
     ask(address, &NodeInfoRequest, Deadline::after(timeout))
 }
 
-/// Sends the genesis of a cluster to a node.
+/// Asks a node to form a new cluster, by sending it the *genesis*: the cluster's name and its first nodes.
 ///
 /// # Errors
-/// `OutcomeUnknown` when the request was sent and not answered. It is safe to repeat.
+/// Returns `OutcomeUnknown` if the request was sent but not answered. It is safe to retry.
 pub fn bootstrap(
     address: &str,
     request: &Bootstrap,
@@ -65,18 +71,19 @@ pub fn bootstrap(
     ask(address, request, Deadline::after(timeout))
 }
 
-/// The newest rules that a node supports. Every version says so in its hello.
+/// Returns the newest *rules* (cluster version) that a node supports. This works with nodes of every version, because
+/// they all state it in the handshake.
 ///
 /// # Errors
-/// See [`OperatorError`]. Nothing is changed.
+/// Fails if the node does not answer or refuses; see [`OperatorError`]. Nothing is changed.
 pub fn newest_rules(address: &str, deadline: Deadline) -> Result<Rules, OperatorError> {
     Ok(Link::open(address, deadline)?.newest_rules())
 }
 
-/// Asks a node for its state.
+/// Asks a node for its status.
 ///
 /// # Errors
-/// See [`OperatorError`]. Nothing is changed.
+/// Fails if the node does not answer or refuses; see [`OperatorError`]. Nothing is changed.
 pub fn status(
     address: &str,
     request: &StatusRequest,
@@ -85,26 +92,27 @@ pub fn status(
     ask(address, request, Deadline::after(timeout))
 }
 
-/// Asks a node for the effect chain of its replica of a group.
+/// Asks a node for the *effect chain* of its replica of a group. The chain is a hash of the replica's outputs, events
+/// and timer changes, by which replicas can be compared.
 ///
 /// # Errors
-/// See [`OperatorError`]. Nothing is changed.
+/// Fails if the node does not answer or refuses; see [`OperatorError`]. Nothing is changed.
 pub fn chain(address: &str, group: GroupId, timeout: Duration) -> Result<Chain, OperatorError> {
     ask(address, &ChainRequest { group }, Deadline::after(timeout))
 }
 
-/// The map, from the first of these nodes that returns one.
+/// Fetches the cluster map (its nodes, keyspaces and groups) from the first of these nodes that returns it.
 ///
 /// # Errors
-/// See [`OperatorError`]. Nothing is changed.
+/// Fails if no node returns the map; see [`OperatorError`]. Nothing is changed.
 pub fn map(endpoints: &[String], timeout: Duration) -> Result<Map, OperatorError> {
     ask_cluster(endpoints, &MapRequest, Deadline::after(timeout))
 }
 
-/// All keyspaces, as the leader of group 0 knows them.
+/// Lists all keyspaces, as the leader of group 0 (the metadata group) knows them.
 ///
 /// # Errors
-/// See [`OperatorError`]. Nothing is changed.
+/// Fails if the leader is not reached or refuses; see [`OperatorError`]. Nothing is changed.
 pub fn keyspace_list(
     endpoints: &[String],
     timeout: Duration,
@@ -112,21 +120,26 @@ pub fn keyspace_list(
     ask_cluster(endpoints, &KeyspaceListRequest, Deadline::after(timeout))
 }
 
-/// The newest version of a machine that all nodes have, for a keyspace that names no version. It is 1, which stands for
-/// the cluster's own choice, if groups with the machine exist, or a node does not say what it has.
+/// Returns the newest version of the state machine `machine` that all nodes have. Use it to create a keyspace for which
+/// the user named no version.
+///
+/// Returns 1, which leaves the choice to the cluster, if the cluster already has a version of the machine in force, or
+/// if a node does not report its versions.
 #[must_use]
 pub fn version_of_all(endpoints: &[String], machine: &str, timeout: Duration) -> u32 {
     let versions_timeout = timeout.min(VERSIONS_TIMEOUT_MIN).max(timeout / 4);
     try_version_of_all(endpoints, machine, Deadline::after(versions_timeout)).unwrap_or(1)
 }
 
-/// The nodes have a quarter of the timeout to say which versions they have, and at least this long.
+/// The least time that the nodes get to report their versions, unless the whole timeout is shorter. They get a quarter
+/// of the timeout if that is more.
 const VERSIONS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// The same as [`version_of_all`], for a caller that can ask again.
+/// Returns the same version as [`version_of_all`], but fails instead of returning 1 if a node does not answer, so that
+/// the caller can retry.
 ///
 /// # Errors
-/// A node did not say what it has. Nothing is changed.
+/// Fails if the cluster map cannot be fetched, or if the request to a node fails. Nothing is changed.
 pub fn try_version_of_all(
     endpoints: &[String],
     machine: &str,
@@ -145,10 +158,10 @@ pub fn try_version_of_all(
     Ok(versions.into_iter().min().unwrap_or(1))
 }
 
-/// Creates a keyspace, at the leader of group 0.
+/// Asks the leader of group 0 (the metadata group) to create a keyspace.
 ///
 /// # Errors
-/// `OutcomeUnknown` when the request was sent and not answered. Repeating it does not create a second keyspace.
+/// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not create a second keyspace.
 pub fn keyspace_create(
     endpoints: &[String],
     request: &KeyspaceCreate,
@@ -157,10 +170,11 @@ pub fn keyspace_create(
     ask_cluster(endpoints, request, Deadline::after(timeout))
 }
 
-/// Creates a keyspace whose keys are spread over its groups by slots, at the leader of group 0.
+/// Asks the leader of group 0 (the metadata group) to create a keyspace whose keys are spread over its groups. Each key
+/// belongs to a *slot*, and the slots are divided evenly among the groups.
 ///
 /// # Errors
-/// `OutcomeUnknown` when the request was sent and not answered. Repeating it does not create a second keyspace.
+/// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not create a second keyspace.
 pub fn keyspace_create_spread(
     endpoints: &[String],
     request: &KeyspaceCreate,
@@ -177,11 +191,13 @@ pub fn keyspace_create_spread(
     created
 }
 
-/// Deletes a keyspace with its groups and everything in them, at the leader of group 0. [`KeyspaceList`] tells which
-/// entry created it.
+/// Asks the leader of group 0 (the metadata group) to delete a keyspace, with its groups and all their data. The
+/// request identifies the keyspace by its name and by the index of the log entry that created it, which
+/// [`KeyspaceList`] reports.
 ///
 /// # Errors
-/// `OutcomeUnknown` when the request was sent and not answered. Repeating it deletes no other keyspace.
+/// Returns `OutcomeUnknown` if the request was sent but not answered. A retry does not delete a later keyspace with the
+/// same name.
 pub fn keyspace_delete(
     endpoints: &[String],
     request: &KeyspaceDelete,
@@ -194,10 +210,10 @@ pub fn keyspace_delete(
     deleted
 }
 
-/// The map with the slots of keyspaces, which say which group has a key.
+/// Fetches the cluster map together with the slots of its keyspaces, which say which group holds a key.
 ///
 /// # Errors
-/// See [`OperatorError`]. Nothing is changed.
+/// Fails if no node returns the map; see [`OperatorError`]. Nothing is changed.
 pub fn slot_map(endpoints: &[String], timeout: Duration) -> Result<SlotMap, OperatorError> {
     let deadline = Deadline::after(timeout);
     let response = ask_cluster(endpoints, &SlotMapRequest::All, deadline);
@@ -207,7 +223,8 @@ pub fn slot_map(endpoints: &[String], timeout: Duration) -> Result<SlotMap, Oper
     response
 }
 
-/// An older server refuses a request that it does not know as a bad request.
+/// Returns whether a request was refused with `BadRequest`, which is how an older server refuses a request that it does
+/// not know.
 fn is_not_understood<T>(response: &Result<T, OperatorError>) -> bool {
     let refusal = response.as_ref().err().and_then(OperatorError::refusal);
     refusal == Some(&Refusal::BadRequest)

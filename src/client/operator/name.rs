@@ -1,7 +1,7 @@
-//! Resolves `HOST:PORT` to addresses, with a deadline.
+//! Resolves `HOST:PORT` to socket addresses, with a deadline.
 //!
 //! The system's resolver waits as long as its configuration says, and cannot be interrupted. So it runs in its own
-//! thread. When it is late, the thread ends by itself and its result is dropped.
+//! thread. If the deadline passes first, the thread is left to finish by itself, and its result is dropped.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -11,10 +11,11 @@ use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 
-/// Returns all addresses of a `host:port`, in the resolver's order. An IP address needs no resolver.
+/// Returns all socket addresses of a `host:port`, in the resolver's order. An IP address is returned without asking the
+/// resolver.
 ///
 /// # Errors
-/// `NameNotResolved`, with the resolver's error, or when the resolver did not answer in time.
+/// Returns `NameNotResolved` if the resolver fails, finds no address, or does not answer in time.
 pub fn resolve(name: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, OperatorError> {
     if let Some(address) = fixed_address(name) {
         return Ok(vec![address]);
@@ -29,7 +30,7 @@ pub fn resolve(name: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, Operat
         .name("resolver".to_owned())
         .spawn(move || {
             let found = look_up(&asked);
-            // The caller may be gone.
+            // The caller may have timed out and dropped the receiver.
             let _ = sender.send(found);
         })
         .map_err(|error| refused(error.to_string()))?;

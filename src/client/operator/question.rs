@@ -1,4 +1,7 @@
-//! The requests of operators, and whether they change anything.
+//! Lists the admin requests, and says for each whether it changes anything and which servers understand it.
+//!
+//! The client needs the first fact to report a lost response correctly: a read has changed nothing, but the outcome of
+//! a change is unknown. The second fact is given as *rules*, Margay's term for the cluster version.
 
 use margay_types::{Ballot, Rules};
 use margay_wire::admin::access::{AccessChange, AccessListRequest, CallersRequest};
@@ -25,29 +28,31 @@ use margay_wire::admin::{
 use margay_wire::admin::{MovesConfirm, RecoverStep, RecoveryAction};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
 
-/// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
+/// Whether an admin request changes the cluster. If such a request gets no response, its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It only reads.
+    /// The request only reads.
     Reads,
-    /// It changes something, in a way that is safe to repeat.
+    /// The request changes something, in a way that is safe to retry.
     Changes,
 }
 
-/// A request that an operator can send.
+/// An admin request that an operator can send to a node.
 pub trait Question: Request {
     /// Whether a request of this type may change the cluster.
     const EFFECT: Effect;
-    /// The first rules whose servers know the kind of its frame. It is not sent to older ones, which would close the
-    /// connection: they count as having refused it as a bad request.
+    /// The first rules (cluster version) whose servers know the frame kind of this request. An older server would close
+    /// the connection, so the client does not send the request to it, and reports the refusal `BadRequest` instead.
     const SINCE: Rules = Rules::FIRST;
 
-    /// Whether this very request does. Some types have values that only look.
+    /// Returns whether this particular request may change the cluster. For some types that depends on the value: a dry
+    /// run, for example, only reads.
     fn effect(&self) -> Effect {
         Self::EFFECT
     }
 
-    /// Whether a leader may begin to carry it out, and refuse it as not ready until it is in force.
+    /// Returns whether a leader may start to carry out this request, and yet answer `NotReady` until the change has
+    /// taken effect. For such a request, `NotReady` means that the outcome is unknown.
     fn acts_while_not_ready(&self) -> bool {
         false
     }
@@ -75,7 +80,8 @@ macro_rules! questions {
     };
 }
 
-// Each request, the first rules that know it, and its effect.
+// Each line gives a request type, the first rules that know it, and its effect. `Changes if` means that the request
+// only reads unless the condition holds. `while not ready if` defines `acts_while_not_ready`.
 questions! {
     AccessListRequest: ACCESS, Reads;
     AuditRequest: ACCESS, Reads;
@@ -104,7 +110,8 @@ questions! {
     TypesRequest: TRUST, Reads;
     UsageRequest: TRUST, Reads;
 
-    // Pins, claims and holds end by themselves.
+    // The next three requests create only temporary reservations, for a backup or a bootstrap. These expire by
+    // themselves, so the requests count as reads.
     BackupStep: RESTORING, Reads;
     Claim: FIRST, Reads;
     HoldStep: TRUST, Reads;

@@ -1,4 +1,8 @@
-//! Asks one node, or whichever node of a list can answer.
+//! Sends an admin request to one node, or to whichever node of a list can answer it.
+//!
+//! Some nodes of a list may be down, hang, or not be the leader. `ask_cluster` therefore works in rounds. Each round
+//! tries the nodes in turn and follows their redirects to the leader. If a round fails, its most informative error
+//! decides whether another round follows.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
@@ -12,13 +16,13 @@ use margay_wire::admin::{MapRequest, write_request};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Pause between two attempts when a cluster is not ready.
+/// The pause between two attempts when a cluster is not ready.
 pub const PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks one node once.
+/// Sends a request to one node over a new connection, without retrying.
 ///
 /// # Errors
-/// See [`OperatorError`].
+/// Fails if the node does not answer or refuses the request. See [`OperatorError`].
 pub fn ask<Q: Question>(
     address: &str,
     question: &Q,
@@ -27,11 +31,11 @@ pub fn ask<Q: Question>(
     ask_within(address, question, deadline, deadline)
 }
 
-/// Asks once at `socket_address`, one of the addresses to which the name `address` resolves. With TLS, the certificate
-/// of the node must be valid for that name.
+/// Sends a request to `socket_address`, without retrying. `socket_address` is one of the addresses to which the name
+/// `address` resolves. With TLS, the node's certificate must be valid for that name.
 ///
 /// # Errors
-/// See [`OperatorError`].
+/// Fails if the node does not answer or refuses the request. See [`OperatorError`].
 pub fn ask_at<Q: Question>(
     address: &str,
     socket_address: SocketAddr,
@@ -42,14 +46,15 @@ pub fn ask_at<Q: Question>(
     Link::open_at(address, &[socket_address], deadline)?.ask(question, &frame, deadline)
 }
 
-/// Asks one node many times, over one connection. After a failure it connects again.
+/// A reusable connection for sending many admin requests to one node. If the connection fails, the next request
+/// reconnects.
 pub struct Line {
     address: String,
     link: Option<Link>,
 }
 
 impl Line {
-    /// A line to this node. It connects at the first request.
+    /// Creates a `Line` to the node at `address`. The connection is opened by the first request.
     #[must_use]
     pub const fn to(address: String) -> Self {
         Self {
@@ -58,16 +63,16 @@ impl Line {
         }
     }
 
-    /// The node, as the caller wrote it.
+    /// Returns the address of the node, as the caller wrote it.
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Asks once.
+    /// Sends a request and waits for the response, without retrying.
     ///
     /// # Errors
-    /// See [`OperatorError`].
+    /// Fails if the node does not answer or refuses the request. See [`OperatorError`].
     pub fn ask<Q: Question>(
         &mut self,
         question: &Q,
@@ -79,7 +84,8 @@ impl Line {
             None => Link::open(&self.address, deadline)?,
         };
         let answer = link.ask(question, &frame, deadline);
-        // A late answer must not be taken for that of the next request.
+        // Keep the connection only if the node responded. Otherwise a late response could be mistaken for the response
+        // to the next request.
         let is_answered = answer
             .as_ref()
             .err()
@@ -89,14 +95,16 @@ impl Line {
     }
 }
 
-/// Asks a cluster: the first of these nodes that can answer.
+/// Sends a request to a cluster, and returns the response of the first of `endpoints` that can answer it.
 ///
-/// Skips nodes that cannot be reached, hang, or are blank. While all refusals are transient, for example during an
-/// election, it asks all nodes again until the deadline. If a node names the leader, it asks the leader.
+/// Skips nodes that cannot be reached, hang, or belong to no cluster yet. If a node names the leader, the request is
+/// sent to the leader. While the refusals are transient, for example during an election, all nodes are tried again
+/// until the deadline.
 ///
 /// # Errors
-/// The last failure, when no node can be reached, the deadline has passed, or the cluster refuses. Once the outcome is
-/// unknown, later failures do not change that; only an answer does.
+/// Fails if no node can be reached, the deadline passes, or the cluster refuses the request. The error is that of the
+/// last round of attempts, with one exception: once an attempt has left the outcome of a change unknown, that error is
+/// returned unless a later attempt succeeds.
 pub fn ask_cluster<Q: Question>(
     endpoints: &[String],
     question: &Q,
@@ -116,7 +124,7 @@ pub fn ask_cluster<Q: Question>(
     }
 }
 
-/// What the failed attempts at one request have left behind.
+/// Remembers whether a failed attempt at a request may still have carried it out.
 #[derive(Default)]
 pub(super) struct FailedAttempts {
     /// The first failure after which the request may have been carried out.
@@ -124,7 +132,7 @@ pub(super) struct FailedAttempts {
 }
 
 impl FailedAttempts {
-    /// Notes a failure. Returns whether it is of no use to ask again.
+    /// Records a failure. Returns `true` if retrying is pointless.
     pub(super) fn note(&mut self, effect: Effect, error: &OperatorError) -> bool {
         if effect == Effect::Changes && error.conclusion() == Conclusion::Unknown {
             self.unknown.get_or_insert(error.clone());
@@ -148,8 +156,8 @@ impl FailedAttempts {
     }
 }
 
-/// Asks each node once, until one answers. Of several failures it returns the one that says most: an unknown outcome,
-/// else a refusal, else a timeout, else the last one.
+/// Tries each node once, until a node answers or the cluster refuses the request for good. If the attempts fail,
+/// returns the most informative error according to `weight`, and the latest among equally informative errors.
 pub(super) fn ask_each_once<Q: Question>(
     greeter: &mut Greeter<'_>,
     question: &Q,
@@ -174,7 +182,8 @@ pub(super) fn ask_each_once<Q: Question>(
     Err(best_error)
 }
 
-/// The failure of a request that a leader may have begun although it says that it is not ready.
+/// Converts the refusal `NotReady` into `OutcomeUnknown`. Used for requests that a leader may have started to carry out
+/// although it answers `NotReady`.
 fn as_unknown_outcome(error: OperatorError) -> OperatorError {
     if let OperatorError::Refused {
         address,
@@ -187,8 +196,9 @@ fn as_unknown_outcome(error: OperatorError) -> OperatorError {
     error
 }
 
-/// Asks a node that answered the greeting, and then the leader, if the node names one. If that leader cannot be
-/// reached, there will soon be a new one, so the answer of the node is returned.
+/// Sends the request on `link`, and then to the leader if the node's refusal names one. If the second attempt fails
+/// with a less informative error, the first refusal is returned. For example, an unreachable leader will soon be
+/// replaced, so the caller should retry.
 fn ask_on<Q: Question>(
     mut link: Link,
     question: &Q,
@@ -213,16 +223,18 @@ fn ask_on<Q: Question>(
     }
 }
 
-/// How long to wait for the hello of the node that was named as leader.
+/// How long to wait for the connection and the handshake with a node that was named as the leader.
 const LEADER_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Whether the failure is a permanent refusal by the cluster. A blank node speaks only for itself.
+/// Returns whether the error is a refusal that holds for the whole cluster and is not transient. `NotFormed` does not
+/// count, because it only says that this one node belongs to no cluster yet.
 fn is_final_refusal(error: &OperatorError) -> bool {
     let refusal = error.refusal();
     refusal.is_some_and(|refusal| !refusal.is_transient() && *refusal != Refusal::NotFormed)
 }
 
-/// How much a failure says about the cluster. Higher is more.
+/// Ranks an error by how much it says about the cluster. A higher value is more informative: an unknown outcome ranks
+/// above a refusal by the cluster, which ranks above a timeout.
 fn weight(error: &OperatorError) -> u8 {
     match error {
         _ if error.conclusion() == Conclusion::Unknown => 4,
@@ -243,7 +255,8 @@ fn weight(error: &OperatorError) -> u8 {
     }
 }
 
-/// The address of the leader that a refusal names, from the map of the node that refused.
+/// Returns the address of the leader, if `outcome` is a refusal that names one. The address comes from the cluster map
+/// of the node that refused.
 fn hinted_leader_address<T>(
     address: &str,
     outcome: &Result<T, OperatorError>,
@@ -256,7 +269,8 @@ fn hinted_leader_address<T>(
     map.node(leader).map(|node| node.address.clone())
 }
 
-/// Asks one node. The connection must be ready by `connect_deadline`, and the answer must arrive by `deadline`.
+/// Sends a request to one node. The connection must be ready by `connect_deadline`, and the response must arrive by
+/// `deadline`.
 fn ask_within<Q: Question>(
     address: &str,
     question: &Q,

@@ -1,4 +1,5 @@
-//! A socket to a node for code that blocks, with the TLS of the process.
+//! A blocking socket to a node. It encrypts its traffic if the process has a default TLS configuration (see
+//! `tls::set_default`).
 
 use super::deadline::Deadline;
 use crate::tls::{Channel, Tls};
@@ -6,23 +7,26 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-/// The most that one record of TLS says.
+/// The maximum plaintext size of a TLS record, which is used as the size of the read buffer.
 const RECORD_BYTES: usize = 16 << 10;
 
-/// Reads and writes the bytes of Margay's protocol. Timeouts are those of its [`TcpStream`].
+/// A blocking connection to a node that reads and writes the bytes of Margay's protocol, through TLS if the process
+/// uses TLS. Reads and writes obey the timeouts of the underlying [`TcpStream`].
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
     channel: Option<Channel>,
-    /// Received, and not read yet.
+    /// The decrypted bytes that have not been read yet.
     plain: VecDeque<u8>,
 }
 
 impl Socket {
-    /// Takes a new connection to the node at `host:port`, and does the handshake if the process uses TLS.
+    /// Wraps a new connection to the node at `address` (`host:port`), and performs the TLS handshake if the process
+    /// uses TLS. If TLS is optional and the node sends nothing in the handshake, this reconnects without TLS.
     ///
     /// # Errors
-    /// Those of the socket, or why one side refuses the other. The node may also say so at the first read.
+    /// Fails if the socket fails, or if either side rejects the other in the handshake. A rejection by the node may
+    /// also appear only at the first read.
     pub fn new(stream: TcpStream, address: &str, deadline: Deadline) -> io::Result<Self> {
         let peer_address = stream.peer_addr()?;
         let channel = Tls::default_of_process().map(|tls| tls.channel(address));
@@ -46,12 +50,12 @@ impl Socket {
         })
     }
 
-    /// Whether the connection has TLS.
+    /// Returns whether the connection uses TLS.
     pub(super) const fn is_secure(&self) -> bool {
         self.channel.is_some()
     }
 
-    /// The connection, for its options.
+    /// Returns the underlying TCP connection, so that the caller can set its options.
     #[must_use]
     pub const fn stream(&self) -> &TcpStream {
         &self.stream
@@ -79,13 +83,14 @@ impl Socket {
         self.stream.write_all(&records)
     }
 
-    /// Reads records once, and returns the number of their bytes.
+    /// Reads from the socket once, and appends the decrypted bytes to `plain`. Returns the number of encrypted bytes
+    /// that were read.
     fn receive(&mut self) -> io::Result<usize> {
         let (mut records, mut plain) = ([0; RECORD_BYTES], Vec::new());
         let count = self.stream.read(&mut records)?;
         let channel = self.channel.as_mut();
         if let Some(Err(reason)) = channel.map(|it| it.receive(&records[..count], &mut plain)) {
-            // The alert lets the node log the cause.
+            // Send the pending TLS alert, so that the node can log the cause.
             let _ = self.send(&[]);
             return Err(io::Error::other(reason));
         }

@@ -1,4 +1,4 @@
-//! A command in flight, while its thread does something else.
+//! Defines `Call`, with which a thread can submit a command, do other work, and wait for the outcome later.
 
 use super::driver_thread::EndReason;
 use crate::calls::answer::{AnswerReceiver, Ticket};
@@ -8,7 +8,7 @@ use core::task::Poll;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A command in flight. It is carried out whether or not a thread waits for it.
+/// A handle to a submitted command. The command is carried out whether or not a thread waits for it.
 #[derive(Debug)]
 #[must_use = "the command is under way in any case, but only this says what became of it"]
 pub struct Call {
@@ -27,15 +27,16 @@ impl Call {
         }
     }
 
-    /// Waits for the outcome of the command. Returns `UnderWay` when the deadline of the call or `timeout` passes
-    /// first. You can then wait again, as long as the session lives.
+    /// Waits for the outcome of the command. Returns `UnderWay` if `timeout` passes first, or if the command's deadline
+    /// passes while it is in flight. You can then wait again, for as long as the session is open.
     pub fn wait(&mut self, timeout: Duration) -> Fate {
         if let Some(decided) = &self.decided {
             return decided.clone();
         }
         let fate = match self.receiver.wait_for(timeout) {
             Poll::Ready(Some(fate)) => fate,
-            // The client reports an outcome for each command that it sent, so this one was not sent.
+            // The channel closed without an answer. The client reports an outcome for every command that it sent, so
+            // this command was not sent.
             Poll::Ready(None) => Fate::NotSent(self.end_reason.error()),
             Poll::Pending => {
                 let why = "not answered in time".to_owned();

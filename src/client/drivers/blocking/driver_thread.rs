@@ -1,4 +1,5 @@
-//! The thread that drives a client, and the queue to it.
+//! Runs the background thread of a blocking client. The thread does the client's I/O, and keeps its sessions alive
+//! while the program makes no calls. Handles send it requests through a bounded queue.
 
 use crate::calls::answer::{AnswerReceiver, answer_channel};
 use crate::calls::limits::{QUEUE_CAPACITY, REQUESTS_PER_TURN};
@@ -15,35 +16,38 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, process, thread};
 
-/// How long the last handle waits until its sessions are closed. The process may end right after it is dropped.
+/// How long dropping the last handle blocks while the thread closes the sessions. The drop waits because the process
+/// may exit right afterwards.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Sends requests to the thread. When this is dropped, the thread closes all sessions and ends.
+/// The sending end of the thread's request queue. When this is dropped, the thread closes all sessions and ends.
 #[derive(Debug)]
 pub(super) struct DriverThread {
     /// `None` only while this is being dropped.
     requests: Option<SyncSender<Request>>,
     waker: Waker,
     pub(super) end_reason: Arc<EndReason>,
-    /// The process that started the thread. After a fork, the child has this queue, but not the thread.
+    /// The id of the process that started the thread. After a fork, the child process has the queue, but not the
+    /// thread.
     process: u32,
     ended: AnswerReceiver<()>,
     pub(super) state: WatchCell<ClientState>,
 }
 
-/// Why the thread gives no answer.
+/// Explains why the thread has ended, to callers whose requests it can no longer answer.
 #[derive(Debug)]
 pub(super) struct EndReason {
     addresses: String,
-    /// Set before the thread drops its open calls. With an `io::Error` here, no handle would be `UnwindSafe`.
+    /// The I/O error that stopped the thread, which is set before the thread drops its open calls. It is stored as
+    /// text, because an `io::Error` here would keep the handles from being `UnwindSafe`.
     failure: OnceLock<String>,
 }
 
 impl EndReason {
-    /// The error of a request that was not sent.
+    /// Returns the error for a request that was not sent because the thread has ended.
     pub(super) fn error(&self) -> ClientError {
         self.not_reached(&match self.failure.get() {
-            // The command line knows these first words.
+            // The `margay` command matches on the first words of this message.
             Some(error) => format!("the client's driver failed on this host: {error}"),
             None => "the client was closed".to_owned(),
         })
@@ -60,10 +64,10 @@ impl EndReason {
 }
 
 impl DriverThread {
-    /// Starts the thread. After this queue is dropped, the thread ends within `timeout_ns`.
+    /// Starts the thread. After the returned value is dropped, the thread ends within `timeout_ns`.
     ///
     /// # Errors
-    /// When the kernel cannot create a thread or the driver.
+    /// Fails if the kernel cannot create the thread, or the resources of its epoll driver.
     pub(super) fn spawn(
         protocol: Protocol,
         addresses: String,
@@ -97,10 +101,11 @@ impl DriverThread {
         })
     }
 
-    /// Puts a request into the queue.
+    /// Adds a request to the queue and wakes the thread.
     ///
     /// # Errors
-    /// When the queue is full or the client has ended. The request was not sent.
+    /// Fails if the queue is full, the client has ended, or this process is a fork of the process that created the
+    /// client. The request was not sent.
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
         let ended = || self.end_reason.error();
         if self.process != process::id() {
@@ -130,7 +135,8 @@ impl Drop for DriverThread {
     }
 }
 
-/// Runs until the client is closed or its last handle is dropped, and then until its sessions are closed.
+/// Runs the thread's event loop until the client is closed or its last handle is dropped, and then until its sessions
+/// are closed or the deadline for that has passed.
 fn drive(
     mut driver: Driver,
     dispatcher: &mut Dispatcher,
@@ -151,7 +157,7 @@ fn drive(
     Ok(())
 }
 
-/// Takes requests from the queue, a limited number per turn.
+/// Dispatches up to `REQUESTS_PER_TURN` requests from the queue. Begins the shutdown if all handles were dropped.
 fn take_requests(
     driver: &mut Driver,
     dispatcher: &mut Dispatcher,

@@ -1,4 +1,4 @@
-//! The events of a session, for a thread that blocks.
+//! Defines `Events`, with which a blocking thread reads the events that a state machine publishes to a session.
 
 use crate::calls::answer::block_on;
 use crate::calls::mailbox::EventReader;
@@ -9,10 +9,10 @@ use core::time::Duration;
 use margay_machine::DecodeOwned;
 use margay_types::SessionId;
 
-/// The events of one session, each once and in order, whatever connections break and leaders change. As an
-/// iterator, it waits for each without a limit.
+/// An iterator over the events of one session. Each event is delivered once and in order, even when connections break
+/// and leaders change. `next` blocks without a timeout.
 ///
-/// It ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
+/// The iterator ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
 #[derive(Debug)]
 pub struct Events<E> {
     reader: EventReader,
@@ -31,7 +31,7 @@ impl<E: DecodeOwned> Events<E> {
         self.reader
     }
 
-    /// The id by which the machine knows the session.
+    /// Returns the id by which the state machine knows the session.
     #[must_use]
     pub fn session(&self) -> SessionId {
         self.reader.session
@@ -40,12 +40,12 @@ impl<E: DecodeOwned> Events<E> {
     /// Waits for the next event, for at most `timeout`.
     ///
     /// # Errors
-    /// See [`EventError`].
+    /// Returns `TimedOut` if no event arrives in time. See [`EventError`] for the other errors.
     pub fn next_within(&mut self, timeout: Duration) -> Result<E, EventError> {
         self.until(timeout, |_| true)
     }
 
-    /// The events that come within `timeout` from now.
+    /// Returns an iterator over the events that arrive within `timeout` from now.
     pub fn within(&mut self, timeout: Duration) -> impl Iterator<Item = Result<E, EventError>> {
         let begun_ns = crate::clock::now_ns();
         core::iter::from_fn(move || {
@@ -58,10 +58,10 @@ impl<E: DecodeOwned> Events<E> {
         })
     }
 
-    /// Passes over events until `is_wanted` accepts one, for at most `timeout`.
+    /// Waits for an event that `is_wanted` accepts, for at most `timeout`. Discards the events before it.
     ///
     /// # Errors
-    /// See [`EventError`].
+    /// Returns `TimedOut` if no such event arrives in time. See [`EventError`] for the other errors.
     pub fn until(
         &mut self,
         timeout: Duration,

@@ -1,23 +1,24 @@
-//! Programs use [`crate::sync::Client`]; this is the driver below it.
+//! The low-level blocking driver below [`crate::sync::Client`], which most programs should use instead.
 //!
-//! It has sessions without types, and commands that can be awaited later or cancelled. A call blocks until its answer
-//! arrives, or until its deadline.
+//! This driver has untyped sessions, and commands that can be awaited later or cancelled. A call blocks until its
+//! response arrives or its deadline passes. Each client has a background thread that does the I/O:
 //!
 //! ```text
 //!   Client ──requests──> ┌───────────────────────────────┐
 //!   (clones, in any      │ a thread for each client      │
-//!    thread)             │   ledger ── open calls        │──> sockets
+//!    thread)             │   Dispatcher: open calls      │──> sockets
 //!   call  <───answer──── │   Protocol                    │<──
 //!                        └───────────────────────────────┘
 //! ```
 //!
 //! The thread keeps the sessions alive as long as a handle exists, even when there are no calls. When the last handle
-//! is dropped, the thread closes the sessions, within the timeout of one call, and ends. The drop waits a second for
-//! that, and [`Client::end`] waits until it is done. If the process ends first, the sessions end by their own timeout.
+//! is dropped, the thread closes the sessions and ends, which takes at most the timeout of one call. The drop waits up
+//! to a second for that, whereas [`Client::end`] waits until the shutdown is over. If the process exits first, the
+//! sessions expire after their session timeout.
 //!
-//! When the deadline of a call passes, the result says what is known. A query is abandoned and has changed nothing. A
-//! command that was sent may still be applied, once, as long as its session lives. To learn its final outcome, use
-//! [`Client::submit`]: you can wait for that call again, or cancel it.
+//! A query that misses its deadline is abandoned, and has changed nothing. A command that was sent before its deadline
+//! passed may still be applied, at most once, as long as its session is open. To learn the final outcome, use
+//! [`Client::submit`], which returns a call that you can wait for again or cancel.
 
 mod call;
 mod driver_thread;
@@ -53,24 +54,26 @@ use margay_wire::client::QueryLevel;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Programs use [`crate::sync::Client`]; this is a handle to its driver.
+/// A handle to the low-level blocking driver. Most programs should use [`crate::sync::Client`] instead.
 ///
-/// Its calls block. Clones are handles to the same driver, for use in other threads.
+/// Calls block the calling thread. Clones are handles to the same driver, and can be used in other threads.
 #[derive(Clone, Debug)]
 pub struct Client {
     thread: Arc<DriverThread>,
-    /// The newest map that this handle has seen.
+    /// The newest cluster map that this handle has seen.
     map: Arc<SlotMap>,
     timeout_ns: u64,
-    /// Its renewal applies only to sessions that the program has as its own.
+    /// The options for the sessions and queries of this handle. Its `renewal` applies only to sessions opened with
+    /// `open_own`.
     strategy: Strategy,
 }
 
 impl Client {
-    /// Connects to the cluster at these addresses, and gets its map. Each call waits for at most `timeout`.
+    /// Connects to the cluster at these addresses, and fetches the cluster map (its nodes, keyspaces and groups). This
+    /// call and each later call wait for at most `timeout`.
     ///
     /// # Errors
-    /// `NotReached` when no node sent a map in time, or the list of addresses is empty.
+    /// Returns `NotReached` if no node sent a map in time, or if the list of addresses is empty.
     pub fn connect(
         endpoints: &[String],
         options: Options,
@@ -79,10 +82,12 @@ impl Client {
         Self::begin(None, None, endpoints, options, timeout)
     }
 
-    /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
+    /// Connects like [`Self::connect`], but only to a cluster whose name is `cluster`. Addresses that belong to other
+    /// clusters are skipped.
     ///
     /// # Errors
-    /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
+    /// Returns `Refused` with `OtherCluster` if all addresses belong to other clusters. Otherwise fails like
+    /// [`Self::connect`].
     pub fn connect_to(
         cluster: &str,
         endpoints: &[String],
@@ -111,7 +116,7 @@ impl Client {
         })
     }
 
-    /// A handle to the same client whose calls wait for at most `timeout`.
+    /// Returns a handle to the same client whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         let mut client = self.clone();
@@ -119,50 +124,51 @@ impl Client {
         client
     }
 
-    /// A handle to the same client. The sessions that it opens have this policy for the case that they cannot keep up
-    /// with their events. Sessions that are open already keep theirs.
+    /// Returns a handle to the same client that opens sessions with the policy `overflow`. The policy says what happens
+    /// when a session cannot keep up with its events. Sessions that are already open keep their policy.
     #[must_use]
     pub fn on_overflow(&self, overflow: Overflow) -> Self {
         self.with(|strategy| strategy.overflow = overflow)
     }
 
-    /// A handle to the same client with another strategy.
+    /// Returns a handle to the same client whose strategy is modified by `change`.
     pub(crate) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
         let mut client = self.clone();
         change(&mut client.strategy);
         client
     }
 
-    /// The newest map that this handle has seen.
+    /// Returns the newest cluster map that this handle has seen.
     #[must_use]
     pub fn map(&self) -> &Map {
         &self.map.map
     }
 
-    /// Gets a new map from the cluster, for example to find groups that were created recently.
+    /// Fetches a new cluster map, for example to find groups that were created recently.
     ///
     /// # Errors
-    /// `NotReached` when no node sent a map in time.
+    /// Returns `NotReached` if no node sent a map in time.
     pub fn refresh_map(&mut self) -> Result<(), ClientError> {
         self.map = Arc::new(ask_map(&self.thread, self.timeout_ns, None)?);
         Ok(())
     }
 
-    /// How well the client is in touch with its cluster now. After a timeout, this names the addresses that failed.
+    /// Reports which nodes the client currently fails to reach, and whether its cluster map is unconfirmed. Call this
+    /// after a timeout to learn which addresses failed.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn contact(&self) -> Result<Contact, ClientError> {
         let (answer, receiver) = answer_channel();
         self.thread.post(Request::Contact(answer))?;
         receiver.wait().ok_or_else(|| self.ended())
     }
 
-    /// The groups of a keyspace, in the order to which keys are mapped. Gets a new map when the present one lacks the
-    /// keyspace.
+    /// Returns the groups of a keyspace, in the order that is used to map keys to groups. Fetches a new cluster map if
+    /// the current map lacks the keyspace.
     ///
     /// # Errors
-    /// `NoKeyspace` when the new map lacks it, too.
+    /// Returns `NoKeyspace` if the new map lacks the keyspace too.
     pub fn groups(&mut self, keyspace: &str) -> Result<Vec<GroupId>, ClientError> {
         if self.map().keyspace(keyspace).is_none() {
             self.refresh_map()?;
@@ -173,10 +179,11 @@ impl Client {
             .ok_or_else(|| ClientError::NoKeyspace(keyspace.to_owned()))
     }
 
-    /// The map with the slots of this keyspace. Gets a new map when the present one lacks the keyspace.
+    /// Returns the cluster map together with the slots, which say which group of `keyspace` holds a key. Fetches a new
+    /// map if the current map lacks the keyspace.
     ///
     /// # Errors
-    /// `NotReached` when no node sent a map in time.
+    /// Returns `NotReached` if no node sent a map in time.
     pub fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
         let keyspace = Some(keyspace.to_owned());
         ask_map(&self.thread, self.timeout_ns, keyspace)
@@ -185,12 +192,14 @@ impl Client {
     /// Opens a session in a group.
     ///
     /// # Errors
-    /// `Refused`, or `TimedOut`. A session that opens after the timeout is closed.
+    /// Returns `Refused` if the cluster refuses the session, and `TimedOut` if it does not open in time. A session that
+    /// opens after the timeout is closed.
     pub fn open(&mut self, group: GroupId) -> Result<SessionKey, ClientError> {
         Ok(self.open_with(group, None)?.key)
     }
 
-    /// Opens a session that has a status. It stays open until [`Self::release`].
+    /// Opens a session with a `SessionStatus`, through which the program can observe its state. The session stays open
+    /// until [`Self::release`] is called.
     pub(crate) fn open_own(&self, group: GroupId) -> Result<SessionGuard, ClientError> {
         self.open_with(group, Some(self.strategy.renewal.unwrap_or_default()))
     }
@@ -212,7 +221,8 @@ impl Client {
         })
     }
 
-    /// Closes a session without waiting for its end. A full queue delays this, but must not keep the session open.
+    /// Closes a session without waiting for it to end. If the request queue is full, this retries until the request
+    /// fits, because the session would otherwise stay open.
     pub(crate) fn release(&self, session: SessionKey) {
         while self.thread.post(Request::Release(session)) == Err(SubmitError::QueueFull.into()) {
             std::thread::yield_now();
@@ -226,7 +236,8 @@ impl Client {
     /// Runs a command and returns its output.
     ///
     /// # Errors
-    /// `OutcomeUnknown` when it was not answered in time, or its session was lost meanwhile. Otherwise the refusal.
+    /// Returns `OutcomeUnknown` if the command was sent but not answered in time, or if its session was lost in the
+    /// meantime. Other errors say why the command was refused or not sent, or why its output is not available.
     pub fn command(
         &mut self,
         session: SessionKey,
@@ -236,18 +247,18 @@ impl Client {
         self.fate(session, operation, bytes).into_result()
     }
 
-    /// Runs a command. Without an output, the result says what is known, so that the caller can decide whether to run
-    /// it again.
+    /// Runs a command and returns its outcome. If there is no output, the outcome says whether the command may have
+    /// been applied, so that the caller can decide whether to retry.
     pub fn fate(&mut self, session: SessionKey, operation: OperationId, bytes: &[u8]) -> Fate {
         let submitted = self.submit(session, operation, bytes);
         submitted.map_or_else(Fate::NotSent, |mut call| call.wait(Duration::MAX))
     }
 
-    /// Submits a command without waiting for its output, so that many can be in flight. When this returns, the command
-    /// has its place in the session's order.
+    /// Submits a command without waiting for its output, so that many commands can be in flight. When this returns, the
+    /// command's position in the order of the session's commands is fixed.
     ///
     /// # Errors
-    /// When the client has ended or its queue is full. The command was not accepted.
+    /// Fails if the client has ended or its request queue is full. The command was not accepted.
     pub fn submit(
         &mut self,
         session: SessionKey,
@@ -259,17 +270,17 @@ impl Client {
         })
     }
 
-    /// The events of a session from now on; from its opening on, if this is its first call. Each call of this function
-    /// gets all of them.
+    /// Returns a reader for the events that a session receives from now on. If this is the first call on the session,
+    /// the reader also gets the events since the session opened. Each reader gets its own copy of every event.
     ///
     /// # Errors
-    /// `Submit` with `NotOpen` if the session has ended.
+    /// Returns `Submit` with `NotOpen` if the session has ended.
     pub fn events<E: DecodeOwned>(&self, session: SessionKey) -> Result<Events<E>, ClientError> {
         self.ask(|answer| Request::Events { session, answer })
             .map(Events::new)
     }
 
-    /// Puts the request into the queue that `request` makes of a command.
+    /// Builds a `Command`, wraps it in a `Request` with the closure `request`, and queues that for the driver.
     pub(crate) fn post_command(
         &self,
         operation: OperationId,
@@ -289,20 +300,20 @@ impl Client {
         Ok(Call::new(receiver, Arc::clone(&self.thread.end_reason)))
     }
 
-    /// Cancels a command of this session. Wait for the call again to learn the outcome: `Refused` with `Skipped` means
-    /// that the command was not applied and never will be. An output means that it was too late to cancel.
+    /// Cancels a command of `session`. Wait for the call again to learn the outcome. The error `Refused` with `Skipped`
+    /// means that the command was not applied and never will be. An output means that it was too late to cancel.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn give_up(&mut self, session: SessionKey, call: &Call) -> Result<(), ClientError> {
         let call = call.ticket();
         self.thread.post(Request::GiveUp { session, call })
     }
 
-    /// Asks a query, in a session or without one.
+    /// Runs a query and returns its output. `target` names the group and, optionally, a session in that group.
     ///
     /// # Errors
-    /// `TimedOut`, or the refusal.
+    /// Returns `TimedOut` if the query was not answered in time, and `Refused` if the cluster refused it.
     pub fn query(
         &mut self,
         target: (GroupId, Option<SessionKey>),
@@ -322,7 +333,7 @@ impl Client {
         .into_result()
     }
 
-    /// Asks a query. Without an answer, the result says what is known.
+    /// Runs a query and returns its outcome.
     pub(crate) fn query_fate(
         &self,
         group: GroupId,
@@ -357,7 +368,8 @@ impl Client {
     /// Closes a session. Succeeds if the session is already gone.
     ///
     /// # Errors
-    /// `TimedOut` when the end was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its session
+    /// timeout.
     pub fn close(&mut self, session: SessionKey) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         self.ask(|answer| Request::Close {
@@ -367,31 +379,34 @@ impl Client {
         })
     }
 
-    /// Why a session was lost; `None` while it lives, or when it was closed.
+    /// Returns why a session was lost, or `None` if it is still open or was closed on request.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn why_lost(&mut self, session: SessionKey) -> Result<Option<Refusal>, ClientError> {
         let (answer, receiver) = answer_channel();
         self.thread.post(Request::Ended { session, answer })?;
         receiver.wait().ok_or_else(|| self.ended())
     }
 
-    /// How often an operator has recovered the group of a session; `None` if the session is not open. A recovery may
-    /// give up entries, so indexes from before it say nothing about the group after it.
+    /// Returns how many times an operator has recovered the session's group by force, or `None` if the session is not
+    /// open. A forced recovery may discard log entries, so indexes from before a recovery cannot be compared with
+    /// indexes from after it.
     ///
     /// # Errors
-    /// See [`Self::why_lost`].
+    /// Fails like [`Self::why_lost`].
     pub fn recoveries(&mut self, session: SessionKey) -> Result<Option<u32>, ClientError> {
         let (answer, receiver) = answer_channel();
         self.thread.post(Request::Recoveries { session, answer })?;
         receiver.wait().ok_or_else(|| self.ended())
     }
 
-    /// Closes all sessions and waits until they are closed. Other handles of this client cannot be used afterwards.
+    /// Closes all sessions, waits until they are closed, and shuts the client down. Other handles of this client cannot
+    /// be used afterwards.
     ///
     /// # Errors
-    /// `TimedOut` when the end of a session was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if the close of a session was not confirmed in time. That session then expires after its
+    /// session timeout.
     pub fn end(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         let (answer, receiver) = answer_channel();
@@ -419,7 +434,7 @@ impl Client {
         self.thread.end_reason.error()
     }
 
-    /// A handle to the same client whose calls wait until `until_ns` at most.
+    /// Returns a handle to the same client whose timeout is the time that is now left until `until_ns`.
     pub(crate) fn until(&self, until_ns: u64) -> Self {
         self.within(Duration::from_nanos(until_ns.saturating_sub(now_ns())))
     }

@@ -1,6 +1,7 @@
-//! Programs use [`crate::sync::Client`]; these are the typed calls of its driver.
+//! Typed sessions for the low-level blocking driver. Most programs should use [`crate::sync::Client`] instead.
 //!
-//! The command or query determines the type of the output.
+//! A typed session encodes commands and queries, and decodes their outputs. The type of the command or query determines
+//! the type of the output:
 //!
 //! ```text
 //!   session.call(&mut client, &Add { by: 1 })? : i64
@@ -20,7 +21,8 @@ use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
 use std::time::Duration;
 
-/// Programs use the sessions of [`crate::sync::Client`]; this is its driver's session in a group whose machine is `M`.
+/// A session of the low-level blocking driver, in a group that runs the state machine `M`. Most programs should use the
+/// sessions of [`crate::sync::Client`] instead.
 #[derive(Debug)]
 pub struct Session<M> {
     group: GroupId,
@@ -28,7 +30,7 @@ pub struct Session<M> {
     machine: PhantomData<fn() -> M>,
 }
 
-/// A command in flight. It behaves like [`blocking::Call`].
+/// A handle to a submitted command whose output has the type `O`. It behaves like [`blocking::Call`].
 #[derive(Debug)]
 #[must_use = "the command is under way in any case, but only this says what became of it"]
 pub struct Call<O> {
@@ -37,15 +39,16 @@ pub struct Call<O> {
 }
 
 impl<M: Machine> Session<M> {
-    /// Opens a session in the first group of a keyspace, even if it has other groups. The first group has all keys,
-    /// unless the keyspace was created to spread them. In that case use [`crate::sync::Keyspace::of`], which finds the
-    /// group of a key.
+    /// Opens a session in the first group of a keyspace, even if the keyspace has other groups. The first group holds
+    /// all keys, unless the keyspace was created to spread its keys over its groups. In that case use
+    /// [`crate::sync::Keyspace::of`], which finds the group of a key.
     ///
     /// # Errors
-    /// See [`Client::groups`] and [`Client::open`].
+    /// Fails like [`Client::groups`] and [`Client::open`].
     pub fn open(client: &mut Client, keyspace: &str) -> Result<Self, ClientError> {
         match Self::open_first(client, keyspace) {
-            // The map was older than the deletion of the keyspace. A newer one may have another keyspace by this name.
+            // The keyspace was deleted after the cluster map was fetched. A newer map may have another keyspace with
+            // the same name.
             Err(ClientError::Refused(Refusal::NotFound)) => {
                 client.refresh_map()?;
                 Self::open_first(client, keyspace)
@@ -66,7 +69,7 @@ impl<M: Machine> Session<M> {
     /// Opens a session in a group.
     ///
     /// # Errors
-    /// See [`Client::open`].
+    /// Fails like [`Client::open`].
     pub fn open_in(client: &mut Client, group: GroupId) -> Result<Self, ClientError> {
         Ok(Self::of(group, client.open(group)?))
     }
@@ -80,7 +83,7 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// The untyped session.
+    /// Returns the key that identifies this session in the untyped calls of `Client`.
     #[must_use]
     pub const fn key(&self) -> SessionKey {
         self.key
@@ -89,7 +92,7 @@ impl<M: Machine> Session<M> {
     /// Runs a command and returns its output.
     ///
     /// # Errors
-    /// See [`Client::command`]. `BadAnswer` when the output does not decode as the command's type.
+    /// Fails like [`Client::command`]. Returns `BadAnswer` if the output does not decode as the command's output type.
     pub fn call<C: Command<M>>(
         &self,
         client: &mut Client,
@@ -98,17 +101,17 @@ impl<M: Machine> Session<M> {
         self.fate(client, command).into_result()
     }
 
-    /// Runs a command. Without an output, the result says what is known, so that the caller can decide whether to run
-    /// it again.
+    /// Runs a command and returns its outcome. If there is no output, the outcome says whether the command may have
+    /// been applied, so that the caller can decide whether to retry.
     pub fn fate<C: Command<M>>(&self, client: &mut Client, command: &C) -> Fate<C::Output> {
         let submitted = self.submit(client, command);
         submitted.map_or_else(Fate::NotSent, |mut call| call.wait(Duration::MAX))
     }
 
-    /// Submits a command, like [`Client::submit`].
+    /// Submits a command without waiting for its output, like [`Client::submit`].
     ///
     /// # Errors
-    /// See [`Client::submit`].
+    /// Fails like [`Client::submit`].
     pub fn submit<C: Command<M>>(
         &self,
         client: &mut Client,
@@ -123,15 +126,15 @@ impl<M: Machine> Session<M> {
     /// Cancels a command, like [`Client::give_up`].
     ///
     /// # Errors
-    /// See [`Client::give_up`].
+    /// Fails like [`Client::give_up`].
     pub fn give_up<O>(&self, client: &mut Client, call: &Call<O>) -> Result<(), ClientError> {
         client.give_up(self.key, &call.call)
     }
 
-    /// Asks a query. The answer is at least as fresh as everything that this session has seen.
+    /// Runs a query. The result is at least as fresh as everything that this session has seen.
     ///
     /// # Errors
-    /// See [`Client::query`].
+    /// Fails like [`Client::query`].
     pub fn ask<Q: Query<M>>(
         &self,
         client: &mut Client,
@@ -144,10 +147,10 @@ impl<M: Machine> Session<M> {
         Ok(Answered::new(reply))
     }
 
-    /// The events of this session, like [`Client::events`].
+    /// Returns a reader for the events of this session, like [`Client::events`].
     ///
     /// # Errors
-    /// See [`Client::events`].
+    /// Fails like [`Client::events`].
     pub fn events(&self, client: &Client) -> Result<blocking::Events<M::Event>, ClientError> {
         client.events(self.key)
     }
@@ -155,7 +158,7 @@ impl<M: Machine> Session<M> {
     /// Closes the session.
     ///
     /// # Errors
-    /// See [`Client::close`].
+    /// Fails like [`Client::close`].
     pub fn close(self, client: &mut Client) -> Result<(), ClientError> {
         client.close(self.key)
     }

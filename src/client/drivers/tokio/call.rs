@@ -1,4 +1,4 @@
-//! A command or a query in flight.
+//! Defines `Call`, the future that resolves to the result of a submitted command or query.
 
 use crate::calls::answer::{AnswerReceiver, AnswerSender, Ticket, answer_channel};
 use crate::calls::fate::{Fate, Reply};
@@ -8,24 +8,27 @@ use core::pin::Pin;
 use core::task::{Context, Poll, ready};
 use std::sync::Arc;
 
-/// A command or a query in flight. As a future, it resolves to the reply.
+/// A submitted command or query. As a future, it resolves to the reply.
 ///
-/// When a command is not answered in time, the call resolves to `OutcomeUnknown`, but the command stays in flight.
-/// Await the call again through `&mut` to get the final outcome: the reply, or the reason why there is none. That may
-/// take as long as the session lives. [`super::Session::give_up`] cancels the command if it is not too late.
+/// If a command was sent but is not answered in time, the call resolves to `OutcomeUnknown`, and the command stays in
+/// flight. Await the call again through `&mut` to get the final outcome: the reply, or the reason why there is none.
+/// That may take as long as the session stays open. [`super::Session::give_up`] cancels the command if it is not too
+/// late.
 ///
-/// [`ClientError::conclusion`] says what an error means for the command. [`Self::fate`] has all the details.
+/// [`ClientError::conclusion`] says whether a command may have been applied despite an error. [`Self::fate`] returns a
+/// more detailed outcome.
 #[derive(Debug)]
 #[must_use = "the call is under way in any case, but only this says what became of it"]
 pub struct Call {
     receiver: AnswerReceiver<Fate>,
-    /// The error if the task ends without an answer, which means that the call was not sent. `None` once the final
-    /// result was returned.
+    /// The error to return if the client's task drops the call without an answer, which means that the request was not
+    /// sent. `None` once the final result has been returned.
     closed_error: Option<Arc<ClientError>>,
 }
 
 impl Call {
-    /// Creates a call and the sender of its result. `closed_error` is the error when the task ends without an answer.
+    /// Creates a call and the sender for its result. The call fails with `closed_error` if the sender is dropped
+    /// without an answer.
     pub(super) fn new(closed_error: Arc<ClientError>) -> (AnswerSender<Fate>, Self) {
         let (answer, receiver) = answer_channel();
         let closed_error = Some(closed_error);
@@ -38,22 +41,23 @@ impl Call {
         )
     }
 
-    /// A call that was refused before it reached the task.
+    /// Creates a call that fails at once with `error`, for a request that did not reach the client's task.
     pub(crate) fn refused(error: ClientError) -> Self {
         let (_, call) = Self::new(Arc::new(error));
         call
     }
 
-    /// Waits for the reply. Without one, the result says what is known, so that the caller can decide whether to repeat
-    /// the call.
+    /// Waits for the outcome of the call. If there is no reply, the outcome says whether the command may have been
+    /// applied, so that the caller can decide whether to retry.
     pub async fn fate(mut self) -> Fate {
         self.next_fate().await
     }
 
-    /// Like [`Self::fate`], but can be called again after [`Fate::UnderWay`] to get the next result.
+    /// Waits for the outcome like [`Self::fate`], but can be called again after [`Fate::UnderWay`] to get the next
+    /// result.
     ///
     /// # Panics
-    /// When called again after any other result.
+    /// Panics if it is called again after any other result.
     pub async fn next_fate(&mut self) -> Fate {
         core::future::poll_fn(|context| self.poll_fate(context)).await
     }
@@ -62,8 +66,10 @@ impl Call {
         self.receiver.ticket()
     }
 
+    /// Polls for the next outcome of the call.
+    ///
     /// # Panics
-    /// When the last result was already returned.
+    /// Panics if the final outcome has already been returned.
     pub(super) fn poll_fate(&mut self, context: &mut Context<'_>) -> Poll<Fate> {
         let received = ready!(Pin::new(&mut self.receiver).poll(context));
         if let Some(fate @ Fate::UnderWay(_)) = received {

@@ -1,7 +1,8 @@
-//! Limits concurrent calls: when there is no room, calls wait instead of being refused.
+//! Limits the number of concurrent calls, so that excess calls wait instead of failing with `QueueFull`.
 //!
-//! The limits are those for the waiting commands of one session, in number and in bytes. Further calls get their turn
-//! in order of arrival.
+//! The client refuses a command if too many commands or bytes of its session are waiting to be sent. A call that first
+//! acquires permits here stays within both limits. Calls get their permits in order of arrival. The same type also
+//! limits the queries and the sessions of a client.
 
 use crate::calls::answer::Permit;
 use crate::calls::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
@@ -12,16 +13,16 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// A command takes one place for each started block of this size, and at least one. So neither the limit in bytes nor
-/// the limit in commands is exceeded.
+/// The number of bytes that one permit covers. A command needs its size divided by this, rounded up, and at least one
+/// permit. So one semaphore enforces both the limit in bytes and the limit in commands.
 const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 
-/// The free places of one session.
+/// A semaphore for calls. Clones share the same permits.
 #[derive(Clone, Debug)]
 pub(super) struct CallSemaphore(Arc<Semaphore>);
 
 impl CallSemaphore {
-    /// Starts with all places free.
+    /// Creates a semaphore with one permit for each command that may wait in a session.
     pub(super) fn new() -> Self {
         Self::with_permits(WAITING_COMMANDS_MAX)
     }
@@ -30,7 +31,8 @@ impl CallSemaphore {
         Self(Arc::new(Semaphore::new(permits)))
     }
 
-    /// Waits for the places of a command; `None` when there was no room in time. They travel with its request.
+    /// Waits for the permits that a request of size `bytes` needs. Returns `None` if they are not free early enough to
+    /// send the request before `deadline_ns`. The caller attaches the permits to its request.
     pub(super) async fn acquire(&self, bytes: usize, deadline_ns: u64) -> Option<Permit> {
         let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, WAITING_COMMANDS_MAX);
         let permits = u32::try_from(permits).expect("a small limit");
@@ -50,7 +52,7 @@ impl CallSemaphore {
         Some(Some(Arc::new(permit)))
     }
 
-    /// Takes one place if it is free.
+    /// Takes one permit without waiting. Returns `None` if no permit is free.
     pub(super) fn try_acquire(&self) -> Option<Permit> {
         Some(Some(Arc::new(
             Arc::clone(&self.0).try_acquire_owned().ok()?,

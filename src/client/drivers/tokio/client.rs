@@ -1,4 +1,8 @@
-//! A client of a cluster. It opens sessions, and asks queries without a session.
+//! Defines the client handle of the low-level Tokio driver. The handle opens sessions, and runs queries without a
+//! session.
+//!
+//! Each client has one background task that does its I/O. Handles send requests to that task through a bounded queue.
+//! Functions whose names end in `_in_turn` wait for free capacity instead of failing with `QueueFull`.
 
 use super::call::Call;
 use super::call_semaphore::CallSemaphore;
@@ -29,34 +33,37 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-/// Programs use [`crate::Client`]; this is a handle to its driver.
+/// A handle to the low-level Tokio driver. Most programs should use [`crate::Client`] instead.
 ///
-/// Clones are handles to the same one. The documentation of this module describes what applies to all calls.
+/// Clones are handles to the same client. The documentation of the module `tokio` describes the rules that apply to all
+/// calls.
 #[derive(Clone, Debug)]
 pub struct Client {
     requests: mpsc::Sender<Request>,
-    /// The error of calls when the task has ended.
+    /// The error that calls return once the client's task has ended.
     ended: Arc<ClientError>,
     options: Options,
     timeout_ns: u64,
-    /// Its renewal applies only to sessions that the program has as its own.
+    /// The options for the sessions and queries of this handle. Its `renewal` applies only to sessions opened with
+    /// `open_own`.
     strategy: Strategy,
-    /// The places for concurrent queries.
+    /// Limits concurrent queries, and commands without a session.
     query_permits: CallSemaphore,
-    /// Those for sessions. They are fewer than the places of the queue, of which each session reserves one.
+    /// Limits the number of sessions. Each session reserves a slot in the request queue, so there are fewer permits
+    /// than the queue has slots.
     session_permits: CallSemaphore,
     state: WatchCell<ClientState>,
 }
 
 impl Client {
-    /// Connects to the cluster at these addresses, and gets its map. Each call waits for at most `timeout`. Starts the
-    /// task of the client on the current runtime.
+    /// Connects to the cluster at these addresses, and fetches the cluster map (its nodes, keyspaces and groups).
+    /// Spawns the client's task on the current runtime. This call and each later call wait for at most `timeout`.
     ///
     /// # Errors
-    /// `NotReached` when no node sent a map in time, or the list of addresses is empty.
+    /// Returns `NotReached` if no node sent a map in time, or if the list of addresses is empty.
     ///
     /// # Panics
-    /// Outside of a Tokio runtime, or in one without IO and time.
+    /// Panics outside of a Tokio runtime, or in a runtime without I/O and timers.
     pub async fn connect(
         endpoints: &[String],
         options: Options,
@@ -65,13 +72,15 @@ impl Client {
         Self::begin(None, None, endpoints, options, timeout).await
     }
 
-    /// Like [`Self::connect`], but only to a cluster with this name. Addresses of other clusters are passed over.
+    /// Connects like [`Self::connect`], but only to a cluster whose name is `cluster`. Addresses that belong to other
+    /// clusters are skipped.
     ///
     /// # Errors
-    /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
+    /// Returns `Refused` with `OtherCluster` if all addresses belong to other clusters. Otherwise fails like
+    /// [`Self::connect`].
     ///
     /// # Panics
-    /// See [`Self::connect`].
+    /// Panics in the same cases as [`Self::connect`].
     pub async fn connect_to(
         cluster: &str,
         endpoints: &[String],
@@ -108,7 +117,8 @@ impl Client {
         Ok(client)
     }
 
-    /// A handle to the same client. Its calls, and those of sessions opened with it, wait for at most `timeout`.
+    /// Returns a handle to the same client with another timeout. The calls of that handle, and of the sessions that it
+    /// opens, wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         let mut client = self.clone();
@@ -116,21 +126,21 @@ impl Client {
         client
     }
 
-    /// A handle to the same client. The sessions that it opens have this policy for the case that they cannot keep up
-    /// with their events. Sessions that are open already keep theirs.
+    /// Returns a handle to the same client that opens sessions with the policy `overflow`. The policy says what happens
+    /// when a session cannot keep up with its events. Sessions that are already open keep their policy.
     #[must_use]
     pub fn on_overflow(&self, overflow: Overflow) -> Self {
         self.with(|strategy| strategy.overflow = overflow)
     }
 
-    /// A handle to the same client with another strategy.
+    /// Returns a handle to the same client whose strategy is modified by `change`.
     pub(crate) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
         let mut client = self.clone();
         change(&mut client.strategy);
         client
     }
 
-    /// Runs a command of level `None` when it is its turn.
+    /// Waits for free capacity, and then runs a command without a session (consistency level `None`).
     pub(crate) async fn submit_loose(
         &self,
         group: GroupId,
@@ -152,29 +162,30 @@ impl Client {
         Ok(call.fate().await)
     }
 
-    /// Gets a new map from the cluster, for example to find groups that were created recently.
+    /// Fetches a new cluster map, for example to find groups that were created recently.
     ///
     /// # Errors
-    /// `NotReached` when no node sent a map in time.
+    /// Returns `NotReached` if no node sent a map in time.
     pub async fn refresh_map(&self) -> Result<Map, ClientError> {
         Ok(self.map(None).await?.map)
     }
 
-    /// How well the client is in touch with its cluster now. After a timeout, this names the addresses that failed.
+    /// Reports which nodes the client currently fails to reach, and whether its cluster map is unconfirmed. Call this
+    /// after a timeout to learn which addresses failed.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub async fn contact(&self) -> Result<Contact, ClientError> {
         let (answer, receiver) = answer_channel();
         self.post(Request::Contact(answer))?;
         receiver.await.ok_or_else(|| self.ended())
     }
 
-    /// The groups of a keyspace, in the order to which keys are mapped. Gets a new map when the present one lacks the
-    /// keyspace.
+    /// Returns the groups of a keyspace, in the order that is used to map keys to groups. Fetches a new cluster map if
+    /// the current map lacks the keyspace.
     ///
     /// # Errors
-    /// `NoKeyspace` when the new map lacks it, too.
+    /// Returns `NoKeyspace` if the new map lacks the keyspace too.
     pub async fn groups(&self, keyspace: &str) -> Result<Vec<GroupId>, ClientError> {
         let known = self.map(Some(keyspace.to_owned())).await?;
         let map = known.map;
@@ -186,13 +197,15 @@ impl Client {
     /// Opens a session in a group. If this future is dropped, the session is closed as soon as it opens.
     ///
     /// # Errors
-    /// `Refused`, or `TimedOut`. A session that opens after the timeout is closed.
+    /// Returns `QueueFull` if the client has too many sessions or requests, `Refused` if the cluster refuses the
+    /// session, and `TimedOut` if it does not open in time. A session that opens after the timeout is closed.
     pub async fn open(&self, group: GroupId) -> Result<Session, ClientError> {
         let permit = self
             .session_permits
             .try_acquire()
             .ok_or(SubmitError::QueueFull)?;
-        // Reserves a place in the queue for the end of the session, so that a handle can always be dropped.
+        // Reserve a queue slot for the request that closes the session, so that its last handle can be dropped even
+        // when the queue is full.
         let queue_slot = self.requests.clone().try_reserve_owned();
         let queue_slot = queue_slot.map_err(|error| self.send_error(&error))?;
         let (request, receiver) =
@@ -202,12 +215,12 @@ impl Client {
         Ok(Session::new(self.clone(), group, guard))
     }
 
-    /// Opens a session in a group as soon as there is room in the queue.
+    /// Opens a session in a group. Waits if the client has too many sessions or its request queue is full.
     pub(crate) async fn open_in_turn(&self, group: GroupId) -> Result<Session, ClientError> {
         self.open_with(group, None).await
     }
 
-    /// The same for a session that has a status.
+    /// Opens a session like `open_in_turn`, but with a `SessionStatus` through which the program can observe its state.
     pub(crate) async fn open_own(&self, group: GroupId) -> Result<Session, ClientError> {
         let renewal = self.strategy.renewal.unwrap_or_default();
         self.open_with(group, Some(renewal)).await
@@ -262,15 +275,16 @@ impl Client {
         (request, receiver)
     }
 
-    /// Opens a session in the first group of a keyspace, even if it has other groups. The first group has all keys,
-    /// unless the keyspace was created to spread them. In that case use [`crate::Keyspace::with_permits`], which finds
-    /// the group of a key.
+    /// Opens a session in the first group of a keyspace, even if the keyspace has other groups. The first group holds
+    /// all keys, unless the keyspace was created to spread its keys over its groups. In that case use
+    /// [`crate::Keyspace::of`], which finds the group of a key.
     ///
     /// # Errors
-    /// See [`Self::groups`] and [`Self::open`].
+    /// Fails like [`Self::groups`] and [`Self::open`].
     pub async fn open_in(&self, keyspace: &str) -> Result<Session, ClientError> {
         match self.open_first(keyspace).await {
-            // The map was older than the deletion of the keyspace. A newer one may have another keyspace by this name.
+            // The keyspace was deleted after the cluster map was fetched. A newer map may have another keyspace with
+            // the same name.
             Err(ClientError::Refused(Refusal::NotFound)) => self.open_first(keyspace).await,
             response => response,
         }
@@ -285,7 +299,8 @@ impl Client {
         self.open(group).await
     }
 
-    /// Asks a query without a session. The call fails with `TimedOut` or with the refusal.
+    /// Submits a query without a session. The returned call fails with `TimedOut` if the query is not answered in time,
+    /// and with `Refused` if the cluster refuses it.
     pub fn query(
         &self,
         group: GroupId,
@@ -303,11 +318,12 @@ impl Client {
         self.ask(question, bytes.into())
     }
 
-    /// Closes each session after its last command, and waits until the task has ended. Other handles of this client
-    /// cannot be used afterwards; their calls fail as on a closed session.
+    /// Closes each session after its last command, and waits until the client's task has ended. Other handles of this
+    /// client cannot be used afterwards: their calls fail as they would on a closed session.
     ///
     /// # Errors
-    /// `TimedOut` when the end of a session was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if the close of a session was not confirmed in time. That session then expires after its
+    /// session timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         let (answer, receiver) = answer_channel();
@@ -322,8 +338,8 @@ impl Client {
         receiver.await.unwrap_or(Ok(()))
     }
 
-    /// The map with the slots of this keyspace. Waits for room in the queue. Gets a new map when the present one lacks
-    /// the keyspace.
+    /// Returns the cluster map together with the slots, which say which group of `keyspace` holds a key. Fetches a new
+    /// map if the current map lacks the keyspace. Waits if the request queue is full.
     pub(crate) async fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
         let (answer, receiver) = answer_channel();
         let request = Request::Map {
@@ -345,7 +361,7 @@ impl Client {
         .await
     }
 
-    /// Puts a request into the queue and waits for its result.
+    /// Queues a request for the client's task, and waits for its result.
     pub(super) async fn request<T>(
         &self,
         make: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
@@ -355,7 +371,7 @@ impl Client {
         receiver.await.unwrap_or_else(|| Err(self.ended()))
     }
 
-    /// Asks a query. It is in the queue when this returns.
+    /// Queues a query without waiting. If the queue is full or closed, the returned call fails at once.
     pub(super) fn ask(&self, question: Question, bytes: Vec<u8>) -> Call {
         let (answer, call) = self.new_call();
         let request = Request::Ask {
@@ -370,7 +386,7 @@ impl Client {
         }
     }
 
-    /// Asks a query when it is its turn.
+    /// Waits for free capacity, and then runs a query and returns its outcome.
     pub(crate) async fn query_in_turn(
         &self,
         group: GroupId,
@@ -403,19 +419,20 @@ impl Client {
         }
     }
 
-    /// Puts a request into the queue, or returns why that failed.
+    /// Queues a request for the client's task. Fails if the queue is full or the client has ended.
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
         self.requests
             .try_send(request)
             .map_err(|error| self.send_error(&error))
     }
 
-    /// Puts a request into the queue, and waits for room if necessary.
+    /// Queues a request for the client's task, and waits if the queue is full.
     pub(super) fn post_in_turn(
         &self,
         request: Request,
     ) -> impl Future<Output = Result<(), ClientError>> {
-        // There is nearly always room, and the future of each call would otherwise hold two more copies of its request.
+        // The queue is rarely full, so box the future that waits. Otherwise the future of every call would hold two
+        // more copies of its request.
         let waiting = self.requests.try_send(request).err();
         let waiting = waiting.map(|it| Box::pin(self.requests.send(it.into_inner())));
         async move {
@@ -449,7 +466,7 @@ impl Client {
         &self.state
     }
 
-    /// The timeout of each call.
+    /// Returns the timeout of each call.
     pub(crate) const fn timeout(&self) -> Duration {
         Duration::from_nanos(self.timeout_ns)
     }

@@ -1,7 +1,9 @@
-//! The task of a client: one loop that takes requests, moves bytes and delivers results.
+//! Runs the background task of a Tokio client: one loop that takes requests from the handles, sends and receives bytes,
+//! and delivers results.
 //!
-//! Each turn polls everything once. If something changed, the next turn follows immediately. Otherwise the queue, the
-//! sockets and the timer have all been polled, so each of them will wake the task.
+//! Each iteration of the loop (a *turn*) polls the request queue and the sockets once. If anything changed, the next
+//! turn follows immediately. Otherwise the task also polls its timer and sleeps. All three sources have then registered
+//! its waker, so any of them can wake it.
 
 use super::sockets::Sockets;
 use crate::calls::limits::REQUESTS_PER_TURN;
@@ -16,10 +18,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Sleep, sleep};
 
-/// Wakes the task when the protocol's next timer is due.
+/// Wakes the task when the next timer of the protocol, or the next deadline of a call, is due.
 struct Alarm {
     sleep: Pin<Box<Sleep>>,
-    /// The time for which the alarm is set; `None` after it went off.
+    /// The time for which the alarm is set. `None` if it has fired or was never set.
     due_ns: Option<u64>,
 }
 
@@ -27,7 +29,7 @@ struct Alarm {
 pub(super) struct Driver {
     protocol: Protocol,
     queue: mpsc::Receiver<Request>,
-    /// Requests taken from the queue. Empty between turns.
+    /// A buffer for the requests that a turn takes from the queue. It is empty between turns.
     taken: Vec<Request>,
     sockets: Sockets,
     dispatcher: Dispatcher,
@@ -58,7 +60,8 @@ impl Driver {
         }
     }
 
-    /// Runs until the client is closed or its last handle is dropped, and then until its sessions are closed.
+    /// Runs the loop until the client is closed or its last handle is dropped, and then until its sessions are closed
+    /// or the deadline for that has passed.
     pub(super) async fn run(mut self) {
         while !self.dispatcher.is_over(now_ns()) {
             poll_fn(|context| self.poll_turn(context)).await;
@@ -117,8 +120,9 @@ impl Driver {
     }
 }
 
-/// A program that ends drops its handles, and then its runtime with this task. What the sockets take at once still
-/// closes the sessions, so that their locks are free before they expire.
+/// Makes a last attempt to close the sessions, so that their locks are freed before the sessions expire. A program that
+/// exits drops its handles and then its runtime, which drops this task before it can shut down normally. Only the bytes
+/// that the sockets accept immediately are sent.
 impl Drop for Driver {
     fn drop(&mut self) {
         self.dispatcher.begin_end(&mut self.protocol, 0);

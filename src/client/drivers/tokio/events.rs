@@ -1,4 +1,4 @@
-//! The events of a session, for a task.
+//! Defines `Events`, with which a Tokio task reads the events that a state machine publishes to a session.
 
 use crate::calls::mailbox::EventReader;
 use crate::error::EventError;
@@ -13,10 +13,10 @@ use margay_types::{Index, SessionId};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// The events of one session, each once and in order, whatever connections break and leaders change. It is a
-/// [`Stream`].
+/// A [`Stream`] of the events of one session. Each event is delivered once and in order, even when connections break
+/// and leaders change.
 ///
-/// It ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
+/// The stream ends after [`EventError::SessionEnded`]. It does not keep its session or its client alive.
 #[derive(Debug)]
 pub struct Events<E> {
     reader: EventReader,
@@ -35,29 +35,30 @@ impl<E: DecodeOwned> Events<E> {
         self.reader
     }
 
-    /// The id by which the machine knows the session.
+    /// Returns the id by which the state machine knows the session.
     #[must_use]
     pub fn session(&self) -> SessionId {
         self.reader.session
     }
 
-    /// The index of the entry that published the oldest unread event, if there is one. An answer with this index or a
-    /// greater one reflects that event.
+    /// Returns the index of the log entry that published the oldest unread event, or `None` if there is no unread
+    /// event. A reply whose index is at least this index reflects that event.
     #[must_use]
     pub fn unread_index(&self) -> Option<Index> {
         self.reader.unread_index()
     }
 
-    /// Keeps fewer unread events than usual: beyond this many bytes, the oldest are reported as lost. A program with
-    /// many readers can give them one limit, and change it as they come and go.
+    /// Limits the unread events of this reader to `bytes_max` bytes, if that is less than the default limit. Beyond the
+    /// limit, the oldest events are dropped and reported as lost. A program with many readers can share one value among
+    /// them, and adjust it as readers come and go.
     pub fn limit_unread(&self, bytes_max: Arc<AtomicUsize>) {
         self.reader.limit_unread(bytes_max);
     }
 
-    /// Passes over events until `is_wanted` accepts one, for at most `timeout`.
+    /// Waits for an event that `is_wanted` accepts, for at most `timeout`. Discards the events before it.
     ///
     /// # Errors
-    /// See [`EventError`].
+    /// Returns `TimedOut` if no such event arrives in time. See [`EventError`] for the other errors.
     pub async fn until(
         &mut self,
         timeout: Duration,
@@ -71,12 +72,13 @@ impl<E: DecodeOwned> Events<E> {
     /// Waits for the next event, for at most `timeout`.
     ///
     /// # Errors
-    /// See [`EventError`].
+    /// Returns `TimedOut` if no event arrives in time. See [`EventError`] for the other errors.
     pub async fn next_within(&mut self, timeout: Duration) -> Result<E, EventError> {
         self.until(timeout, |_| true).await
     }
 
-    /// Waits for the next event. Dropping the future loses none.
+    /// Waits for the next event, and returns `None` when the stream has ended. This is cancel safe: dropping the future
+    /// loses no event.
     pub async fn next(&mut self) -> Option<Result<E, EventError>> {
         poll_fn(|context| self.reader.poll_next(context)).await
     }

@@ -1,11 +1,12 @@
-//! Programs use [`crate::Client`]; this is the driver below it.
+//! The low-level Tokio driver below [`crate::Client`], which most programs should use instead.
 //!
-//! It has sessions without types, many concurrent calls as futures, and commands that can be cancelled.
+//! This driver has untyped sessions, many concurrent calls as futures, and commands that can be cancelled. Each client
+//! has a background task that does the I/O:
 //!
 //! ```text
 //!   Client, Session ──requests, bounded──▶ ┌──────────────────────────────┐
 //!   (clones, in any task)                  │ driver: one task per client  │
-//!                                          │   ledger ── open calls       │──▶ sockets
+//!                                          │   Dispatcher: open calls     │──▶ sockets
 //!   Call: a future   ◀──────── reply ───── │   Protocol                   │◀──
 //!                                          └──────────────────────────────┘
 //! ```
@@ -18,35 +19,36 @@
 //!   let (second, first) = (second.await?, first.await?);
 //! ```
 //!
-//! The guarantees are those of the protocol: the commands of a session are applied in the order of the calls to
-//! [`Session::submit`], each once, even when connections break and leaders change.
+//! The commands of a session are applied once each, in the order of the calls to [`Session::submit`], even when
+//! connections break and leaders change.
 //!
-//! **Dropping a future** cancels nothing. `submit` and `query` act when they are called, not when they are polled. A
-//! dropped [`Call`] loses only its reply: its command is sent, and resent after failures, until its outcome is decided,
-//! once. Later commands keep their places. So you can use a `Call` in a `select!` or race it against a timeout, and
-//! await it again afterwards through `&mut call`. Dropping the future of [`Client::open`] closes the session that it
-//! would have returned.
+//! **Dropping a future** cancels nothing. `submit` and `query` act when they are called, not when they are polled. If a
+//! [`Call`] is dropped, only its reply is lost. Its command is still sent, and is resent after failures until its
+//! outcome is decided. Later commands keep their order. So you can use a `Call` in a `select!` or race it against a
+//! timeout, and await it again afterwards through `&mut call`. Dropping the future of [`Client::open`] closes the
+//! session that it would have returned.
 //!
-//! **The deadline** of a call is the timeout of the handle that was called; [`Session::within`] returns a handle with
-//! another one. `TimedOut` means that the command was not sent and never will be. `OutcomeUnknown` means that it was
-//! sent: it is still in flight, and is applied at most once, as long as its session lives. A query changes nothing and
-//! is abandoned.
+//! **The deadline** of a call follows from the timeout of the handle that made the call. [`Session::within`] returns a
+//! handle with another timeout. `TimedOut` means that the command was not sent and never will be. `OutcomeUnknown`
+//! means that the command was sent. It stays in flight as long as its session is open, and is applied at most once. A
+//! query that times out is abandoned, and has changed nothing.
 //!
-//! **Every queue has a limit**, which is named in `limits`. A command beyond a limit is refused at once, before it has
-//! a number, as [`SubmitError::QueueFull`](crate::SubmitError::QueueFull). It was not sent; continue after a
-//! completion. [`Session::call_in_turn`] waits for room instead.
+//! **Every queue has a limit**, which is defined in `limits`. A command that would exceed a limit fails at once with
+//! [`SubmitError::QueueFull`](crate::SubmitError::QueueFull), before it gets a sequence number. It was not sent, so you
+//! can submit it again after another call has completed. [`Session::call_in_turn`] waits for free capacity instead.
 //!
-//! **Events** of a session come from [`Session::events`], as a stream.
+//! **Events** that the state machine publishes to a session are available as a stream from [`Session::events`].
 //!
-//! **The end.** When the last handle of a session is dropped, the session is closed after its last command. When the
+//! **Shutdown.** When the last handle of a session is dropped, the session is closed after its last command. When the
 //! last handle of a client is dropped, the task waits until the sessions are closed, for at most the client's timeout,
-//! and ends. [`Client::close`] does the same at once and waits for it. If the runtime ends first, the sessions end by
-//! their own timeout.
+//! and ends. [`Client::close`] starts that shutdown at once and waits for it. If the runtime ends first, sessions that
+//! could not be closed expire after their session timeout.
 //!
-//! Files in this folder: `client`, `session`, `call`, `events` and `typed` are the handles; `driver` is the task, with
-//! its `sockets`. The bookkeeping of open calls is in `calls`, for all drivers.
+//! **Time** always comes from the host's clock, even when a test pauses the clock of the runtime.
 //!
-//! Not done: the time is always the machine's, even when a test pauses the clock of the runtime.
+//! In this folder, `client`, `session`, `call`, `events` and `typed` define the handles, and `call_semaphore` makes
+//! their calls wait for capacity. `driver` is the task, and `sockets` does its I/O. The crate's module `calls` tracks
+//! the open calls, for this driver and for the blocking driver.
 
 mod call;
 mod call_semaphore;

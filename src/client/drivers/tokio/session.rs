@@ -1,4 +1,8 @@
-//! A session, whose commands are applied in the order in which they are submitted, each once.
+//! Defines the session handle of the low-level Tokio driver. The commands of a session are applied once each, in the
+//! order in which they are submitted.
+//!
+//! Handles send requests to the client's background task through a bounded queue. Functions whose names end in
+//! `_in_turn` wait for free capacity instead of failing with `QueueFull`.
 
 use super::call::Call;
 use super::call_semaphore::CallSemaphore;
@@ -19,9 +23,11 @@ use margay_wire::client::QueryLevel;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Programs use the sessions of [`crate::Client`]; this is a handle to a session of its driver.
+/// A handle to a session of the low-level Tokio driver. Most programs should use the sessions of [`crate::Client`]
+/// instead.
 ///
-/// Clones are handles to the same session. When the last one is dropped, the session is closed after its last command.
+/// Clones are handles to the same session. When the last handle is dropped, the session is closed after its last
+/// command.
 #[derive(Clone, Debug)]
 pub struct Session {
     client: Client,
@@ -44,7 +50,7 @@ impl Session {
         self.guard.was_used
     }
 
-    /// A handle to the same session whose calls wait for at most `timeout`.
+    /// Returns a handle to the same session whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
@@ -55,24 +61,29 @@ impl Session {
         }
     }
 
-    /// The group of this session.
+    /// Returns the group in which this session was opened.
     #[must_use]
     pub const fn group(&self) -> GroupId {
         self.group
     }
 
-    /// Identifies this session within its client.
+    /// Returns the key that identifies this session within its client.
     #[must_use]
     pub fn key(&self) -> SessionKey {
         self.guard.key
     }
 
-    /// Submits a command. When this returns, the command has its place in the session's order. It is carried out
-    /// whether or not the call is awaited.
+    /// Submits a command. When this returns, the command's position in the order of the session's commands is fixed.
+    /// The command is carried out whether or not the call is awaited.
     ///
-    /// The call resolves to the output, or fails. `Submit`: the command was not accepted. `TimedOut`: it was not sent
-    /// in time, and never will be. `OutcomeUnknown`: it was sent, and was not answered in time or its session was lost.
-    /// Otherwise the call fails with the refusal. [`Call::fate`] distinguishes these cases.
+    /// The call resolves to the output, or to an error:
+    ///
+    /// * `Submit`: the command was not accepted.
+    /// * `TimedOut`: the command was not sent in time, and never will be.
+    /// * `OutcomeUnknown`: the command was sent, but was not answered in time, or its session was lost.
+    /// * Other errors say why the command was refused or not sent, or why its output is not available.
+    ///
+    /// [`Call::fate`] returns these cases as an enum.
     pub fn submit(&self, operation: OperationId, bytes: impl Into<Vec<u8>>) -> Call {
         let submitted = self.command(
             self.client.deadline_ns(),
@@ -88,11 +99,11 @@ impl Session {
         submitted.unwrap_or_else(Call::refused)
     }
 
-    /// Runs a command when it is its turn. When there are too many concurrent calls they wait for each other, where
-    /// [`Self::submit`] would refuse some. Commands are applied in the order in which they got their turn.
+    /// Runs a command, first waiting for free capacity if the session has too many concurrent calls. In that situation,
+    /// [`Self::submit`] would refuse the command. Commands are applied in the order in which they got their capacity.
     ///
     /// # Errors
-    /// Those of [`Self::submit`]. `TimedOut` also when its turn did not come in time.
+    /// Fails like a call from [`Self::submit`]. Also returns `TimedOut` if no capacity became free in time.
     pub async fn call_in_turn(
         &self,
         operation: OperationId,
@@ -104,7 +115,7 @@ impl Session {
         fate.into_result()
     }
 
-    /// Runs a command when it is its turn. Without an output, the result says what is known.
+    /// Waits for free capacity, and then runs a command and returns its outcome.
     pub(crate) async fn fate_in_turn(
         &self,
         operation: OperationId,
@@ -124,7 +135,7 @@ impl Session {
         }
     }
 
-    /// The same, but the command is cancelled if its time is over or this future is dropped.
+    /// Runs a command like `fate_in_turn`, but cancels it if its deadline passes or this future is dropped.
     pub(crate) async fn fate_or_give_up(
         &self,
         operation: OperationId,
@@ -158,7 +169,7 @@ impl Session {
         fate
     }
 
-    /// Submits a command as soon as there is room in the queue.
+    /// Submits a command without waiting for its outcome. Waits only if the client's request queue is full.
     pub(crate) async fn post_in_turn(
         &self,
         deadline_ns: u64,
@@ -172,7 +183,7 @@ impl Session {
         Ok(call)
     }
 
-    /// How the session stands, if the program has it as its own.
+    /// Returns the status of the session, if it was opened with `Client::open_own`.
     pub(crate) fn status(&self) -> Option<&SessionStatus> {
         self.guard.status.as_ref()
     }
@@ -212,19 +223,20 @@ impl Session {
         Ok((Request::Submit { session, command }, call))
     }
 
-    /// Cancels a command of this session. Await the call again to learn the outcome: `Refused` with `Skipped` means
-    /// that the command was not applied and never will be. An output means that it was too late to cancel.
+    /// Cancels a command of this session. Await the call again to learn the outcome. The error `Refused` with `Skipped`
+    /// means that the command was not applied and never will be. An output means that it was too late to cancel.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn give_up(&self, call: &Call) -> Result<(), ClientError> {
         let session = self.guard.key;
         let call = call.ticket();
         self.client.post(Request::GiveUp { session, call })
     }
 
-    /// Asks a query. The answer is at least as fresh as everything that this session has seen. The query is in the
-    /// queue when this returns. The call fails with `TimedOut` or with the refusal.
+    /// Submits a query, which is queued by the time this returns. The result is at least as fresh as everything that
+    /// this session has seen. The returned call fails with `TimedOut` if the query is not answered in time, and with
+    /// `Refused` if the cluster refuses it.
     pub fn query(
         &self,
         operation: OperationId,
@@ -235,11 +247,11 @@ impl Session {
         self.client.ask(question, bytes.into())
     }
 
-    /// The events of this session from now on; from its opening on, if this is its first call. Each call of this
-    /// function gets all of them.
+    /// Returns a stream of the events that this session receives from now on. If this is the first call on the session,
+    /// the stream also has the events since the session opened. Each stream gets its own copy of every event.
     ///
     /// # Errors
-    /// `Submit` with `NotOpen` if the session has ended.
+    /// Returns `Submit` with `NotOpen` if the session has ended.
     pub async fn events<E: DecodeOwned>(&self) -> Result<Events<E>, ClientError> {
         let (session, (answer, receiver)) = (self.guard.key, answer_channel());
         self.client
@@ -251,10 +263,10 @@ impl Session {
             .map(Events::new)
     }
 
-    /// Why the session was lost; `None` while it lives, or when it was closed.
+    /// Returns why the session was lost, or `None` if it is still open or was closed on request.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub async fn ended(&self) -> Result<Option<Refusal>, ClientError> {
         let (answer, receiver) = answer_channel();
         let session = self.guard.key;
@@ -262,10 +274,11 @@ impl Session {
         receiver.await.ok_or_else(|| self.client.ended())
     }
 
-    /// Closes the session for all its handles, after the commands that were submitted before.
+    /// Closes the session for all its handles, after the commands that were already submitted.
     ///
     /// # Errors
-    /// `TimedOut` when the end was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its session
+    /// timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         let (session, deadline_ns) = (self.guard.key, self.client.deadline_ns());
         self.client
@@ -278,7 +291,7 @@ impl Session {
     }
 }
 
-/// A command that is cancelled if nobody waits for it any more.
+/// A guard that cancels a command if the future that waits for it is dropped.
 struct CancelOnDrop<'a> {
     session: &'a Session,
     call: Call,
@@ -291,7 +304,8 @@ impl Drop for CancelOnDrop<'_> {
             && self.session.give_up(&self.call).is_err()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            // The queue is full, and the command must still be cancelled.
+            // The request queue may be full. The command must still be cancelled, so let a new task wait for a free
+            // slot.
             let (client, session, call) = (
                 self.session.client.clone(),
                 self.session.guard.key,

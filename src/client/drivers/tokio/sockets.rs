@@ -1,7 +1,9 @@
-//! The sockets of a client: dials, sends and closes as the protocol requests, and receives.
+//! Manages the sockets of a Tokio client. Connects, sends and closes as the protocol requests, and passes received
+//! bytes to the protocol.
 //!
-//! One task polls all of them, because there are few: one per shard and lane. Per turn it reads at most one buffer from
-//! each, so that a busy connection does not starve the others.
+//! One task polls all sockets, because there are few: `Options::connections_per_shard` for each shard (server core)
+//! that the client uses. Each poll reads at most one buffer from each socket, so that a busy connection does not starve
+//! the others.
 
 use crate::calls::Progress;
 use crate::clock::now_ns;
@@ -27,7 +29,7 @@ enum Socket {
     Open(TcpStream),
 }
 
-/// Most bytes received from one connection per turn.
+/// The maximum number of bytes that one poll reads from a connection.
 const RECEIVE_BYTES: usize = 256 << 10;
 
 /// The sockets of a protocol's connections.
@@ -46,7 +48,7 @@ impl Sockets {
         }
     }
 
-    /// Sends what fits, without the runtime.
+    /// Writes as many pending bytes as the sockets accept immediately. This works without a running runtime.
     pub(super) fn flush(&self, protocol: &mut Protocol) {
         for (connection, socket) in &self.sockets {
             if let Socket::Open(stream) = socket {
@@ -55,7 +57,8 @@ impl Sockets {
         }
     }
 
-    /// Opens and closes connections as the protocol requests, and moves bytes until every socket would block.
+    /// Opens and closes connections as the protocol requests. Then sends on each socket until it would block, and reads
+    /// from it once.
     pub(super) fn poll(&mut self, protocol: &mut Protocol, context: &mut Context<'_>) -> Progress {
         let mut progress = Progress::Idle;
         while let Some(connection) = protocol.next_hangup() {
@@ -77,7 +80,7 @@ impl Sockets {
                 }
             }
         }
-        // The loop below polls every socket, so the list of those with unsent bytes is not needed.
+        // The loop below polls every socket, so discard the protocol's list of connections with unsent bytes.
         while protocol.next_unsent().is_some() {}
         let received = &mut self.received;
         self.sockets.retain(|&connection, socket| {
@@ -98,7 +101,8 @@ impl Sockets {
 }
 
 impl Socket {
-    /// Moves bytes without blocking, or returns why the connection has ended.
+    /// Continues to connect, or sends and receives, without blocking. Fails with the reason if the connection has
+    /// ended.
     fn poll(
         &mut self,
         connection: ConnectionId,

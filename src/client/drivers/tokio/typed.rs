@@ -1,6 +1,7 @@
-//! Programs use [`crate::Client`]; these are the typed calls of its driver.
+//! Typed sessions for the low-level Tokio driver. Most programs should use [`crate::Client`] instead.
 //!
-//! The command or query determines the type of the output.
+//! A typed session encodes commands and queries, and decodes their outputs. The type of the command or query determines
+//! the type of the output:
 //!
 //! ```text
 //!   let hits = Session::<Counter>::open(&client, "hits").await?;
@@ -20,14 +21,15 @@ use margay_machine::{Command, DecodeOwned, Machine, Query};
 use margay_types::GroupId;
 use margay_wire::client::QueryLevel;
 
-/// Programs use the sessions of [`crate::Client`]; this is its driver's session in a group whose machine is `M`.
+/// A session of the low-level Tokio driver, in a group that runs the state machine `M`. Most programs should use the
+/// sessions of [`crate::Client`] instead.
 #[derive(Debug)]
 pub struct Session<M> {
     session: super::Session,
     machine: PhantomData<fn() -> M>,
 }
 
-/// A command in flight. It resolves to its output, and otherwise behaves like [`super::Call`].
+/// A submitted command. As a future, it resolves to the decoded output, and otherwise behaves like [`super::Call`].
 #[derive(Debug)]
 #[must_use = "the command is under way in any case, but only this says what became of it"]
 pub struct Call<O> {
@@ -35,7 +37,7 @@ pub struct Call<O> {
     output: PhantomData<fn() -> O>,
 }
 
-/// A query in flight. It resolves to its answer, and otherwise behaves like [`super::Call`].
+/// A submitted query. As a future, it resolves to an `Answered`, and otherwise behaves like [`super::Call`].
 #[derive(Debug)]
 #[must_use = "only this has the answer"]
 pub struct Asked<M, Q> {
@@ -50,7 +52,7 @@ impl<M> Clone for Session<M> {
 }
 
 impl<M> Session<M> {
-    /// Gives a session its type.
+    /// Wraps an untyped session. This does not check that the session's group runs `M`.
     #[must_use]
     pub const fn of(session: super::Session) -> Self {
         Self {
@@ -59,7 +61,7 @@ impl<M> Session<M> {
         }
     }
 
-    /// The untyped session.
+    /// Returns the underlying untyped session.
     #[must_use]
     pub const fn untyped(&self) -> &super::Session {
         &self.session
@@ -67,10 +69,11 @@ impl<M> Session<M> {
 }
 
 impl<M: Machine> Session<M> {
-    /// Opens a session in the first group of a keyspace, even if it has other groups: see [`Client::open_in`].
+    /// Opens a session in the first group of a keyspace, even if the keyspace has other groups. See
+    /// [`Client::open_in`].
     ///
     /// # Errors
-    /// See [`Client::groups`] and [`Client::open`].
+    /// Fails like [`Client::groups`] and [`Client::open`].
     pub async fn open(client: &Client, keyspace: &str) -> Result<Self, ClientError> {
         client.open_in(keyspace).await.map(Self::of)
     }
@@ -78,13 +81,13 @@ impl<M: Machine> Session<M> {
     /// Opens a session in a group.
     ///
     /// # Errors
-    /// See [`Client::open`].
+    /// Fails like [`Client::open`].
     pub async fn open_in(client: &Client, group: GroupId) -> Result<Self, ClientError> {
         client.open(group).await.map(Self::of)
     }
 
-    /// Submits a command. The call fails like that of [`super::Session::submit`], or with `BadAnswer` when the output
-    /// does not decode as the command's type.
+    /// Submits a command. The returned call fails like a call from [`super::Session::submit`], or with `BadAnswer` if
+    /// the output does not decode as the command's output type.
     pub fn call<C: Command<M>>(&self, command: &C) -> Call<C::Output> {
         Call {
             call: encoded(command).map_or_else(super::Call::refused, |it| {
@@ -94,10 +97,11 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// Runs a command when it is its turn, like [`super::Session::call_in_turn`].
+    /// Runs a command, first waiting for free capacity if necessary, like [`super::Session::call_in_turn`].
     ///
     /// # Errors
-    /// See [`super::Session::call_in_turn`]. `BadAnswer` when the output does not decode as the command's type.
+    /// Fails like [`super::Session::call_in_turn`]. Returns `BadAnswer` if the output does not decode as the command's
+    /// output type.
     pub async fn call_in_turn<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
         let bytes = encoded(command)?;
         let called = self.session.call_in_turn(C::OPERATION, bytes).await;
@@ -107,12 +111,12 @@ impl<M: Machine> Session<M> {
     /// Cancels a command, like [`super::Session::give_up`].
     ///
     /// # Errors
-    /// See [`super::Session::give_up`].
+    /// Fails like [`super::Session::give_up`].
     pub fn give_up<O>(&self, call: &Call<O>) -> Result<(), ClientError> {
         self.session.give_up(&call.call)
     }
 
-    /// Asks a query. The answer is at least as fresh as everything that this session has seen.
+    /// Submits a query. The result is at least as fresh as everything that this session has seen.
     pub fn ask<Q: Query<M>>(&self, query: &Q, level: QueryLevel) -> Asked<M, Q> {
         Asked {
             call: encoded(query).map_or_else(super::Call::refused, |it| {
@@ -122,25 +126,25 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// The events of this session, like [`super::Session::events`].
+    /// Returns a stream of the events of this session, like [`super::Session::events`].
     ///
     /// # Errors
-    /// See [`super::Session::events`].
+    /// Fails like [`super::Session::events`].
     pub async fn events(&self) -> Result<super::Events<M::Event>, ClientError> {
         self.session.events().await
     }
 
-    /// Closes the session for all its handles, after the commands that were submitted before.
+    /// Closes the session for all its handles, after the commands that were already submitted.
     ///
     /// # Errors
-    /// See [`super::Session::close`].
+    /// Fails like [`super::Session::close`].
     pub async fn close(self) -> Result<(), ClientError> {
         self.session.close().await
     }
 }
 
 impl<O: DecodeOwned> Call<O> {
-    /// A command that was not accepted.
+    /// Creates a call that fails at once with `error`, for a command that was not accepted.
     pub(crate) fn refused(error: ClientError) -> Self {
         Self {
             call: super::Call::refused(error),
@@ -148,16 +152,17 @@ impl<O: DecodeOwned> Call<O> {
         }
     }
 
-    /// Waits for the output. Without one, the result says what is known, so that the caller can decide whether to
-    /// repeat the call.
+    /// Waits for the outcome of the command. If there is no output, the outcome says whether the command may have been
+    /// applied, so that the caller can decide whether to retry.
     pub async fn fate(mut self) -> Fate<O> {
         self.next_fate().await
     }
 
-    /// Like [`Self::fate`], but can be called again after [`Fate::UnderWay`] to get the next result.
+    /// Waits for the outcome like [`Self::fate`], but can be called again after [`Fate::UnderWay`] to get the next
+    /// result.
     ///
     /// # Panics
-    /// When called again after any other result.
+    /// Panics if it is called again after any other result.
     pub async fn next_fate(&mut self) -> Fate<O> {
         core::future::poll_fn(|context| self.poll_fate(context)).await
     }

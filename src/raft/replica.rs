@@ -176,7 +176,7 @@ impl Replica {
     /// determines the random election timeouts, and must differ between the replicas of a group.
     ///
     /// # Panics
-    /// Panics if the recovered state is inconsistent, or if the timeouts in `options` are.
+    /// Panics if the recovered state is inconsistent, or if the timeouts in `options` contradict each other.
     #[must_use]
     pub fn new(
         number: ReplicaNumber,

@@ -28,7 +28,8 @@
 //! The variants use these terms:
 //! * A *checkpoint* is a snapshot of a group's state.
 //! * A *kept entry* is a log entry that a state machine retains as part of its state.
-//! * A *batch* is one write to the log. It is *covered* once it is durable, and a later durable batch records that.
+//! * A *batch* is a set of log records that go to disk together. It is *covered* once a later durable batch records
+//!   it as durable.
 //! * A *shard* is one core of a node, with its own log. The *manifest* is the node's metadata file.
 
 #[cfg(feature = "mutants")]

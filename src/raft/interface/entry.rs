@@ -27,7 +27,8 @@ pub enum EntryKind {
     Refresh = 8,
     /// Advances the group's replicated clock, so that timers fire even without other traffic.
     Tick = 9,
-    /// Skips an earlier entry that the state machine cannot apply.
+    /// Skips an earlier entry that the state machine cannot apply, or only the one call into the machine that failed
+    /// there.
     Skip = 10,
     /// Makes the replicas save their state at this index as a checkpoint (a snapshot).
     Checkpoint = 11,

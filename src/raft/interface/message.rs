@@ -314,8 +314,8 @@ pub struct Recall {
 /// Reports the promises (terms and acknowledged entries) that the sender remembers of the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recollection {
-    /// The sender's term. A candidate makes its term durable before it requests votes, so the receiver cannot have
-    /// voted for the sender in a greater term.
+    /// The sender's term, which is durable. A candidate makes its term durable before it requests votes, so the
+    /// receiver cannot have voted for the sender in a greater term.
     pub term: Term,
     /// The receiver's promises, as far as the sender has seen them.
     pub promises: MemberPromises,

@@ -213,7 +213,7 @@ impl Replica {
     }
 
     /// Steps down, and starts an election in a new term if this replica may campaign. Called when the leader learns
-    /// that one of its voters has lost data, so that the vote of that member cannot be trusted.
+    /// that a member which voted for it has lost data, so that this vote cannot be trusted.
     pub(crate) fn campaign_again(&mut self, effects: &mut Vec<Effect>) {
         assert!(self.is_leader(), "only a leader was elected");
         self.become_follower(self.hard_state.term, effects);

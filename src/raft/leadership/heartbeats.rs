@@ -22,9 +22,9 @@ use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use margay_types::ReplicaNumber;
 
-/// For how many heartbeat intervals after a real heartbeat appends may replace heartbeats. Members that run older
-/// releases need real heartbeats: only then do they request a checkpoint (a snapshot), or save their record of the
-/// other members' acknowledgements.
+/// The number of heartbeat intervals after which the leader sends real heartbeats, even if appends could replace them.
+/// Members that run older releases need real heartbeats: only then do they request a checkpoint (a snapshot), or save
+/// their record of the other members' acknowledgements.
 const HEARTBEAT_INTERVALS_MAX: u32 = 5;
 
 impl Replica {

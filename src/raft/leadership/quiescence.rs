@@ -1,8 +1,8 @@
 //! Decides when an idle group may become *quiescent*, which means that it stops sending heartbeats.
 //!
-//! Heartbeats for thousands of idle groups would waste CPU time and network capacity. Instead, each pair of shards (the
-//! threads that run replicas on two nodes) exchanges a single *shard heartbeat* for all of their quiescent groups. The
-//! caller sends these messages, and this file supplies the conditions:
+//! Heartbeats for thousands of idle groups would waste CPU time and network capacity. A *shard* is the thread that runs
+//! the replicas of one core. Two shards on different nodes exchange a single *shard heartbeat* for all the quiescent
+//! groups that they share. The caller sends these messages, and this file supplies the conditions:
 //!
 //! * The leader may become quiescent when all members have the whole log and have responded to its latest heartbeat or
 //!   append. It then notifies the followers.

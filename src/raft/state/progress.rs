@@ -391,7 +391,7 @@ impl Progress {
             } => {
                 if in_flight.is_empty() && agreed < self.match_index {
                     // The member lost contact with the leader for a while, and no longer knows how far the logs match.
-                    // It cannot commit further entries until a probe shows it again.
+                    // It cannot commit further entries until a probe has proven the match again.
                     self.become_probe(self.match_index.next());
                 } else if !in_flight.is_empty() && *quiet_ticks >= timeout_ticks {
                     let agreed = agreed.min(self.next_index.previous()).max(self.match_index);

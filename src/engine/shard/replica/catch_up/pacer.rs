@@ -51,7 +51,8 @@ pub(super) struct LogGrowth {
     spare_entries: i64,
     /// The commit index at the previous `update`.
     commit_index: Index,
-    /// The time of the last `update` that found the commit index changed, or no entries waiting to be committed.
+    /// The time of the last `update` at which commits were not stalled: the commit index had changed, or the previous
+    /// `update` had seen no uncommitted entries.
     stalled_since_ns: u64,
 }
 

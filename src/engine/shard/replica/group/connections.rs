@@ -75,8 +75,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// Notifies the Raft core that `member` is reachable. The core only needs to know if it leads, or if it is still
-    /// asking the members what they remember about this replica.
+    /// Notifies the Raft core that `member` is reachable. The core needs this notification only while this replica is
+    /// the leader, or is still asking the members what they remember about it.
     pub(crate) fn on_connected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

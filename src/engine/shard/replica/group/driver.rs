@@ -94,8 +94,8 @@ impl Group {
         self.set_alarm(context);
     }
 
-    /// Makes sure that the alarm fires no later than the core's next deadline. If that deadline moves back, the alarm
-    /// stays. It then fires early, which is harmless.
+    /// Makes sure that the alarm fires no later than the core's next deadline. If that deadline is postponed, the alarm
+    /// is not moved. It then fires early, which is harmless.
     pub(crate) fn set_alarm<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let due = self.due_tick(context);
         if due < self.alarm_tick {

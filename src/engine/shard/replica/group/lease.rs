@@ -56,7 +56,8 @@ impl RoundStarts {
     }
 
     /// Returns the time until which a member that has confirmed `round` will not help to elect another leader.
-    /// `sticky_ticks` is the member's election timeout. Returns 0 if the start of the round is unknown.
+    /// `sticky_ticks` is how long the member refuses to vote after it has heard from the leader, as reported by that
+    /// member. Returns 0 if the start of the round is unknown.
     fn sticky_until_ns(&self, round: Round, sticky_ticks: Ticks) -> u64 {
         let start = self.starts.iter().rfind(|(first, _)| *first <= round);
         let ticks = u64::from(sticky_ticks.number().saturating_sub(LEASE_EARLY_TICKS));

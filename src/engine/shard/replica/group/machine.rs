@@ -213,8 +213,9 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// If this replica leads but its machine is not running, transfers leadership to a member whose machine is.
-    /// Otherwise the group could make no progress. If there is no such member, this replica remains the leader.
+    /// If this replica leads but its machine is not running, transfers leadership to a member whose machine is running.
+    /// The group can make no progress under a leader that applies nothing. If there is no such member, this replica
+    /// remains the leader.
     pub(crate) fn hand_over_if_stopped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.machine.state.is_running() {
             self.hand_over(context, |member| member.applies);

@@ -17,8 +17,8 @@ use margay_wire::refusal::Refusal;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-/// A renewal requests a refresh entry for the time of the previous refresh plus the session's timeout divided by this
-/// number. So all renewals of a group in that interval share one entry.
+/// After a renewal, the next refresh entry is due `timeout / REFRESH_PARTS` after the previous refresh, where `timeout`
+/// is the session's. So all renewals of a group in that interval share one entry.
 const REFRESH_PARTS: u64 = 4;
 /// The divisor that replaces `REFRESH_PARTS` if the client marks its renewal as urgent.
 const URGENT_REFRESH_PARTS: u64 = 20;

@@ -8,8 +8,8 @@
 //! Logging each keep-alive would be expensive. So the leader collects them, and logs them in one *refresh entry* per
 //! quarter of the shortest session timeout.
 //!
-//! Some behaviour depends on the group's *rules*, the version that all its members support. With access control, a
-//! session has an *owner*: the principal (the authenticated identity) that may use it.
+//! Some behaviour depends on the group's *rules*, the cluster version that is in force in it. With access control,
+//! a session has an *owner*: the principal (the authenticated identity) that may use it.
 
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::{Environment, Requester};

@@ -108,8 +108,9 @@ impl Group {
             .hurry(id, context.alarms.tick() + CHANGE_HURRY_TICKS);
     }
 
-    /// Called when the node of `members` is connected again. If one of them is a passive (permanently non-voting)
-    /// member, the leader lets invitations be sent again, because that replica may still have to be created.
+    /// Called when the node of `members` is connected again. If one of them is a passive member (a non-voting replica
+    /// that serves reads), the leader lets invitations be sent again, because that replica may still have to be
+    /// created.
     pub(crate) fn on_members_reconnected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -125,7 +126,7 @@ impl Group {
     }
 
     /// Handles a message from group 0, which may carry a request, and responds with a report. The leader ignores the
-    /// message until it has committed an entry of its term, because it does not know before which configuration is
+    /// message until it has committed an entry of its term. Until then, it does not know which configuration is
     /// committed.
     pub(crate) fn on_step<S: Environment>(
         &mut self,

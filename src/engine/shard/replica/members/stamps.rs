@@ -1,9 +1,9 @@
 //! Makes sure that a replica only accepts messages from peers that mean the same group by its group id.
 //!
 //! Group 0, which has the cluster's metadata, assigns the ids. In a *forced recovery*, an operator lets a group
-//! continue without its quorum, which may lose entries. After such a recovery, group 0 may assign an id again, so two
-//! different groups can have the same id. Each group therefore also has a *stamp*, which distinguishes them. Peers
-//! exchange the stamps of their common groups before any other message about these groups:
+//! continue without its quorum, which may lose entries. After a forced recovery of group 0, that group may assign an id
+//! again, so two different groups can have the same id. Each group therefore also has a *stamp*, which distinguishes
+//! them. Peers exchange the stamps of their common groups before any other message about these groups:
 //!
 //! ```text
 //!   a connection is established   both sides send the stamps of all common groups
@@ -13,8 +13,8 @@
 //! A group that was itself recovered also sends its *history*, the list of its forced recoveries. Its replicas accept
 //! messages only from the same history; see `forced_recovery`.
 //!
-//! Groups that were created before stamps existed have the stamp 0. The *rules* are the version that the whole cluster
-//! supports.
+//! Groups that were created before stamps existed have the stamp 0. The *rules* are the cluster version that is in
+//! force, which an upgrade raises.
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
 use crate::shard::parts::{Environment, Notice, Outbox, PeerId};

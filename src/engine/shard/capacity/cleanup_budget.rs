@@ -24,9 +24,9 @@ pub(crate) struct CleanupBudget {
 }
 
 impl CleanupBudget {
-    /// Called when a command that frees space is let through despite the shortage. Grants as many tick entries as fit
-    /// into a quarter of a log segment. An earlier grant is not topped up, because clients can send any number of
-    /// deletions.
+    /// Called when a command that needs no space, such as a deletion, is let through despite the shortage. Grants as
+    /// many tick entries as fit into a quarter of a log segment. An earlier grant is not topped up, because clients can
+    /// send any number of deletions.
     pub(crate) fn on_deletion(&mut self, segment_bytes: u64) {
         self.spare_ticks
             .get_or_insert(segment_bytes / 4 / TICK_BYTES_MAX);

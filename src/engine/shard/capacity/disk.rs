@@ -20,7 +20,7 @@ pub(crate) fn reserve_bytes(needed_bytes: u64, grown_bytes: u64) -> u64 {
     needed_bytes + grown_bytes.min(needed_bytes) + needed_bytes / DELETIONS_SHARE
 }
 
-/// Returns how many of `free_bytes` checkpoints can use before the log refuses commands.
+/// Returns the part of `free_bytes` that checkpoints can use before the log refuses commands.
 pub(crate) const fn usable_bytes(free_bytes: u64, segment_bytes: u64) -> u64 {
     free_bytes.saturating_sub((RESERVE_SEGMENTS as u64 + 1) * segment_bytes)
 }

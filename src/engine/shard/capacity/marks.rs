@@ -19,8 +19,8 @@ const HYSTERESIS_SHARE: u64 = 200;
 pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64) -> MemoryMark {
     let mark_with =
         |more_bytes: u64| MemoryUse::new(usage.used_bytes + more_bytes, usage.limit_bytes).mark();
-    // The reserve counts as used up to the mark `Full`, which stops growth. It does not count towards `Exhausted`,
-    // because the reserved memory is meant to be used.
+    // The reserve is added to the usage, but can raise the mark only as far as `Full`, which stops growth. It does not
+    // count towards `Exhausted`, because the reserved memory is meant to be used.
     let mark_at = |more_bytes: u64| {
         mark_with(more_bytes + reserve_bytes)
             .min(MemoryMark::Full)

@@ -36,8 +36,8 @@ pub(crate) struct MemoryAllowance {
 }
 
 impl MemoryAllowance {
-    /// Grants three quarters of the memory that is free below `MEMORY_LOW_PERCENT`, or the minimum of `LEAST_SHARE` if
-    /// that is more. The last quarter is left for other groups, and for commands in flight.
+    /// Grants three quarters of the memory that is free below `MEMORY_LOW_PERCENT`. The last quarter is left for other
+    /// groups, and for commands in flight. `LEAST_SHARE` sets a lower bound for the grant.
     pub(crate) fn new(usage: MemoryUse) -> Self {
         let below = |percent: u64| usage.bytes_below(percent) / 4 * 3;
         let least_bytes = below(MEMORY_FULL_PERCENT).min(usage.limit_bytes / LEAST_SHARE);

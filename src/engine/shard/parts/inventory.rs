@@ -26,8 +26,9 @@ pub(crate) struct GroupInventory {
 }
 
 impl GroupInventory {
-    /// Returns the census's status of a group that has this stamp, and that the entry `created` of group 0 created.
-    /// Returns `None` for group 0 itself, without a census, and if the census is too old to cover the group.
+    /// Returns the status that the census has for a group with this stamp. `created` is the index of the entry of group
+    /// 0 that created the group. Returns `None` for group 0 itself, if there is no census, and if the census is too old
+    /// to cover the group.
     pub(crate) fn standing_of(
         &self,
         group: GroupId,
@@ -85,7 +86,8 @@ impl GroupInventory {
             .unwrap_or_default()
     }
 
-    /// Returns the stamp of the groups that the entry `created` of group 0 created, or 0 if it is not known.
+    /// Returns the stamp of the groups that group 0 created with its entry at the index `created`, or 0 if it is not
+    /// known.
     pub(crate) fn stamp_at(&self, created: Index) -> Stamp {
         let census = self.census.as_ref();
         census.map_or(Stamp::new(0), |census| census.stamp_at(created))

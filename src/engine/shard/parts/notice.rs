@@ -16,8 +16,8 @@ use margay_types::{GroupId, Index, NodeId, OperationId, Stamp};
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;
 
-/// The maximum number of notices that wait for the text log. Further notices are dropped, because nothing may be
-/// reading the queue.
+/// The maximum number of notices that wait for the text log. Further notices are dropped, because the queue may have no
+/// reader.
 const NOTICES_MAX: usize = 1_024;
 
 /// How long `margay health` shows a transient problem, which is one that has no defined end. At most one line about

@@ -177,8 +177,9 @@ impl Timing {
         report
     }
 
-    /// Asserts that replicas promise no longer a wait than they keep, now or after a restart. The leases of other nodes
-    /// rely on that. `kept` is the election timeout in the manifest, if it is known.
+    /// Asserts that the time for which replicas promise not to vote is within their election timeout, both now and
+    /// after a restart. The leases of other nodes rely on that. `kept` is the election timeout in the manifest, if it
+    /// is known.
     pub(crate) fn check_invariants(&self, kept: Option<Ticks>) {
         let (sticky, waited) = (
             self.options.sticky_ticks_max,

@@ -86,7 +86,7 @@ impl WritePacer {
         now_ns < self.overdrawn_until_ns
     }
 
-    /// Returns whether the log has not written for long enough to count as idle.
+    /// Returns whether enough time has passed since the last write for the log to count as idle.
     ///
     /// An idle log writes a *witness*, a record that confirms that earlier batches are durable. A busy log is also
     /// empty for a moment after each write, but a witness at that moment would use up the budget for the next real

@@ -1,15 +1,15 @@
-//! Finds damage in a shard's log, and repairs damaged replicas. The methods are listed from the cheapest to the last
-//! resort:
+//! Finds damage in a shard's log, and repairs damaged replicas. The table lists the remedies from the cheapest to the
+//! last resort:
 //!
-//! | module | method |
+//! | module | remedy |
 //! | --- | --- |
 //! | `scrub` | finds damage while the data is still in memory, so that it can be written again |
 //! | `missing_entries` | a replica that lacks only log entries fetches them from any member |
 //! | `replacement_requests` | any other damaged replica is replaced, if the other members are a quorum |
 //! | `forced_recovery` | an operator lets the group continue with a single replica |
 //!
-//! A forced recovery is needed if no quorum is left, or if no member has log entries that the state machine keeps as
-//! part of its state. `pending` tracks the repairs that are in progress.
+//! A forced recovery is needed if no quorum is left. It is also needed if all members have lost a log entry that the
+//! state machine keeps as part of its state. `pending` tracks the repairs that are in progress.
 //!
 //! Invariants:
 //!

@@ -7,7 +7,7 @@
 //!   read a segment slowly ──> it is damaged ──> its groups take checkpoints ──> the segment is no longer needed
 //! ```
 //!
-//! A separate, frequent check looks whether the file of each segment still exists. A deleted file counts as damage, and
+//! A separate, frequent check verifies that the file of each segment still exists. A deleted file counts as damage, and
 //! is found within seconds.
 
 use crate::limits::{SCRUB_PERIOD_NS, SEGMENT_FILES_POLL_NS};

@@ -1,5 +1,5 @@
-//! Encodes and interprets the data that a replica has on disk. `storage` keeps these records, but treats their contents
-//! as opaque.
+//! Encodes and interprets the data that a replica has on disk. `storage` keeps these records, but does not interpret
+//! the description in a creation record, or the contents of a checkpoint.
 //!
 //! | module | contents |
 //! | --- | --- |

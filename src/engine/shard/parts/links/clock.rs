@@ -18,8 +18,8 @@ pub trait Clock {
         None
     }
 
-    /// Returns the wall-clock time in milliseconds since 1970. It is only used to date audit records and backups. If it
-    /// is `None`, the commands of operators get no audit records.
+    /// Returns the wall-clock time in milliseconds since 1970. It is used only to date audit records, and to cap the
+    /// date that is recorded for a backup. If it is `None`, the commands of operators get no audit records.
     fn date_ms(&self) -> Option<u64> {
         None
     }

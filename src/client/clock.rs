@@ -1,15 +1,17 @@
-//! Reads the machine's clock for the drivers, and says how long a client may trust a timeout of its group.
+//! The client's clock, and the rule for how long a client may rely on a session or lease that its group has confirmed.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
 #[cfg(not(target_vendor = "apple"))]
 const CLOCK: ClockId = ClockId::Boottime;
-/// Apple's monotonic clock goes on while the machine sleeps, unlike that of Linux, and unlike Rust's `Instant`.
+/// On Apple's systems, the monotonic clock keeps running while the computer sleeps. The monotonic clock of Linux and
+/// Rust's `Instant` do not.
 #[cfg(target_vendor = "apple")]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// Nanoseconds since the machine started, including time in suspension. Never goes back.
+/// Returns the nanoseconds since the computer booted, including the time that it was suspended. The value never
+/// decreases.
 #[must_use]
 pub fn now_ns() -> u64 {
     let now = clock_gettime(CLOCK);
@@ -18,8 +20,9 @@ pub fn now_ns() -> u64 {
     seconds.saturating_mul(1_000_000_000).saturating_add(rest)
 }
 
-/// Returns the time of [`now_ns`] until which a client can rely on a session or a lease. The group ends that session or
-/// lease `timeout` after a request that the client sent at `sent_ns`.
+/// Returns the time of [`now_ns`] until which a client can rely on a session or a lease. `sent_ns` is when the client
+/// sent the last confirmed request, and the group expires the session or lease no sooner than `timeout` after that
+/// request.
 ///
 /// The client and the leader measure the timeout with different clocks, and a time daemon corrects a clock by changing
 /// its rate. By default, chrony slews a clock by up to a twelfth, so a timeout of 60 seconds can be over when the
@@ -33,7 +36,7 @@ pub(crate) fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The time from now until then.
+/// Returns the time that remains until `until_ns`, or zero if that time has passed.
 pub(crate) fn left(until_ns: u64) -> Duration {
     Duration::from_nanos(until_ns.saturating_sub(now_ns()))
 }

@@ -1,7 +1,8 @@
-//! Calls of a machine whose types the program does not have, such as those of a gateway.
+//! Calls a state machine whose Rust types the program does not have, as a gateway must.
 //!
-//! `any_keyspace` of either client finds a keyspace of any machine. Its sessions have the calls that end in `_encoded`.
-//! They take the id and the bytes of an operation, and promise what the typed calls do.
+//! `Client::any_keyspace` of either client finds a keyspace, whichever state machine it runs. The sessions of that
+//! keyspace have methods with `_encoded` in their names. These take the id and the encoded bytes of an operation, and
+//! give the same guarantees as the typed calls.
 
 use crate::calls::answer::AnswerReceiver;
 use crate::calls::fate::{Delivered, Fate, Reply};
@@ -10,7 +11,7 @@ use crate::error::ClientError;
 use margay_machine::{Decode, DecodeError, Encode, Machine};
 use margay_wire::Refusal;
 
-/// Stands for the machine of a keyspace, whichever that is.
+/// A placeholder for the state machine of a keyspace, for programs that do not know its type.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct AnyMachine;
@@ -24,7 +25,7 @@ impl Machine for AnyMachine {
     }
 }
 
-/// An event as its machine has encoded it.
+/// An event, in the encoding of the state machine that published it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event(pub Vec<u8>);
@@ -41,28 +42,32 @@ impl Decode<'_> for Event {
     }
 }
 
-/// Which machine a keyspace runs. Look at both names before you send bytes: those of another machine may decode.
+/// The names that identify the state machine of a keyspace. Check both names before you send encoded operations,
+/// because a machine may successfully decode bytes that were meant for a different machine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct MachineNames {
-    /// The name under which the nodes have registered it.
+    /// The name under which the nodes have registered the state machine.
     pub registered: String,
-    /// Its [`Machine::NAME`].
+    /// The name that the state machine's type declares in [`Machine::NAME`].
     pub own: Option<String>,
 }
 
-/// When a command is answered.
+/// Selects how long the call of a command waits before it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Until {
-    /// When it is applied: the level `Sequential`. [`Delivered::is_received_by_all`] is then false.
+    /// The call returns when the command is applied (the consistency level `Sequential`).
+    /// [`Delivered::is_received_by_all`] is then `false`.
     Applied,
-    /// When the sessions have received its events, too: the level `Linearizable`.
+    /// The call returns when the sessions have also received the events that the command published (the consistency
+    /// level `Linearizable`).
     Received,
 }
 
 impl Until {
-    /// A wish for one attempt to send a command. `receipt` gets its answer.
+    /// Returns the extra answer that one attempt to send the command should request from the driver. For `Received`,
+    /// stores in `receipt` the channel that reports whether all sessions received the events.
     pub(crate) fn extra_answer(self, receipt: &mut Option<AnswerReceiver<bool>>) -> ExtraAnswer {
         match self {
             Self::Applied => ExtraAnswer::Nothing,
@@ -84,9 +89,10 @@ pub(crate) fn delivered(
     })
 }
 
-/// The bytes of an operation. No node could tell that they are read as another one, so they are refused here.
+/// Encodes an operation, or fails with `BadOperation` if it cannot be encoded correctly. The client must catch that,
+/// because a node could decode the bytes as a different operation without noticing.
 pub(crate) fn encoded(operation: &impl Encode) -> Result<Vec<u8>, ClientError> {
-    // Most queries fit, and most commands up to their value.
+    // This capacity is enough for most queries, and for the part of most commands that precedes their value.
     let mut bytes = Vec::with_capacity(128);
     let written = operation.try_encode(&mut bytes);
     written

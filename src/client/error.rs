@@ -1,4 +1,4 @@
-//! Why a call failed, and what the caller can conclude.
+//! The errors of the client, and what each implies about whether a command was applied.
 
 use core::fmt;
 use margay_types::{GroupId, NodeId};
@@ -6,13 +6,15 @@ use margay_wire::Refusal;
 use margay_wire::client::MalformedToken;
 use thiserror::Error;
 
-/// Why a command was not accepted. It has no number and was not sent.
+/// The reason why the client did not accept a command. The command got no sequence number and was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SubmitError {
-    /// The session has the maximum in flight. Submit again after a completion.
+    /// The session already has the maximum number or size of commands in flight. Submit the command again after an
+    /// earlier one has completed.
     #[error("the session has too much in flight")]
     WindowFull,
-    /// The driver's queue is full, see its limits. Submit again after a completion.
+    /// The client's queue of requests that wait to be sent is full. Submit the command again after an earlier one has
+    /// completed.
     #[error("too much is waiting to be sent")]
     QueueFull,
     /// The session is not open yet, is closing, or was lost.
@@ -21,55 +23,57 @@ pub enum SubmitError {
     /// The payload is larger than any group accepts.
     #[error("the command has {bytes} bytes; at most {bytes_max} are allowed")]
     TooLarge {
-        /// Size of the payload.
+        /// The size of the payload.
         bytes: usize,
-        /// Largest size that is allowed.
+        /// The largest size that is allowed.
         bytes_max: usize,
     },
 }
 
-/// Why a call has no result. The command line's exit codes follow [`ClientError::conclusion`].
+/// The reason why a call has no result. [`ClientError::conclusion`] says whether a command may have been applied, and
+/// determines the exit code of the command line tool.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ClientError {
     /// None of the addresses answered, and nothing was sent. Check the addresses, or wait.
     #[error("cannot reach {addresses}: {reason}")]
     NotReached {
-        /// The addresses that were tried, with commas between them.
+        /// The addresses that were tried, separated by commas.
         addresses: String,
-        /// The last failure.
+        /// A description of the last failure.
         reason: String,
     },
-    /// The deadline passed before the request could have an effect. Safe to repeat. `margay health` shows what the
-    /// cluster is waiting for.
+    /// The deadline passed before the request could have an effect, so it is safe to repeat. `margay health` shows what
+    /// the cluster is waiting for.
     #[error("timed out; nothing was changed")]
     TimedOut,
     /// The cluster refused the request, and nothing was changed. After `NoSpace`,
-    /// [`full_nodes`](crate::operator::full_nodes) tells which nodes lack what.
+    /// [`full_nodes`](crate::operator::full_nodes) reports which nodes lack disk space or memory.
     #[error(fmt = fmt_refused)]
     Refused(Refusal),
-    /// There is no keyspace with this name. Or it runs another machine, or it is spread over several groups and the
-    /// call needs all keys in one: then the text after the name says so.
+    /// No suitable keyspace has this name. The string begins with the name. If the keyspace exists, an explanation
+    /// follows: the keyspace runs another state machine, or it is spread over several groups and the call needs a
+    /// single group.
     #[error(fmt = fmt_no_keyspace)]
     NoKeyspace(String),
-    /// The map does not contain this group.
+    /// The cluster map (the client's list of nodes and groups) does not contain this group.
     #[error("no group {0}")]
     NoGroup(GroupId),
     /// The command was applied, but its output is not available.
     #[error("applied, but its output is not available: {0}")]
     NoOutput(Refusal),
-    /// The request was sent, and not answered in time. A session finds out the outcome later; without a session it
-    /// stays unknown.
+    /// The request was sent but not answered in time, so it may or may not be applied. While its session is open, the
+    /// client can still learn the outcome. Without a session, the outcome stays unknown.
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(String),
-    /// The command was not accepted.
+    /// The client did not accept the command, and did not send it.
     #[error(transparent)]
     Submit(#[from] SubmitError),
-    /// The answer does not decode: client and server have incompatible versions.
+    /// The answer cannot be decoded, because the client and the server have incompatible versions.
     #[error("cannot decode the answer: {0}")]
     BadAnswer(String),
 }
 
-/// The error when no address answered, with the reason of the last failure.
+/// Builds the error for the case that no address answered. `reason` describes the last failure.
 pub(crate) fn not_reached(endpoints: &[String], reason: &str) -> ClientError {
     ClientError::NotReached {
         addresses: endpoints.join(","),
@@ -77,24 +81,24 @@ pub(crate) fn not_reached(endpoints: &[String], reason: &str) -> ClientError {
     }
 }
 
-/// Follows the name in the error for a keyspace that has several groups where the call needs a single one.
+/// The text that `spread` appends to the name of the keyspace.
 const SPREAD_SUFFIX: &str = " is spread over several groups: use keyspace(..).of(key)";
 
-/// The error when a keyspace has several groups and the call needs a single one. It has no variant of its own, because
-/// that would break programs that match all variants of [`ClientError`].
+/// Builds the error for a keyspace that has several groups when the call needs a single one. This reuses `NoKeyspace`,
+/// because a new variant would break programs that match all variants of [`ClientError`].
 pub(crate) fn spread(keyspace: &str) -> ClientError {
     ClientError::NoKeyspace(format!("{keyspace}{SPREAD_SUFFIX}"))
 }
 
-/// Follows the name in the error for a keyspace of another machine.
+/// The text that `other_machine` appends to the name of the keyspace.
 const OTHER_MACHINE_SUFFIX: &str = " has another machine than this program asks for: ";
 
-/// The error for such a keyspace.
+/// Builds the error for a keyspace that runs `machine` instead of the state machine that the program expects.
 pub(crate) fn other_machine(keyspace: &str, machine: &str) -> ClientError {
     ClientError::NoKeyspace(format!("{keyspace}{OTHER_MACHINE_SUFFIX}{machine}"))
 }
 
-/// The error when a program wants to read at a node that has no replica of the group.
+/// Builds the error for an attempt to read at a node that has no replica of the group.
 pub(crate) fn no_replica(node: NodeId, group: GroupId) -> ClientError {
     ClientError::NotReached {
         addresses: format!("group {group} at node {node}"),
@@ -122,8 +126,8 @@ fn fmt_no_keyspace(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Resul
     }
 }
 
-/// The conclusion from a refusal. A transient one means that the time ran out, not that the cluster objects to the
-/// request.
+/// Returns what a refusal implies about its command. A transient refusal means that the call ran out of time, not that
+/// the cluster rejects the request itself.
 pub(crate) const fn conclusion_of(refusal: &Refusal) -> Conclusion {
     if !refusal.is_transient() {
         Conclusion::Refused
@@ -134,19 +138,20 @@ pub(crate) const fn conclusion_of(refusal: &Refusal) -> Conclusion {
     }
 }
 
-/// What is known about a command when its call has no result. [`crate::Fate`] says more.
+/// What is known about a command whose call has failed. [`crate::Fate`] gives more detail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conclusion {
-    /// The node was not reached or the call timed out, and the command was not applied (exit code 4).
+    /// The command was not applied, because no node was reached or the call ran out of time (exit code 4).
     NotApplied,
-    /// The cluster refused it, for a reason that a retry does not change (exit code 5).
+    /// The command was refused, and was not applied (exit code 5). Either the cluster refused it for a reason that a
+    /// retry does not change, or the error is `NoKeyspace`, `NoGroup` or `Submit`.
     Refused,
-    /// It may have been applied, or it was applied and its output is lost (exit code 6).
+    /// The command may have been applied, or it was applied and its output is lost (exit code 6).
     Unknown,
 }
 
 impl ClientError {
-    /// Whether the command was applied, as far as this error tells.
+    /// Returns what this error implies about whether the command was applied.
     #[must_use]
     pub const fn conclusion(&self) -> Conclusion {
         match self {
@@ -158,67 +163,72 @@ impl ClientError {
     }
 }
 
-/// The events of a session with these numbers will never arrive.
+/// A gap in the events of a session. The events numbered `from` to `to` will never arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("events {from} to {to} are lost, because they were not read in time")]
 pub struct EventsLost {
-    /// The number of the first one.
+    /// The number of the first lost event.
     pub from: u64,
-    /// The number of the last one.
+    /// The number of the last lost event.
     pub to: u64,
 }
 
-/// What comes in the place of an event.
+/// An error or a notice that a reader of a session's events gets instead of an event.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EventError {
-    /// Some events are lost, and later ones follow. Ask the machine for what they would have told.
+    /// Some events are lost, but later events follow. Query the state machine to find out what has changed.
     #[error(transparent)]
     Lost(#[from] EventsLost),
-    /// No event came in time. Later ones may follow.
+    /// No event arrived in time. Later events may follow.
     #[error("no event came in time")]
     TimedOut,
-    /// The event with this number does not decode: client and server have different versions. Later ones follow.
+    /// The event with this number cannot be decoded, because the client and the server have different versions. Later
+    /// events follow.
     #[error("cannot decode event {0}")]
     Undecodable(u64),
-    /// The session has ended for this reason, and nothing follows. Its last events may be missing.
+    /// The session has ended for this reason, and no more events follow. Its last events may be missing.
     #[error("no more events: {0}")]
     SessionEnded(Refusal),
-    /// The session is suspended: it may end without the events that are published from now on, and their commands
-    /// need not wait for it. Only sessions of the program's own say so. `Resumed` or `SessionEnded` follows.
+    /// The session is suspended, which means that the group may expire it at any moment. It may then never receive the
+    /// events that are published from now on, and linearizable commands may complete without waiting for it. Only an
+    /// `OwnSession` reports this. `Resumed` or `SessionEnded` follows.
     #[error("the session is suspended, and may miss events")]
     Suspended,
-    /// The session is open again, and the events go on where they were.
+    /// The session is no longer suspended, and its events continue where they stopped.
     #[error("the session is open again")]
     Resumed,
-    /// The command of `call_until` has no output.
+    /// The command that `call_until` sent has failed with this error.
     #[error(transparent)]
     Call(#[from] ClientError),
 }
 
-/// Why a token was not taken. The client is as it was before.
+/// The reason why `Client::at_least` rejected a token. A token records up to which log index a client has seen each
+/// group. A rejected token has no effect on the client.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// Its text is not whole.
+    /// The text of the token is incomplete or damaged.
     #[error(transparent)]
     Malformed(#[from] MalformedToken),
-    /// It comes from another cluster.
+    /// The token comes from another cluster.
     #[error("the token belongs to another cluster")]
     OtherCluster,
-    /// This group was recovered since, so what the token stands for may be lost.
+    /// This group has had a forced recovery since the token was created, so the writes that the token covers may be
+    /// lost.
     #[error("the token belongs to another history of group {0}, which was recovered")]
     OtherHistory(GroupId),
-    /// The keyspace of this group was deleted since, and no other group of the token is left.
+    /// The keyspace of this group was deleted after the token was created, and none of the token's other groups still
+    /// exists.
     #[error("the token belongs to group {0}, which was deleted")]
     Deleted(GroupId),
-    /// The cluster has no such group, and this client cannot tell whether it ever had.
+    /// The cluster has no such group, and this client cannot determine whether the group ever existed.
     #[error("the token belongs to group {0}, which was deleted or never existed")]
     NoGroup(GroupId),
-    /// This group has never got as far as the token says.
+    /// This group has not reached the log index that the token names.
     #[error("the token is from the future: group {0} has not got that far")]
     Future(GroupId),
-    /// A group could not be asked.
+    /// A request that was needed to check the token has failed.
     #[error(transparent)]
     Call(#[from] ClientError),
 }

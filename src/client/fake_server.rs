@@ -1,4 +1,5 @@
-//! A server for the tests of the drivers: real sockets, one session in memory, and a choice of misbehaviours.
+//! A fake server for testing the client's drivers. It uses real sockets, keeps one session in memory, and can be
+//! configured to misbehave in several ways.
 
 use margay_machine::{Apply, Commit, Context, Machine, Never, SKIP, View, operations};
 use margay_types::{
@@ -22,48 +23,48 @@ use std::time::Duration;
 
 /// The group of the keyspace `hits`.
 pub(crate) const GROUP: GroupId = GroupId::new(1);
-/// A keyspace of two groups.
+/// The name of a keyspace that has two groups.
 pub(crate) const SPREAD: &str = "spread";
-/// Longer than any test takes.
+/// A timeout that is longer than any test takes.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 const COMMAND_HEADER: usize = margay_machine::COMMAND_HEADER_BYTES;
 
-/// Commands that a session may have in flight.
+/// The number of commands that a session may have in flight.
 pub(crate) const WINDOW: u32 = 64;
 
 /// What the server does with commands and queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Behavior {
-    /// Applies and answers them.
+    /// The server applies and answers commands and queries.
     #[default]
     Normal,
-    /// Neither applies nor answers them. A connection on which commands were lost ends when the server stops being
-    /// deaf.
+    /// The server neither applies nor answers commands and queries. Once it stops ignoring them, it closes each
+    /// connection on which it dropped a command.
     IgnoresCalls,
-    /// Like `IgnoresCalls`, and does not answer requests for the map either.
+    /// The server behaves as with `IgnoresCalls`, and also ignores requests for the cluster map.
     IgnoresCallsAndMaps,
-    /// Answers each command with `the session has expired`.
+    /// The server refuses each command with `SessionExpired`.
     ExpiresSessions,
-    /// Refuses commands for lack of space, but accepts skips.
+    /// The server refuses commands with `NoSpace`, but accepts the commands that only skip a sequence number.
     Full,
-    /// The address now belongs to another cluster: the server ends all connections and refuses hellos.
+    /// The server acts as a node of another cluster: it closes all connections and refuses new handshakes.
     OtherCluster,
 }
 
 /// The state of the server, shared by all connections.
 #[derive(Default)]
 pub(crate) struct ServerState {
-    /// The address on which it listens. `serve_from` sets it.
+    /// The address on which the server listens, set by `serve_from`.
     pub(crate) address: String,
     /// The sum that commands add to.
     pub(crate) sum: i64,
-    /// Commands applied in the session that was opened last.
+    /// The number of commands applied in the most recently opened session.
     pub(crate) applied: u64,
     /// The numbers that the commands added, in order.
     pub(crate) added: Vec<i64>,
-    /// Commands received, including repetitions.
+    /// The number of commands received, including retries.
     pub(crate) received: u64,
-    /// Keep-alives received.
+    /// The number of keep-alives received.
     pub(crate) kept_alive: u64,
     /// Number of sessions opened so far.
     pub(crate) opened: u64,
@@ -71,26 +72,27 @@ pub(crate) struct ServerState {
     pub(crate) expires: u32,
     /// Number of sessions closed so far.
     pub(crate) closed: u64,
-    /// Ends a connection right after this many commands were applied, before it answers them.
+    /// If set, the server closes one connection as soon as this many commands are applied, without answering them.
     pub(crate) cut_after: Option<u64>,
     pub(crate) behavior: Behavior,
-    /// The node belongs to no cluster, and says so when asked for one.
+    /// Whether the node belongs to no cluster. It then refuses all requests except `NodeInfo` with `NotFormed`.
     pub(crate) is_blank: bool,
     /// The id and the name of the cluster that the node says it belongs to.
     pub(crate) cluster: Option<(ClusterId, &'static str)>,
-    /// It says that group 0 has not confirmed its map.
+    /// Whether the server marks its cluster map as not confirmed by the metadata group (group 0).
     pub(crate) is_cut_off: bool,
-    /// Address of the second node, which is the leader and does not answer.
+    /// The address of a second node for the cluster map, which tests use as a leader that does not answer.
     pub(crate) dead_leader: Option<String>,
-    /// How many times it names the second node as leader before it leads itself.
+    /// How many `KeyspaceCreate` requests the server redirects to the second node before it acts as the leader.
     pub(crate) refuses: u32,
-    /// It steps down after the first command of an operator, which may still be applied later.
+    /// Whether the server answers the next `KeyspaceCreate` with `LeadershipLost`, which leaves its outcome unknown.
     pub(crate) steps_down: bool,
-    /// It answers the commands of operators with `NotReady`.
+    /// Whether the server answers `KeyspaceCreate` with `NotReady`.
     pub(crate) is_not_ready: bool,
 }
 
-/// A frozen server: the kernel accepts connections while the listener exists, and nothing answers.
+/// Simulates a frozen server, and returns its listener and address. The kernel accepts connections while the listener
+/// exists, but they get no answer.
 pub(crate) fn hang() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -106,7 +108,7 @@ pub(crate) fn serve(cut_after: Option<u64>) -> String {
     serve_from(state).0
 }
 
-/// Starts a node of a cluster with this name, whose id consists of this byte, and returns its address.
+/// Starts a server that belongs to the cluster `name`, and returns its address. Each byte of the cluster's id is `id`.
 pub(crate) fn serve_cluster(name: &'static str, id: u8) -> String {
     let state = ServerState {
         cluster: Some((ClusterId::new([id; 16]), name)),
@@ -115,7 +117,7 @@ pub(crate) fn serve_cluster(name: &'static str, id: u8) -> String {
     serve_from(state).0
 }
 
-/// Starts a server with this memory. Returns its address and the memory.
+/// Starts a server with this initial state. Returns its address and a handle to its state.
 pub(crate) fn serve_from(mut state: ServerState) -> (String, Arc<Mutex<ServerState>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -260,7 +262,7 @@ fn attach(kind: FrameKind, state: &mut ServerState) -> Attached {
     }
 }
 
-/// A confirmed map with these slots.
+/// Converts `map` into a confirmed `ClusterMap` with the same slots (the assignment of keys to groups).
 pub(crate) fn cluster_map(map: &SlotMap) -> ClusterMap {
     let mut cluster = ClusterMap::from(map.map.clone());
     cluster.slots.clone_from(&map.slots);
@@ -328,7 +330,7 @@ fn apply(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>, head: Res
     write_done(out, frame.request, head, &bytes);
 }
 
-/// The keyspace `hits`.
+/// Returns the description of the keyspace `hits`.
 pub(crate) fn keyspace() -> Keyspace {
     Keyspace {
         name: "hits".to_owned(),
@@ -339,7 +341,7 @@ pub(crate) fn keyspace() -> Keyspace {
     }
 }
 
-/// The map with the additional keyspace `spread`, whose keys are spread over two groups.
+/// Returns the cluster map with the additional keyspace `spread`, whose keys are spread over two groups.
 fn slot_map(state: &ServerState) -> SlotMap {
     let mut map = map(state);
     let keyspace = Keyspace {
@@ -442,7 +444,8 @@ impl margay_machine::Answer<Get> for Counter {
     }
 }
 
-/// An address on which nothing listens: the port stays bound, so the kernel gives it to nobody else.
+/// Returns an address on which nothing listens. The port stays bound, so the kernel does not assign it to another
+/// socket.
 pub(crate) fn dead_address() -> String {
     use rustix::net;
     use std::net::SocketAddr;

@@ -19,61 +19,68 @@
 //!
 //! `margay dev -n 3` starts the cluster that this program connects to. [`sync`] shows the same program with threads.
 //!
+//! A *keyspace* is a named set of Raft groups that run the same state machine, and each key belongs to one of these
+//! groups. A *command* changes the state through the group's log, and a *query* only reads the state. The client opens
+//! a *session* in each group that it uses, which lets the group detect resent commands.
+//!
 //! # What you can rely on
 //!
 //! * **Exactly once.** A command is applied once, even when connections break and leaders change. The client resends it
-//!   as long as its session lives.
-//! * **In order.** The commands of one group are applied in the order in which they got their turn. There is no order
-//!   between groups.
-//! * **A deadline for every call**: five seconds, unless `within` sets another one. It ends the wait, not the command.
+//!   for as long as its session is open.
+//! * **In order.** The commands of one session are applied in the order in which the client accepts them for sending.
+//!   There is no order between groups.
+//! * **A deadline for every call.** The timeout is five seconds, unless `within` sets another. A timeout ends the wait,
+//!   but does not cancel the command.
 //! * **Errors that say what happened.** [`ClientError::conclusion`] says whether a command was refused, was not
-//!   applied, or may have been applied. [`Fate`] has all the details.
-//! * **No overload errors.** When there are too many calls at once, they wait for their turn instead of failing.
+//!   applied, or may have been applied. [`Fate`] describes the outcome in more detail.
+//! * **Backpressure instead of overload errors.** When there are too many concurrent calls, they wait for their turn
+//!   instead of failing.
 //!
 //! # Where to look
 //!
 //! The links lead to the client for Tokio. [`sync`] has the same types and calls under the same names.
 //!
-//! | for | look at |
+//! | to | see |
 //! | --- | --- |
-//! | a command, a query | [`Session::call`], [`Session::ask`] |
-//! | other timeouts and limits | [`Client::within`]; [`Options::builder`], `connect_with` |
-//! | making sure that it is the right cluster | `connect_to` |
-//! | certificates | the module `tls`, with the feature of that name |
-//! | following the keys of a `map` | [`Keyspace::watch`], [`watch`] |
-//! | following the keys of a `kv`, and its leases | [`Keyspace::watch_keys`], [`Keyspace::grant_lease`], [`kv`] |
-//! | locks | [`Keyspace::lock`], [`LockGuard`] |
-//! | work queues | [`Keyspace::queue`], [`Queue`], [`Taker`] |
-//! | your own machines | the crate `margay-machine`; their operations are called in the same way |
-//! | a session that says how it stands, many commands at once, cancelling one | [`Session::open`], [`OwnSession`] |
-//! | reading at followers, and what another process has written | [`Client::read_at`], [`Token`] |
-//! | calls with plain bytes | [`encoded`] |
-//! | creating keyspaces, the state of a cluster | [`operator`] |
+//! | send a command or a query | [`Session::call`], [`Session::ask`] |
+//! | change timeouts and limits | [`Client::within`]; [`Options::builder`], `connect_with` |
+//! | make sure that you reach the right cluster | `connect_to` |
+//! | use certificates | the module `tls`, which needs the feature `tls` |
+//! | watch the keys of a `map` | [`Keyspace::watch`], [`watch`] |
+//! | watch the keys of a `kv`, or hold its leases | [`Keyspace::watch_keys`], [`Keyspace::grant_lease`], [`kv`] |
+//! | take locks | [`Keyspace::lock`], [`LockGuard`] |
+//! | use work queues | [`Keyspace::queue`], [`Queue`], [`Taker`] |
+//! | write your own state machine | the crate `margay-machine`; its operations are called in the same way |
+//! | observe a session's state, or pipeline and cancel commands | [`Session::open`], [`OwnSession`] |
+//! | read at followers, or read another process's writes | [`Client::read_at`], [`Token`] |
+//! | send operations as plain bytes | [`encoded`] |
+//! | create keyspaces, or inspect a cluster | [`operator`] |
 //!
-//! Programs do not need the modules [`tokio`], [`blocking`], [`typed`], [`epoll`] and [`protocol`]. They are the layers
-//! below the two clients.
+//! Most programs do not need the modules [`tokio`], [`blocking`], [`typed`], [`epoll`] and [`protocol`]. They are the
+//! layers below the two clients.
 //!
 //! # Dropping a future
 //!
-//! Every future of [`Client`] and its handles may be dropped at any point, as by `select!`. That ends the wait, and a
-//! command that was sent is still applied. Calls that hold something, such as a lock, say what becomes of it.
+//! Every future of [`Client`] and its handles may be dropped at any point, for example by `select!`. That ends the
+//! wait, but a command that was already sent is still applied. Calls that acquire a resource, such as a lock, document
+//! what happens to that resource.
 //!
 //! # How it works
 //!
 //! ```text
-//!   program          calls                                          results
-//!                      │                                               ▲
-//!   asynchronous, sync ▼  keys ──> groups, a session for each          │
-//!   drivers            ▼  tokio, blocking; epoll for load: move bytes  │      calls: who waits for which result
-//!   ┌──────────────────▼───────────────────────────────────────────────┴──────────────────┐
-//!   │ protocol    sessions ── sequencer (numbers, window, commands that may be resent)     │
-//!   │             router ──── map (where each group is), leader hints                      │
-//!   │             links ───── hello, frames in and out, keep-alives                        │
-//!   └──────────────────────────────────────────────────────────────────────────────────────┘
+//!   program            calls                                          results
+//!                        │                                               ▲
+//!   asynchronous, sync   ▼  route keys to groups, one session per group  │
+//!   drivers              ▼  tokio, blocking, epoll: do the socket I/O    │   calls: match results to callers
+//!   ┌────────────────────▼───────────────────────────────────────────────┴───────────────────────┐
+//!   │ protocol    sessions ── sequencer (sequence numbers, window, commands that may be resent)  │
+//!   │             router ──── cluster map (the nodes of each group), leader hints                │
+//!   │             links ───── handshake, incoming and outgoing frames, keep-alives               │
+//!   └────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The box is a state machine without sockets or a clock. Its behaviour depends only on its inputs, so tests can script
-//! it and the simulator can run it.
+//! The `protocol` layer is a pure state machine without sockets or a clock. Its behaviour depends only on its inputs,
+//! so tests can script it and the simulator can run it.
 
 #![cfg_attr(
     not(feature = "tokio"),

@@ -1,9 +1,9 @@
 //! Lets a process reach the node on its own host at that node's `listen` address.
 //!
-//! The address by which a cluster knows a node does not always lead to the node from its own host. Debian resolves the
-//! host's name to 127.0.1.1, and many NAT gateways do not forward a public address back inside. A node and its child
-//! processes therefore register one route, which all connections of the process use in place of the resolver. TLS still
-//! verifies the certificate against the name.
+//! The address by which the cluster knows a node does not always lead to the node from its own host. Debian resolves
+//! the host's name to 127.0.1.1, and many NAT gateways do not forward a public address back inside. A node and its
+//! child processes therefore register one route, which all client connections of the process use instead of resolving
+//! that name. TLS still verifies the certificate against the name.
 
 use core::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
@@ -16,7 +16,8 @@ pub fn set_local_route(name: &str, address: SocketAddr) {
     *ROUTE.lock().unwrap_or_else(PoisonError::into_inner) = Some((name.to_owned(), address));
 }
 
-/// Returns the address of `name` if no resolver is needed: it has the local route, or it is an IP address with a port.
+/// Returns the address of `name` if no resolver is needed, because `name` has the local route or is an IP address with
+/// a port.
 pub(crate) fn fixed_address(name: &str) -> Option<SocketAddr> {
     let route = ROUTE.lock().unwrap_or_else(PoisonError::into_inner);
     match &*route {

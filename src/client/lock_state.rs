@@ -1,7 +1,8 @@
-//! How a lock stands, and why it was not granted.
+//! The states and errors of a lock, and the function that derives a lock's state from its session.
 //!
-//! A holder that is cut off is not told that its session has expired. So it judges by its own clock, from the time at
-//! which it sent the last renewal that the group has confirmed.
+//! A lock is freed when the session of its holder expires, and a holder that is cut off from the cluster cannot be
+//! notified of that. The holder therefore uses its own clock, and counts the session timeout from when it sent the last
+//! renewal that the group has confirmed.
 
 use crate::calls::status::SessionFacts;
 use crate::clock::{nanoseconds, reliable_until_ns};
@@ -11,7 +12,7 @@ use margay_wire::Refusal;
 use std::time::Duration;
 use thiserror::Error;
 
-/// What a holder knows of its lock.
+/// The state of a lock, as far as its holder can know it.
 ///
 /// ```text
 ///   Held <──> Doubtful
@@ -20,41 +21,42 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LockState {
-    /// Nobody else can have it for at least a tenth of the session timeout.
+    /// The lock is held, and the group cannot expire it for at least a tenth of the session timeout.
     Held,
-    /// Four fifths of the timeout have passed without a confirmation. It is still held: begin to stop.
+    /// The group has confirmed no renewal for four fifths of the session timeout. The lock is still held, but the
+    /// holder should begin to stop its work.
     Doubtful,
-    /// Another may have it at any moment: stop now. This is final.
+    /// Another client may get the lock at any moment, so the holder must stop immediately. This state is final.
     Lost(LockLoss),
 }
 
-/// Why a lock, or a place in its queue, counts as lost.
+/// The reason why a lock, or a request in its wait queue, counts as lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LockLoss {
-    /// The group has confirmed nothing for nine tenths of the session timeout.
+    /// The group has confirmed no renewal for nine tenths of the session timeout.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
-    /// Its session has ended for this reason: see [`crate::SessionState::Ended`].
+    /// The lock's session has ended for this reason. See [`crate::SessionState::Ended`].
     #[error("its session has ended: {0}")]
     SessionEnded(Refusal),
 }
 
-/// Why a lock was not granted, or its release not confirmed. No request stays behind in either case: its session is
-/// closed, or expires if the cluster cannot be reached.
+/// The reason why a lock was not granted, or why its release was not confirmed. In both cases, the group does not keep
+/// the request: the request's session is closed, or expires if the cluster cannot be reached.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// It was not granted within the time of the wait.
+    /// The lock was not granted within the time that the caller was willing to wait.
     #[error("the lock is taken")]
     Taken,
-    /// The machine takes no such request. Never [`Refused::Taken`].
+    /// The state machine has rejected the request. The reason is never [`Refused::Taken`].
     #[error(fmt = fmt_refused)]
     Refused(Refused),
-    /// The lock or the place in its queue was lost.
+    /// The lock, or the request in its wait queue, was lost.
     #[error("the lock is lost: {0}")]
     Lost(#[from] LockLoss),
-    /// The cluster has not answered in time, or has refused.
+    /// The cluster has not answered the request in time, or has refused it.
     #[error(transparent)]
     Call(#[from] ClientError),
 }
@@ -71,7 +73,8 @@ fn fmt_refused(why: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core:
     }
 }
 
-/// The state of a lock that was granted to this session, and the time until which it lasts without news.
+/// Returns the state of a lock that was granted to `session`. Also returns the time at which that state will change if
+/// no further renewal is confirmed.
 pub(crate) fn evaluate_lock(session: SessionFacts, now_ns: u64) -> (LockState, u64) {
     let timeout = Duration::from_millis(session.timeout_ms.into());
     let doubt_ns = session.confirmed_ns + nanoseconds(timeout) / 5 * 4;

@@ -1,21 +1,23 @@
-//! Resolves a name to its addresses.
+//! Resolves a `host:port` name to its socket addresses.
 //!
-//! The servers compile this file, too, to find each other. So it must not use anything else of the client.
+//! The server also compiles this file, to resolve the addresses of other nodes. It must therefore not depend on the
+//! rest of the client.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-/// Calls the system's resolver, which blocks as long as it wants.
+/// Resolves `name` with the system's resolver, which may block without a time limit.
 ///
 /// # Errors
-/// The error of the resolver.
+/// Returns the error of the resolver.
 pub(crate) fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     let parts = name
         .strip_prefix('[')
         .and_then(|rest| rest.split_once("]:"));
     let zoned = parts.and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
     match zoned {
-        // Only the system knows the number of a zone, such as `eth0` in `fe80::1%eth0`.
+        // Pass a bracketed IPv6 address as a host name. It may have a zone, such as `eth0` in `fe80::1%eth0`, and only
+        // the system can convert that to an interface number.
         Some(host_and_port) => host_and_port.to_socket_addrs().map(Vec::from_iter),
         None => name.to_socket_addrs().map(Vec::from_iter),
     }

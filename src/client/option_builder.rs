@@ -1,4 +1,4 @@
-//! Builds the options of a client, and checks them before the client exists.
+//! A builder for `Options` that rejects values which are out of range, instead of clamping them.
 
 use crate::options::{COMMAND_BYTES_MAX, NS_MAX, NS_MIN, Options, ReadFrom};
 use core::fmt::Debug;
@@ -7,11 +7,11 @@ use margay_machine::{SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
 use std::time::Duration;
 use thiserror::Error;
 
-/// An option is out of its range.
+/// The error for an option whose value is out of range.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{option} cannot be {given}: it must be {allowed}")]
 pub struct OptionError {
-    /// Name of the option: the builder's method.
+    /// The name of the option, which is the name of the builder's method.
     pub option: &'static str,
     /// The value that was given.
     pub given: String,
@@ -46,60 +46,62 @@ pub struct OptionsBuilder {
 }
 
 impl Options {
-    /// Starts with the defaults. [`OptionsBuilder::build`] checks the options.
+    /// Returns a builder that starts with the default options. [`OptionsBuilder::build`] validates the options.
     pub fn builder() -> OptionsBuilder {
         OptionsBuilder::default()
     }
 }
 
 impl OptionsBuilder {
-    /// A session ends when its client has been silent for this long: one second to ten minutes.
+    /// Sets the session timeout, from one second to ten minutes. A group expires a session when it has not heard from
+    /// the client for this long.
     pub const fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = Some(timeout);
         self
     }
 
-    /// A connection is given up when a request on it gets no answer for this long. At most half of the session timeout,
-    /// because the client must find another node while its sessions still live.
+    /// Sets the response timeout of connections. The client abandons a connection when a request on it gets no answer
+    /// for this long. The value may be at most half of the session timeout, because the client must find another node
+    /// before its sessions expire.
     pub const fn silence(mut self, silence: Duration) -> Self {
         self.silence = Some(silence);
         self
     }
 
-    /// Delays between retries: the first is `first`, and they grow up to `longest`.
+    /// Sets the backoff between retries. The delay starts at `first`, and grows up to `longest`.
     pub const fn retry(mut self, first: Duration, longest: Duration) -> Self {
         self.retry = Some((first, longest));
         self
     }
 
-    /// Connections to each shard. Sessions are spread over them.
+    /// Sets the number of connections to each shard (one core of a node). Sessions are spread over these connections.
     pub const fn connections_per_shard(mut self, count: u16) -> Self {
         self.connections_per_shard = Some(count);
         self
     }
 
-    /// Most bytes of commands that one session may have in flight.
+    /// Sets the maximum total size of the commands that one session may have in flight.
     pub const fn session_bytes_max(mut self, bytes: usize) -> Self {
         self.session_bytes_max = Some(bytes);
         self
     }
 
-    /// Largest command or query that the client sends. It refuses larger ones itself.
+    /// Sets the maximum size of a command or a query. The client rejects larger ones without sending them.
     pub const fn command_bytes_max(mut self, bytes: usize) -> Self {
         self.command_bytes_max = Some(bytes);
         self
     }
 
-    /// Which members of a group answer queries outside of a session.
+    /// Sets which members of a group answer the queries that are sent without a session.
     pub const fn read_from(mut self, read_from: ReadFrom) -> Self {
         self.read_from = read_from;
         self
     }
 
-    /// Checks the options and returns them.
+    /// Validates the options and returns them.
     ///
     /// # Errors
-    /// The first option that is out of its range.
+    /// Returns an error for the first option that is out of range.
     pub fn build(self) -> Result<Options, OptionError> {
         let defaults = Options::default();
         let ms = |ms: u32| Duration::from_millis(ms.into());

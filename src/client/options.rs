@@ -3,67 +3,83 @@
 use margay_machine::{SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
 use std::time::Duration;
 
-/// Which members of a group answer queries outside of a session.
+/// Selects which members of a group answer the queries that are sent without a session.
 ///
-/// Every answer is as fresh as the query's level demands. For a linearizable read, a follower asks the leader for its
-/// commit index and answers once it has applied that far. The leader sends one small message instead of doing the read.
+/// Every answer is as fresh as the query's level requires. For a linearizable read, a follower asks the leader for its
+/// commit index, and answers once it has applied the log up to that index. The leader then only sends one small
+/// message, instead of running the query.
 ///
-/// Programs use [`read_at`](crate::sync::Client::read_at) instead, which has more choices, applies to sessions, too,
-/// and overrides this.
+/// Prefer [`read_at`](crate::sync::Client::read_at), which has more choices and also applies to sessions. Each of its
+/// choices except `ReadAt::Leader` overrides this option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadFrom {
     /// The leader of the group.
     #[default]
     Leader,
-    /// The other members, in turn; the leader if there are no others.
+    /// The members other than the leader, in rotation. The leader answers if there are no other members.
     Followers,
-    /// All members, in turn.
+    /// All members, in rotation.
     Any,
 }
 
-/// Settings of a client. [`Options::builder`] checks them. Without the builder, values out of range are moved to the
-/// nearest allowed value.
+/// The settings of a client. [`Options::builder`] rejects values that are out of range. If you set the fields directly,
+/// the client clamps such values to the allowed range instead.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::Options;
+/// use margay_client::sync::Client;
+/// use std::time::Duration;
+///
+/// fn connect(addresses: &str) -> Result<Client, Box<dyn std::error::Error>> {
+///     let options = Options::builder().session_timeout(Duration::from_secs(30)).build()?;
+///     Ok(Client::connect_with(addresses, options, Duration::from_secs(10))?)
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// A session ends when its client has been silent for this long: one second to ten minutes.
+    /// The session timeout, from one second to ten minutes. A group expires a session when it has not heard from the
+    /// client for this long.
     pub session_timeout_ms: u32,
-    /// Connections to each shard. Sessions are spread over them.
+    /// The number of connections to each shard (one core of a node). Sessions are spread over these connections.
     pub connections_per_shard: u16,
-    /// A connection is given up when a request on it gets no answer for this long. A silent leader is left
-    /// sooner if its group elects another one.
+    /// The response timeout of connections. The client abandons a connection when a request on it gets no answer for
+    /// this long. It leaves an unresponsive leader sooner if the group elects a new leader.
     pub silence_ns: u64,
-    /// Delay before the first retry.
+    /// The delay before the first retry.
     pub retry_ns_min: u64,
-    /// Longest delay between retries.
+    /// The longest delay between retries.
     pub retry_ns_max: u64,
-    /// Most bytes of commands that one session may have in flight.
+    /// The maximum total size of the commands that one session may have in flight.
     pub session_bytes_max: usize,
-    /// Largest payload of a command or a query. Servers refuse commands above 1 MiB.
+    /// The maximum payload size of a command or a query. Servers refuse commands above 1 MiB.
     pub command_bytes_max: usize,
-    /// Which members of a group answer queries outside of a session.
+    /// The members of a group that answer the queries that are sent without a session.
     pub read_from: ReadFrom,
 }
 
-/// Longest time that a client waits for anything, one day. Larger values mean "never" and are lowered to this.
+/// The upper limit for retry delays, one day. Larger values, which programs use to mean "never", are clamped to it.
 pub(crate) const NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
 
-/// Shortest delay between repetitions, and shortest timeout: one millisecond.
+/// The lower limit for retry delays and for the response timeout, one millisecond.
 pub(crate) const NS_MIN: u64 = 1_000_000;
 
-/// Largest command that fits in a frame. Groups accept slightly less; the servers check that limit.
+/// The size of the largest command that fits into a frame. Groups accept slightly less, which the servers enforce.
 pub(crate) const COMMAND_BYTES_MAX: usize = (1 << 20) + (3 << 10);
 
-/// The timeout of a call when no other is set.
+/// The default timeout of a call.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Options {
-    /// The same options, within the limits of a client. An application may pass any value.
+    /// Returns these options with each value clamped to its allowed range. The fields are public, so a program may have
+    /// set any value.
     pub(crate) fn bounded(self) -> Self {
         let retry_ns_min = self.retry_ns_min.clamp(NS_MIN, NS_MAX);
         let session_timeout_ms = self
             .session_timeout_ms
             .clamp(SESSION_TIMEOUT_MS_MIN, SESSION_TIMEOUT_MS_MAX);
-        // The client must notice that a leader is gone while its sessions still live.
+        // The client must notice a failed leader before its sessions expire.
         let half_timeout_ns = u64::from(session_timeout_ms) * 1_000_000 / 2;
         Self {
             session_timeout_ms,

@@ -1,21 +1,21 @@
-//! Why a call of a queue has failed.
+//! The error type of the work queue's calls.
 
 use crate::error::ClientError;
 use margay_resources::queue::{Receipt, Refused};
 use thiserror::Error;
 
-/// Why a call of a queue has failed.
+/// The reason why a call of a `Queue` or a `Taker` has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum QueueError {
-    /// A limit is in the way. Nothing was changed.
+    /// The queue has rejected the request because it violates a limit. Nothing was changed.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// These items were no longer under the lease of their receipts: they have returned, or are gone. The call has had
-    /// its effect on all others.
+    /// The leases named by these receipts had already ended, so their items have returned to the queue or were removed.
+    /// The call has taken effect for all other items.
     #[error("the lease of {} of the items has ended", .0.len())]
     LeaseEnded(Vec<Receipt>),
-    /// The cluster has not answered in time, or has refused.
+    /// The cluster has not answered the request in time, or has refused it.
     #[error(transparent)]
     Call(#[from] ClientError),
 }

@@ -1,4 +1,5 @@
-//! How a session or a query is carried out: where it reads, how fresh it is, and how it learns that it lives.
+//! The options that can differ between the sessions and queries of one client: which replica serves reads, how fresh
+//! the reads must be, and how often a session is renewed.
 
 use margay_machine::{Open, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
 use margay_types::{ClientId, Index, NodeId, Overflow};
@@ -6,53 +7,59 @@ use std::time::Duration;
 
 /// The replica that answers queries and sends events. Commands always go to the leader.
 ///
-/// The choice never weakens what a level promises. While the chosen replica cannot serve, another one does.
+/// The choice never weakens the guarantees of a query level. While the chosen replica cannot serve, another replica
+/// serves instead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadAt {
     /// The leader.
     #[default]
     Leader,
-    /// Another member, which may be passive. Clients spread over them.
+    /// A member other than the leader, which may be a passive (non-voting) replica. Clients spread their reads over
+    /// these members.
     Follower,
-    /// The member that answered the hello of its connection in the shortest time.
+    /// The member with the lowest latency, measured by the handshake of its connection.
     Nearest,
     /// The replica on this node.
     Node(NodeId),
 }
 
-/// How often a session has its life confirmed by the log.
+/// Selects how often the client renews a session. A renewal is confirmed through the group's log, and proves that the
+/// session has not expired. Without confirmations, the session becomes `SessionState::Suspended`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Renewal {
-    /// Four times in a timeout, by entries that all sessions of the group share. The session is suspended when it has
-    /// no leader for about half of its timeout.
+    /// The client renews the session four times per session timeout. All sessions of the group share the log entries
+    /// that confirm renewals. The session is suspended when the group has had no leader for about half of the timeout.
     #[default]
     Steady,
-    /// Ten times in a timeout, by at most twenty entries for all sessions of the group. The session stays open for
-    /// about three quarters of its timeout without a leader.
+    /// The client renews the session ten times per session timeout. That costs at most twenty log entries per timeout,
+    /// for all sessions of the group together. Without a leader, the session stays open for about three quarters of the
+    /// timeout.
     Eager,
 }
 
-/// These choices together, for programs that drive a [`crate::Protocol`] themselves.
+/// The options for opening a session or sending a query, for programs that drive a [`crate::Protocol`] directly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Strategy {
     /// What happens to a session that cannot keep up with its events.
     pub overflow: Overflow,
-    /// Where a session reads and listens, or a query without a session is answered.
+    /// The replica that serves a session's queries and events, or that answers a query without a session.
     pub read_at: ReadAt,
-    /// Without one, a session is kept alive, but the client cannot tell whether that works.
+    /// How often a session is renewed. A session without renewals still gets keep-alives, but the client cannot tell
+    /// whether they take effect.
     pub renewal: Option<Renewal>,
-    /// A `Causal` or `Sequential` query reflects all that was committed this long before it was asked.
+    /// A bound on staleness. A `Causal` or `Sequential` query reflects everything that was committed at least this long
+    /// before it was sent.
     pub staleness_max: Option<Duration>,
-    /// A query waits briefly for an entry after this index, unless it has a bound on staleness.
+    /// If set, a query waits briefly until an entry after this index is applied. Ignored if `staleness_max` is set.
     pub after: Option<Index>,
-    /// The session stands for this key, and the other choices do not count.
+    /// If set, the session is opened for the one command with this idempotency key, and the other options are ignored.
     pub(crate) key: Option<IdempotencyKey>,
 }
 
-/// The name of one command in a group, under which any client can repeat it.
+/// Identifies one command in a group, so that any client can retry the command without applying it twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct IdempotencyKey {
@@ -64,11 +71,12 @@ pub struct IdempotencyKey {
 impl IdempotencyKey {
     /// The shortest time for which a group remembers a key.
     pub const LIFETIME_MIN: Duration = Duration::from_millis(SESSION_TIMEOUT_MS_MIN as u64);
-    /// The longest one.
+    /// The longest time for which a group remembers a key.
     pub const LIFETIME_MAX: Duration = Duration::from_millis(SESSION_TIMEOUT_MS_MAX as u64);
 
-    /// `name` is a hash of the key, and `fingerprint` a hash of the command. The group remembers both for `lifetime`
-    /// after their last use. A lifetime beyond the limits counts as the nearest one.
+    /// Creates an idempotency key. `name` is a hash of the application's key, and `fingerprint` is a hash of the
+    /// command. The group remembers both for `lifetime` after their last use. `lifetime` is clamped to the range from
+    /// `LIFETIME_MIN` to `LIFETIME_MAX`.
     #[must_use]
     pub fn new(name: u128, fingerprint: u64, lifetime: Duration) -> Self {
         let lifetime = lifetime.clamp(Self::LIFETIME_MIN, Self::LIFETIME_MAX);

@@ -1,4 +1,5 @@
-//! The asynchronous calls with encoded operations: see [`crate::encoded`].
+//! The calls of the Tokio client that take an operation as an id and encoded bytes, instead of as a Rust type. See
+//! [`crate::encoded`].
 
 use super::own_session::OwnSession;
 use super::session::Session;
@@ -14,10 +15,11 @@ use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
 
 impl Session<AnyMachine> {
-    /// Asks a query: like [`Self::ask`] in an [`OwnSession`], and otherwise like [`Self::read`].
+    /// Sends an encoded query and returns the encoded answer. In an [`OwnSession`], this works like [`Self::ask`]. In a
+    /// shared session, it works like [`Self::read`], which opens no session.
     ///
     /// # Errors
-    /// See those.
+    /// Fails in the same cases as `ask` or `read`.
     pub async fn read_encoded(
         &self,
         operation: OperationId,
@@ -28,17 +30,19 @@ impl Session<AnyMachine> {
         self.reply_in(own, operation, level, bytes).await
     }
 
-    /// Runs a command in the session of its key, or gets the output that the group has for that key. It has no order
-    /// with other commands. The future may be dropped: the command is then not sent again.
+    /// Runs an encoded command at most once per idempotency key. If the group already has an output for `key`, returns
+    /// that output instead. The command runs in a separate session that belongs to the key, so it is not ordered with
+    /// other commands. If the future is dropped, the command is not sent again.
     ///
-    /// The fate speaks only of this call, not of earlier ones with the key. Some refusals have a meaning of their own:
+    /// The returned `Fate` (outcome) describes only this call, not earlier calls with the same key. Some refusals have
+    /// a special meaning here:
     ///
     /// | refusal | meaning |
     /// | --- | --- |
-    /// | `AttemptTooLow` | the key is in use with another fingerprint |
-    /// | `TooManySessions` | the group has no room for another key |
-    /// | `BadRequest` | the cluster is of an older version, or its upgrade is not finalized |
-    /// | `DENIED` | the role is lacking, or another principal uses the key |
+    /// | `AttemptTooLow` | the key is in use for a command with another fingerprint |
+    /// | `TooManySessions` | the group has no capacity for another key |
+    /// | `BadRequest` | the cluster runs an older version, or its upgrade is not finalized |
+    /// | `DENIED` | the caller lacks the required role, or another principal uses the key |
     pub async fn call_encoded_once(
         &self,
         key: IdempotencyKey,
@@ -46,7 +50,7 @@ impl Session<AnyMachine> {
         bytes: Vec<u8>,
     ) -> Fate<Delivered<Reply>> {
         let driver = self.client.driver().with(|it| it.key = Some(key));
-        // Before the opening, which ties the key to this command.
+        // Check the size before opening the session, because opening ties the key to this command.
         let bytes_max = driver.command_bytes_max();
         if bytes.len() > bytes_max {
             return Fate::NotSent(
@@ -72,8 +76,9 @@ impl Session<AnyMachine> {
 }
 
 impl OwnSession<AnyMachine> {
-    /// Gives a command its place in the order, like [`Self::submit`], but waits for room in the client's queue. The
-    /// future that it returns has the last word on the command, which is never `UnderWay`.
+    /// Submits an encoded command like [`Self::submit`], but waits if the client's queue is full. Once this function
+    /// has returned, the command's position in the session's order is fixed. The returned future resolves to the final
+    /// outcome of the command, which is never `Fate::UnderWay`.
     pub async fn submit_encoded(
         &self,
         operation: OperationId,

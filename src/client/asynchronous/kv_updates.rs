@@ -1,4 +1,4 @@
-//! How tasks wait for the updates of a `kv` watch.
+//! Lets a Tokio task wait for the updates of a `KvWatcher`, with `next` or as a `Stream`.
 
 use super::kv_watcher::KvWatcher;
 use crate::kv::Update;
@@ -9,8 +9,9 @@ use core::task::{Context, Poll};
 use futures_core::Stream;
 
 impl KvWatcher {
-    /// Waits for the next update. The future may be dropped at any point, as by a timeout or in `select!`: no update is
-    /// lost.
+    /// Waits for the next update. Returns `None` after the error that ended the watch.
+    ///
+    /// This is cancel safe: no update is lost if a timeout or `select!` drops the future.
     pub async fn next(&mut self) -> Option<Result<Update, WatchError>> {
         poll_fn(|context| self.updates.poll_next(context)).await
     }

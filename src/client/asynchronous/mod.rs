@@ -1,10 +1,15 @@
-//! The client for programs on Tokio: a client, its keyspaces, and the sessions of their groups.
+//! The client for programs on Tokio, with its handles for keyspaces, sessions, locks, leases, queues and watches.
+//!
+//! A keyspace is a named set of Raft groups that run the same state machine, and each key belongs to one group:
 //!
 //! ```text
 //!   Client ──keyspace("orders")──> Keyspace<Map> ──of(key)──> Session<Map> ──call, ask──> the group that has the key
 //!                                                                 │
 //!                 one session for each group, opened by the first call that needs it, shared by all handles
 //! ```
+//!
+//! Most handles are defined in the folder `handles`, which the blocking client (`sync`) compiles too. The files of this
+//! folder contain the parts that are specific to Tokio.
 
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/calls.rs"]

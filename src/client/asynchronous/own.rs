@@ -1,4 +1,4 @@
-//! The asynchronous calls of a session of the program's own.
+//! The methods of `OwnSession` that are specific to the Tokio client.
 
 use super::own_session::OwnSession;
 use crate::calls::status::SessionState;
@@ -8,21 +8,22 @@ use margay_machine::{Command, Machine};
 use margay_wire::Refusal;
 
 impl<M: Machine> OwnSession<M> {
-    /// Waits until the state is another than `from`, and returns it.
+    /// Waits until the state of the session differs from `from`, and returns the new state.
     pub async fn changed(&self, from: SessionState) -> SessionState {
         self.own.status.changed(from).await
     }
 
-    /// Waits for the end of the session, and returns its reason.
+    /// Waits until the session has ended, and returns the reason.
     pub async fn ended(&self) -> Refusal {
         self.own.status.ended().await
     }
 
-    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails
-    /// does not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
+    /// Submits a command, and returns a handle to its outcome without waiting. Commands are applied in the order of
+    /// their submission, but a command that fails does not stop the later ones. The returned call fails with
+    /// `QueueFull` if too many commands are waiting to be sent.
     ///
-    /// While [`Call::next_fate`] returns `Fate::UnderWay`, it can be called again, for as long as the session lives.
-    /// After any other result it panics.
+    /// If [`Call::next_fate`] returns `Fate::UnderWay`, the outcome is not known yet. You can then call `next_fate`
+    /// again, for as long as the session is open. Calling it again after any other result panics.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Call<C::Output> {
         match self.state() {
             SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
@@ -30,19 +31,20 @@ impl<M: Machine> OwnSession<M> {
         }
     }
 
-    /// Cancels a command. Its call then ends with `Refused` and `Skipped`, or with its output if it was too late.
-    /// It may say `UnderWay` once more before that.
+    /// Cancels a submitted command. The call then fails with `Refused(Skipped)`, or returns the command's output if the
+    /// cancellation came too late. Before that, the call may report `Fate::UnderWay` once more.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if the client's request queue is full.
     pub fn give_up<O>(&self, call: &Call<O>) -> Result<(), ClientError> {
         self.typed().give_up(call)
     }
 
-    /// Closes the session for all its handles, after the commands that were submitted before, and waits for that.
+    /// Closes the session for all its handles, and waits until the group has confirmed that. Commands that were
+    /// submitted earlier are processed first.
     ///
     /// # Errors
-    /// `TimedOut` when the end was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         self.typed().close().await
     }

@@ -1,4 +1,7 @@
-//! How the calls of a session reach the driver on Tokio.
+//! Passes the calls of a `Session` to the Tokio driver, the task that owns the client's connections.
+//!
+//! `handles/calls.rs` is shared with the blocking client, and sends through the private methods of this file.
+//! `sync/sending.rs` has methods with the same names.
 
 use super::session::Session;
 use crate::calls::fate::Fate;
@@ -13,17 +16,19 @@ use margay_wire::client::QueryLevel;
 
 pub(super) use crate::drivers::tokio::{Client as DriverClient, Events};
 
-/// This driver lets each call wait for its turn when it is sent, so there is nothing to hold before that.
+/// An empty stand-in for the blocking client's permit. The Tokio driver applies backpressure when a call is sent, so
+/// the caller does not need to acquire a permit beforehand.
 pub(super) struct CallPermit;
 
 impl<M: Machine> Session<M> {
-    /// Programs use [`Self::open`]; this is the driver's handle to the shared session.
+    /// Opens the session if necessary, and returns the driver's low-level handle to it. Most programs should use
+    /// [`Self::open`] instead.
     ///
-    /// There a command gets its place in the order as soon as it is submitted, and can be cancelled. When that session
-    /// ends, the handle opens no other.
+    /// With the low-level handle, a command's position in the session's order is fixed as soon as it is submitted, and
+    /// the command can be cancelled. When the session ends, that handle does not open a new one.
     ///
     /// # Errors
-    /// `Refused`, or `TimedOut`.
+    /// Returns `Refused` or `TimedOut` if the session cannot be opened.
     pub async fn opened(&self) -> Result<typed::Session<M>, ClientError> {
         let until_ns = self.client.driver().deadline_ns();
         let timeout = self.client.driver().timeout();
@@ -31,9 +36,9 @@ impl<M: Machine> Session<M> {
         Ok(typed::Session::of(session.within(timeout)))
     }
 
-    /// A handle to the same session that cancels a command when its call times out or is dropped. The command is not
-    /// sent again, so it cannot take effect long after its caller was told of a failure. A copy that a node has already
-    /// may still be applied.
+    /// Returns a handle to the same session that cancels a command when its call times out or is dropped. The command
+    /// is then not sent again, so it cannot take effect long after its caller saw a failure. A copy that has already
+    /// reached a node may still be applied.
     #[must_use]
     pub fn giving_up(&self) -> Self {
         let mut session = self.clone();
@@ -49,7 +54,8 @@ impl<M: Machine> Session<M> {
         Ok(CallPermit)
     }
 
-    /// The open session, whose calls wait until `until_ns` at most.
+    /// Returns the driver's handle to the session, and opens the shared session if necessary. Calls through that handle
+    /// time out at `until_ns`.
     pub(super) async fn open_until(&self, until_ns: u64) -> Result<driver::Session, ClientError> {
         let (sessions, driver) = (self.client.sessions(), self.client.driver());
         match &self.own {
@@ -58,7 +64,8 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// The session has ended. Fails unless another one may take its place.
+    /// Forgets the shared session `ended`, so that the next call opens a new one. Fails if this handle belongs to an
+    /// `OwnSession`, which is never reopened.
     pub(super) async fn forget_ended(&self, ended: SessionKey) -> Result<(), ClientError> {
         self.own_session_error().map_or(Ok(()), Err)?;
         let (sessions, timeout) = (self.client.sessions(), self.client.driver().timeout());

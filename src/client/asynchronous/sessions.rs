@@ -1,4 +1,7 @@
-//! The sessions of a client: one for each group, opened by the first call that needs it.
+//! Keeps the sessions of the Tokio client.
+//!
+//! All handles of a client share one session in each group, which the first call that needs it opens. A program can
+//! also open an `OwnSession` for its exclusive use, which is held by an `OwnSessionGuard`.
 
 use crate::calls::status::SessionStatus;
 use crate::clock::left;
@@ -12,16 +15,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The place for a group's session, which is empty until the session is open. The task that opens the session holds the
-/// lock.
+/// Holds the shared session of one group, or `None` while it is not open. A task holds the lock while it opens the
+/// session.
 type SessionSlot = Arc<tokio::sync::Mutex<Option<Session>>>;
 
-/// The sessions of all groups.
+/// The shared sessions of a client, by group.
 #[derive(Debug, Default)]
 pub(super) struct Sessions(Mutex<BTreeMap<GroupId, SessionSlot>>);
 
 impl Sessions {
-    /// The session of a group. Opens it if there is none. Its calls wait until `until_ns` at most.
+    /// Returns the shared session of a group, and opens it if there is none. Calls through the returned handle time out
+    /// at `until_ns`.
     pub(super) async fn open(
         &self,
         client: &Client,
@@ -34,7 +38,7 @@ impl Sessions {
         {
             return Ok(session.within(left(until_ns)));
         }
-        // Boxed, so that the futures of all other calls need no room for it.
+        // The slow path is boxed, so that it does not enlarge the future of every call.
         Box::pin(Self::open_in(slot, client, group, until_ns)).await
     }
 
@@ -54,7 +58,8 @@ impl Sessions {
         Ok(session)
     }
 
-    /// Forgets a session that has ended. The next call opens a new one. Whoever keeps the place for long does that.
+    /// Forgets the session `ended`, so that the next call opens a new one. Does nothing if the slot stays locked for
+    /// `lock_timeout`, because the task that holds the lock is already opening a new session.
     pub(super) async fn forget_ended(
         &self,
         group: GroupId,
@@ -72,14 +77,15 @@ impl Sessions {
     }
 }
 
-/// A session of the program's own. Dropping this closes it.
+/// The state that the handles of an `OwnSession` share. Dropping it closes the session.
 #[derive(Debug)]
 pub(super) struct OwnSessionGuard {
     pub(super) session: Session,
     pub(super) status: SessionStatus,
 }
 
-// Programs rely on handles being so. The closure in a session that prevents it is only ever called by its drop.
+// Programs rely on handles being unwind safe. The compiler does not infer that, because the driver's session contains a
+// closure. That closure is only called when the session is dropped.
 impl UnwindSafe for OwnSessionGuard {}
 impl RefUnwindSafe for OwnSessionGuard {}
 

@@ -1,4 +1,5 @@
-//! The asynchronous calls that wait for the state of a client, a lock or a lease, or end the client.
+//! The methods of the Tokio client that wait for a state change of the client, a lock or a lease, and the method that
+//! closes the client.
 
 use super::client::Client;
 use super::lease_guard::LeaseGuard;
@@ -10,7 +11,7 @@ use crate::lock_state::{LockLoss, LockState};
 use std::time::Duration;
 
 impl Client {
-    /// Waits until the state is another than `from`, and returns it.
+    /// Waits until the state of the client differs from `from`, and returns the new state.
     pub async fn changed(&self, from: ClientState) -> ClientState {
         self.driver
             .state()
@@ -18,23 +19,25 @@ impl Client {
             .await
     }
 
-    /// Closes the sessions after all earlier calls, and ends the client for all its handles.
+    /// Closes the client's sessions after all earlier calls, and shuts the client down for all its handles.
     ///
     /// # Errors
-    /// `TimedOut` when the end of a session was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if a group did not confirm in time that a session was closed. That session then expires after
+    /// its timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         self.driver.close().await
     }
 }
 
 impl LockGuard {
-    /// Waits until the lock is in doubt or lost, and returns its state then.
+    /// Waits until the state of the lock is `Doubtful` or `Lost`, and returns that state.
     pub async fn doubted(&self) -> LockState {
         let state = self.until_doubt(Duration::MAX).await;
         state.unwrap_or(LockState::Doubtful)
     }
 
-    /// Waits until the lock is lost, and returns the reason. Run it beside the work, in a `select!`.
+    /// Waits until the lock is lost, and returns the reason. Run this in a `select!` together with the work that the
+    /// lock protects.
     pub async fn lost(&self) -> LockLoss {
         let loss = self.until_loss(Duration::MAX).await;
         loss.unwrap_or(LockLoss::Unconfirmed)
@@ -42,8 +45,8 @@ impl LockGuard {
 }
 
 impl LeaseGuard {
-    /// Waits until the lease is lost, and returns the reason. Run it beside the work, in a `select!`: the future may be
-    /// dropped at any point.
+    /// Waits until the lease is lost, and returns the reason. Run this in a `select!` together with the work that
+    /// depends on the lease. The future may be dropped at any point.
     pub async fn lost(&self) -> LeaseLoss {
         let loss = self.until_loss(Duration::MAX).await;
         loss.unwrap_or(LeaseLoss::Unconfirmed)

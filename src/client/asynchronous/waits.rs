@@ -1,4 +1,5 @@
-//! How the code that both clients compile waits on Tokio.
+//! The Tokio versions of the primitives with which the shared code in `handles` waits and spawns background work.
+//! `sync/waits.rs` has the blocking versions.
 
 use crate::error::ClientError;
 use core::future::poll_fn;
@@ -6,10 +7,12 @@ use core::task::{Context, Poll};
 use margay_types::GroupId;
 use std::time::Duration;
 
-/// Makes the result of a call fit for `.await`. Here it is a future already.
+/// Wraps a call that is async in this client but blocks in the other, so that shared code can `.await` it in both. On
+/// Tokio, the call already returns a future.
 pub(super) use core::convert::identity as awaitable;
 
-/// Takes an `impl` of public `async fn`s. This client has them as they are written.
+/// Wraps an `impl` block of public `async fn`s. The Tokio client leaves them unchanged, and the blocking client turns
+/// them into blocking functions.
 macro_rules! public_calls {
     ($calls:item) => {
         $calls
@@ -21,13 +24,13 @@ pub(super) async fn within<F: Future>(timeout: Duration, future: F) -> Option<F:
     tokio::time::timeout(timeout, future).await.ok()
 }
 
-/// Waits until `poll` is ready; `None` after `timeout`. It polls at least once.
+/// Waits until `poll` is ready, or returns `None` after `timeout`. Polls at least once.
 pub(super) async fn poll_within<T>(
     timeout: Duration,
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> Option<T> {
     if timeout.is_zero() {
-        // A timer would take a millisecond.
+        // Poll once without a timer, because even a zero timeout would take a millisecond on Tokio.
         return poll_fn(|context| match poll(context) {
             Poll::Ready(ready) => Poll::Ready(Some(ready)),
             Poll::Pending => Poll::Ready(None),
@@ -37,7 +40,8 @@ pub(super) async fn poll_within<T>(
     within(timeout, poll_fn(poll)).await
 }
 
-/// Runs work in a task. The work must end by itself when its owner has gone. Only a thread can fail to start.
+/// Runs `work` in a new task. The task is not aborted, so `work` must end by itself when its owner is dropped. Never
+/// returns an error: the `Result` exists for the blocking client, whose thread can fail to start.
 pub(super) fn spawn(
     _name: &str,
     _group: GroupId,

@@ -1,4 +1,4 @@
-//! The watch of a `map`, for tasks.
+//! The `Watcher` of the Tokio client, which yields the changes to keys of the state machine `map`.
 
 use crate::watch::{Position, Update, UpdateReceiver, WatchError};
 use core::future::poll_fn;
@@ -7,29 +7,51 @@ use core::task::{Context, Poll};
 use futures_core::Stream;
 use tokio::task::JoinSet;
 
-/// A running watch: see [`crate::watch`]. It is a [`Stream`], which ends after its first error. Dropping it ends the
-/// watch and closes its sessions.
+/// A running watch of keys in a `map` keyspace. See [`crate::watch`] for its guarantees.
+///
+/// A `Watcher` is a [`Stream`] of updates, which ends after its first error. Dropping the watcher ends the watch and
+/// closes its sessions.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::Client;
+/// use margay_client::resources::map::Map;
+/// use margay_client::watch::WatchOptions;
+///
+/// async fn print_jobs(client: &Client) -> Result<(), Box<dyn std::error::Error>> {
+///     let map = client.keyspace::<Map>("kv").await?;
+///     let mut watcher = map.watch(WatchOptions::prefix("jobs/").with_present_values()).await?;
+///     while let Some(update) = watcher.next().await {
+///         println!("{:?}", update?);
+///     }
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 pub struct Watcher {
     pub(super) updates: UpdateReceiver,
-    /// They are stopped when this is dropped.
+    /// The tasks that fetch the changes, one for each group. Dropping the set aborts them.
     pub(super) _followers: JoinSet<()>,
 }
 
 impl Watcher {
-    /// Waits for the next update. Dropping the future loses none.
+    /// Waits for the next update. Returns `None` after the error that ended the watch. No update is lost if the future
+    /// is dropped.
     pub async fn next(&mut self) -> Option<Result<Update, WatchError>> {
         poll_fn(|context| self.updates.poll_next(context)).await
     }
 
-    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first
-    /// instant after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
+    /// Returns whether the watch has caught up and is in contact with all its groups. A cache should check this before
+    /// it serves a read. Even if this returns `true`, some changes may still be waiting to be returned by `next`.
+    ///
+    /// This method reads the clock, so its result is correct even immediately after the process was paused.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.updates.is_current()
     }
 
-    /// The position after the updates that were returned so far. A later watch can go on from it.
+    /// Returns the position after the updates that were returned so far. A later watch can resume from this position.
     #[must_use]
     pub fn position(&self) -> Position {
         self.updates.position()

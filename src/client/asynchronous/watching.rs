@@ -1,4 +1,4 @@
-//! Begins the watch of a `map`, for tasks.
+//! Starts a watch of keys in a `map` keyspace, for the Tokio client.
 
 use super::keyspace::Keyspace;
 use super::session::Session;
@@ -9,11 +9,12 @@ use margay_resources::map::Map;
 use tokio::task::JoinSet;
 
 impl Keyspace<Map> {
-    /// Begins a watch, and returns when it is set in all groups that have its keys. In each it has its own session,
-    /// and a task. Dropping the future ends both.
+    /// Starts a watch, and returns once it is registered in all groups that hold the watched keys. The watch uses a
+    /// separate session and a task for each group. Dropping the future closes the sessions and stops the tasks.
     ///
     /// # Errors
-    /// See [`WatchError`]. From then on the watch waits through outages.
+    /// Returns a [`WatchError`] if the watch cannot be started. Once started, the watch survives outages of the
+    /// cluster.
     pub async fn watch(&self, options: WatchOptions) -> Result<Watcher, WatchError> {
         let groups = options.groups(&self.slots);
         let updates = UpdateReceiver::new(&options, &groups)?;

@@ -1,10 +1,11 @@
-//! Loads with events and timers, for `tuning/events.py`. It drives the protocol itself, to have many sessions cheaply.
+//! Generates load with many sessions, events and timers, for `tuning/events.py`. The program drives the client protocol
+//! directly, which makes each session cheap.
 //!
 //! ```text
-//!   crowd puts GROUP SECONDS       64 sessions put into a `map`, 16 commands each at a time; prints puts a second
-//!   crowd events GROUP SECONDS     the same, and each put is an event for its session
-//!   crowd timers GROUP COUNT       so many requests wait for a `lock`, and give up at the same moment
-//!   crowd sessions GROUP COUNT     so many sessions open, and their client ends without closing them
+//!   crowd puts GROUP SECONDS       64 sessions put into a `map`, each with 16 commands in flight; prints puts/s
+//!   crowd events GROUP SECONDS     like `puts`, but each put also sends an event to its session
+//!   crowd timers GROUP COUNT       COUNT requests wait for a `lock`, and all time out at the same moment
+//!   crowd sessions GROUP COUNT     opens COUNT sessions, and exits without closing them
 //! ```
 
 use margay_client::clock::now_ns;
@@ -96,7 +97,9 @@ impl Crowd {
     }
 }
 
-/// Each session writes an even key, and watches the one that is `beside` greater. So both loads search alike.
+/// Runs the load `puts` or `events`, and returns its rate per second. Each session writes an even key `k`, and watches
+/// the key `k + beside`. So puts cause events only if `beside` is 0, but the map searches equally many watches in both
+/// loads.
 fn puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     let mut crowd = Crowd::open(group, 64)?;
     for at in 0..64_usize {
@@ -148,7 +151,8 @@ fn puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
     Ok(per_second)
 }
 
-/// Returns the milliseconds from their deadline until all have heard of it.
+/// Runs the load `timers`. Returns the milliseconds from the common deadline of the lock requests until the client has
+/// received the events of all of them.
 fn timers(group: GroupId, count: u64) -> Result<u64> {
     let mut crowd = Crowd::open(group, count / 500 + 1)?;
     let (name, due_ns) = (&now_ns().to_string(), now_ns() + 10 * SECOND_NS);

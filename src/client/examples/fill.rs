@@ -1,11 +1,12 @@
-//! Fills a keyspace with the machine `map`, and prints the throughput. This is the load of `tuning/state.py`.
+//! Fills a keyspace that runs the state machine `map`, and prints the throughput. `tuning/state.py` uses this program
+//! as its load.
 //!
 //! ```text
 //!   MARGAY_ENDPOINTS=127.0.0.1:7400 cargo run --release -p margay-client --example fill -- kv 1500 1024
 //! ```
 //!
-//! Arguments: the keyspace, mebibytes of keys and values, bytes of each value, and the number of concurrent puts (128).
-//! Keys have 16 bytes and are written in scattered order.
+//! The arguments are the keyspace, the total size of keys and values in MiB, the size of each value in bytes, and
+//! optionally the number of concurrent puts (128 by default). Keys have 16 bytes and are written in scattered order.
 
 use margay_client::Options;
 use margay_client::tokio::Client;
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const KEY_BYTES: usize = 16;
-/// An odd number, so that multiples of it modulo 2^64 never repeat. Consecutive keys are far apart.
+/// The multiplier that scatters the keys. It is odd, so different numbers give different products modulo 2^64.
 const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
 
 fn argument(at: usize, name: &str) -> Result<u64, Box<dyn Error>> {

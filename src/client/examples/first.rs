@@ -4,8 +4,9 @@
 //!   cargo run -p margay-client --example first -- kv
 //! ```
 //!
-//! The argument is a keyspace with the machine `map`; `margay dev -n 3` creates one with the name `kv`. The addresses
-//! of the nodes are in `MARGAY_ENDPOINTS`; without it, the program connects to port 7400 of this machine.
+//! The argument is a keyspace that runs the state machine `map`. `margay dev -n 3` creates such a keyspace, named `kv`.
+//! The addresses of the nodes are read from `MARGAY_ENDPOINTS`. If that is not set, the program connects to
+//! `127.0.0.1:7400`.
 
 use margay_client::resources::map::{Get, Map, Put};
 use margay_client::{Client, QueryLevel};
@@ -21,7 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let map = client.keyspace::<Map>(&keyspace).await?;
 
     let (key, value) = (b"greeting", b"hello");
-    // The first `?` is for errors of the call, the second for errors of the machine: here, that the map is full.
+    // The first `?` handles errors of the call. The second handles errors of the state machine, here a full map.
     let written = map.of(key).call(&Put { key, value }).await??;
     println!("wrote version {}", written.version);
 

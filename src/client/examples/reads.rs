@@ -1,16 +1,16 @@
-//! Measures one kind of read in the keyspace `kv`, at its leader or at followers. This is the load of
-//! `tuning/reads.py`.
+//! Measures one kind of read in the keyspace `kv`, at its leader or at followers. `tuning/reads.py` uses this program
+//! as its load. The arguments are the kind, `leader` or `follower`, and the number of repetitions.
 //!
 //! ```text
 //!   MARGAY_ENDPOINTS=127.0.0.1:7400,.. cargo run --release -p margay-client --example reads -- own follower 1000
 //! ```
 //!
-//! | kind | what is done so many times | what is printed, in nanoseconds |
+//! | kind | each repetition | printed result, in nanoseconds |
 //! | --- | --- | --- |
-//! | `own` | a put, then a `Sequential` read | the median of the reads |
-//! | `event` | a put of a watched key | the median from its answer to its event |
-//! | `bounded`, `linearizable` | a read of that level | the median |
-//! | `many` | a `Sequential` read, in 16 sessions that have one outstanding each | the time for all |
+//! | `own` | a put, then a `Sequential` read | the median latency of the reads |
+//! | `event` | a put of a watched key | the median time from the put's answer to its event |
+//! | `bounded`, `linearizable` | a read at that level | the median latency |
+//! | `many` | a `Sequential` read, in one of 16 concurrent sessions | the total time of all reads |
 
 use margay_client::clock::now_ns;
 use margay_client::{Client, GroupId, QueryLevel, ReadAt, Session, operator};
@@ -25,14 +25,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SESSIONS: u64 = 16;
 const KEY: &[u8] = b"measured";
 
-/// Returns the version.
+/// Writes `KEY`, and returns its new version.
 async fn put(session: &Session<Map>) -> Result<u64> {
     let (key, value) = (KEY, &[7; 256]);
     let written = session.call(&Put { key, value }).await?;
     Ok(written.map_err(|full| full.to_string())?.version)
 }
 
-/// Returns how long it took.
+/// Reads `KEY`, and returns the latency in nanoseconds. Fails unless the key has the expected `version`.
 async fn read(session: &Session<Map>, level: QueryLevel, version: u64) -> Result<u64> {
     let begun_ns = now_ns();
     let answer = session.ask(&Get { key: KEY }, level).await?;
@@ -87,7 +87,7 @@ async fn many_ns(kv: &Session<Map>, count: u64) -> Result<u64> {
     Ok(now_ns() - begun_ns)
 }
 
-/// The requests that the nodes which do not lead the group have got so far.
+/// Returns the total number of requests received so far by the nodes that do not lead `group`.
 fn requests_at_followers(endpoints: &str, group: GroupId) -> Result<u64> {
     let request = StatusRequest {
         from_group: group,
@@ -124,7 +124,8 @@ async fn main() -> Result<()> {
         "many" => many_ns(&kv, count).await?,
         kind => median_ns(&kv, kind, count).await?,
     };
-    // A session falls back to its leader without a word, which would make a follower look as fast.
+    // A session silently falls back to the leader. Detect that, or the leader's latency would be reported as a
+    // follower's.
     let after = requests_at_followers(&endpoints, kv.group())?;
     if read_at == ReadAt::Follower && kind != "event" && after < before + count {
         return Err("not all reads have gone to followers".into());

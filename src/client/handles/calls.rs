@@ -1,4 +1,7 @@
-//! The calls of a session. Both the blocking and the Tokio client compile this file; each has its own `sending.rs`.
+//! The methods of `Session` that send commands and queries, and that subscribe to events.
+//!
+//! Both the blocking and the Tokio client compile this file. Each client supplies the methods that reach its driver in
+//! its own `sending.rs`.
 
 use super::own_session::OwnSession;
 use super::sending::Events;
@@ -18,32 +21,35 @@ use margay_wire::client::{QueryLevel, Token};
 
 public_calls!(
     impl<M: Machine> Session<M> {
-        /// Runs a command and returns its output. There can be any number of concurrent calls: each call waits for
-        /// room, and its command is sent when it is its turn.
+        /// Runs a command and returns its output. Any number of calls may run concurrently. If too many commands are in
+        /// flight, a call waits for its turn before its command is sent.
         ///
         /// On Tokio, dropping the future does not cancel a command that was sent: the command is still applied.
         ///
         /// # Errors
-        /// [`ClientError::conclusion`] says whether the command may have been applied. `OutcomeUnknown`: it was sent
-        /// but not answered in time, and is applied once or never. `NoOutput` and `BadAnswer`: it was applied, but its
-        /// output is lost. Any other error: it was not applied and never will be.
+        /// [`ClientError::conclusion`] says whether the command may have been applied:
+        ///
+        /// * After `OutcomeUnknown`, the command was sent but not answered in time. It is applied once or never.
+        /// * After `NoOutput` or `BadAnswer`, the command was applied, but its output is lost.
+        /// * After any other error, the command was not applied and never will be.
         pub async fn call<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
             self.fate_with(command, || ExtraAnswer::Nothing)
                 .await
                 .into_result()
         }
 
-        /// Runs a command. If no output arrives, the result says whether the command was applied, as far as that is
-        /// known, so that the caller can decide whether to run it again.
+        /// Runs a command like `call`, and returns its outcome. If there is no output, the outcome says whether the
+        /// command was applied, as far as that is known. The caller can then decide whether to run the command again.
         pub async fn fate<C: Command<M>>(&self, command: &C) -> Fate<C::Output> {
             self.fate_with(command, || ExtraAnswer::Nothing).await
         }
 
-        /// Runs a command of level `Linearizable`: it returns when every session has received the events that the
-        /// command published. It waits up to five seconds for a slow session, so give this handle more time than that.
+        /// Runs a command at the consistency level `Linearizable`, which also waits until the sessions have received
+        /// the events that the command published. It waits up to five seconds for a slow session, so give this handle a
+        /// longer timeout than that. `Delivered::is_received_by_all` says whether that wait was successful.
         ///
         /// # Errors
-        /// See [`Self::call`].
+        /// Fails in the same cases as [`Self::call`].
         pub async fn call_linearizable<C: Command<M>>(
             &self,
             command: &C,
@@ -63,11 +69,13 @@ public_calls!(
             })
         }
 
-        /// Runs a command of level `None`, which needs no session. It has no order with other commands, and may be
-        /// applied more than once. The machine must allow that: `Machine::TAKES_LOOSE_COMMANDS`.
+        /// Runs a command without a session (the consistency level `None`). The command is not ordered with other
+        /// commands, and may be applied more than once. The state machine must allow such commands with
+        /// `Machine::TAKES_LOOSE_COMMANDS`.
         ///
         /// # Errors
-        /// `OutcomeUnknown` if it was not answered in time. Otherwise the refusal of its last sending.
+        /// Returns `OutcomeUnknown` if the command was not answered in time. If the cluster refused the command,
+        /// returns the refusal of the last attempt to send it.
         pub async fn call_loose<C: Command<M>>(
             &self,
             command: &C,
@@ -75,11 +83,11 @@ public_calls!(
             loose_output(self.send_loose(C::OPERATION, encoded(command)?).await?)
         }
 
-        /// Runs a command, and returns its output and the events that follow its answer. Readers of [`Self::events`]
-        /// get all these events, too.
+        /// Runs a command, and returns its output together with a reader of the session's events that follow the
+        /// answer. Readers from [`Self::events`] get all these events too.
         ///
         /// # Errors
-        /// As [`Self::call`].
+        /// Fails in the same cases as [`Self::call`].
         pub async fn call_and_listen<C: Command<M>>(
             &self,
             command: &C,
@@ -97,12 +105,13 @@ public_calls!(
             ))
         }
 
-        /// Runs a command, then waits for the first event after its answer that `is_wanted` accepts. Both together take
-        /// at most the timeout of this handle. Use [`Self::call_and_listen`] if you need the output to recognize the
-        /// event, or to undo the command when none comes.
+        /// Runs a command, then waits for the first event after its answer that `is_wanted` accepts. Both steps
+        /// together take at most the timeout of this handle. Use [`Self::call_and_listen`] instead if you need the
+        /// output to recognize the event, or to undo the command when no event arrives.
         ///
         /// # Errors
-        /// `Call` if the command has no output. After any other error, the command was applied.
+        /// Returns `EventError::Call` if the command has failed or its output is unavailable. After any other error,
+        /// the command was applied.
         pub async fn call_until<C: Command<M>>(
             &self,
             command: &C,
@@ -114,11 +123,12 @@ public_calls!(
             Ok((output, event))
         }
 
-        /// The events of the session from now on. Ask for them before the command that causes them. If the session
-        /// ends, so do these events: ask again for those of the next one.
+        /// Returns a reader of the events that the session receives from now on. Call this before the command that
+        /// causes the events. The reader ends when the session ends. Call this again to read the events of the shared
+        /// session that replaces it.
         ///
         /// # Errors
-        /// `Refused` or `TimedOut` if the session cannot be opened.
+        /// Returns `Refused` or `TimedOut` if the session cannot be opened.
         pub async fn events(&self) -> Result<Events<M::Event>, ClientError> {
             let until_ns = self.client.driver().deadline_ns();
             loop {
@@ -132,11 +142,12 @@ public_calls!(
             }
         }
 
-        /// Asks a query. The answer is at least as fresh as everything that this session has seen, and as `level`
-        /// demands.
+        /// Sends a query in this session, and returns its answer. The answer is as fresh as `level` requires, and never
+        /// older than a state that this session has already seen.
         ///
         /// # Errors
-        /// `TimedOut`, or the refusal. A query changes nothing.
+        /// Returns `TimedOut` if no answer arrives in time, or `Refused` if the cluster refuses the query. A query
+        /// changes nothing, so it is always safe to repeat.
         pub async fn ask<Q: Query<M>>(
             &self,
             query: &Q,
@@ -158,12 +169,14 @@ public_calls!(
             }
         }
 
-        /// Asks a query without a session, so none is opened. It reflects the tokens that the client was given, and
-        /// what `level` demands of all clients. At the levels `Causal` and `Sequential`, it may miss this program's own
-        /// commands and be older than the answer before it.
+        /// Sends a query without opening a session, and returns its answer. The answer reflects the tokens that were
+        /// passed to `Client::at_least`, and those guarantees of `level` that do not depend on a session. At the levels
+        /// `Causal` and `Sequential`, it may therefore miss this program's own commands, and may be older than the
+        /// previous answer.
         ///
         /// # Errors
-        /// As [`Self::ask`]. `NotReached` if it is to be answered by a node that has no replica of the group.
+        /// Fails in the same cases as [`Self::ask`]. Returns `NotReached` if `Client::read_at` has selected a node that
+        /// has no replica of the group.
         pub async fn read<Q: Query<M>>(
             &self,
             query: &Q,
@@ -173,22 +186,27 @@ public_calls!(
             reply.await.map(Answered::new)
         }
 
-        /// A token of all that this client has seen of the group, including the commands that have completed. Give it
-        /// to another client, whose queries then reflect at least that.
+        /// Returns a token that covers everything that this client has seen of the group, including its completed
+        /// commands. Pass the token to `Client::at_least` of another client, whose queries then reflect at least that
+        /// state.
         ///
         /// # Errors
-        /// The first token of a group asks one of its replicas, which may time out, or be too old to know tokens.
+        /// The first token of a group needs a request to one of its replicas. Fails if that request times out, or if
+        /// the replica runs a version that does not support tokens.
         pub async fn token(&self) -> Result<Token, ClientError> {
             let (stamps, driver) = (self.client.stamps(), self.client.driver());
             stamps.token(driver, Some(self.group)).await
         }
 
-        /// Opens another session in the same group, which belongs to the caller alone and never opens again. Use it for
-        /// whatever a machine keeps for a session: locks, watches, leases.
-        /// On Tokio, if this future is dropped, the session is closed.
+        /// Opens a new session in the same group, for the exclusive use of the caller. Unlike the shared session, it is
+        /// never reopened after it has ended. Use it for anything that a state machine ties to a session, such as
+        /// locks, watches and leases.
+        ///
+        /// On Tokio, dropping this future closes the new session.
         ///
         /// # Errors
-        /// `Refused`, or `TimedOut`. `NotReached` if it is to read at a node that has no replica of the group.
+        /// Returns `Refused` or `TimedOut` if the session cannot be opened. Returns `NotReached` if `Client::read_at`
+        /// has selected a node that has no replica of the group.
         pub async fn open(&self) -> Result<OwnSession<M>, ClientError> {
             let own = awaitable(OwnSessionGuard::open(self.client.driver(), self.group)).await?;
             Ok(OwnSession::new(self, own))
@@ -198,7 +216,7 @@ public_calls!(
 
 public_calls!(
     impl Session<AnyMachine> {
-        /// Runs a command, like [`Self::fate`].
+        /// Runs an encoded command, and returns its outcome like [`Self::fate`].
         pub async fn call_encoded(
             &self,
             operation: OperationId,
@@ -224,7 +242,8 @@ impl<M: Machine> Session<M> {
         fate.await.decoded()
     }
 
-    /// Sending takes the bytes, so `encode` makes them again for each further session that is tried.
+    /// Sends a command and returns its outcome. If the shared session has ended before the command was sent, retries in
+    /// a new session. Sending consumes the bytes, so `encode` is called for each attempt.
     async fn fate_of(
         &self,
         operation: OperationId,
@@ -248,7 +267,7 @@ impl<M: Machine> Session<M> {
             let fate = self
                 .send_command(&session, operation, bytes, extra(), until_ns)
                 .await;
-            // The command was not sent, so another session may take it.
+            // Retry only if the session ended before the command was sent. A new session cannot apply it twice then.
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate;
             }
@@ -263,7 +282,7 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// Asks a query once, in this session or in none.
+    /// Sends a query in `session`, or without a session if that is `None`. Does not retry in a new session.
     pub(super) async fn reply_in(
         &self,
         session: Option<SessionKey>,

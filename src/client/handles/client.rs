@@ -1,4 +1,5 @@
-//! A client of a cluster.
+//! Defines `Client`, which connects to a cluster and finds its keyspaces. Both the blocking and the Tokio client
+//! compile this file.
 
 use super::keyspace::Keyspace;
 use super::sending::DriverClient;
@@ -19,11 +20,33 @@ use margay_wire::client::Token;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A client of a cluster. A program needs only one: clones are handles to the same client, for use in other tasks or
-/// threads.
+/// A client of a Margay cluster. A program needs only one. Clones are handles to the same client, for use in other
+/// tasks or threads.
 ///
-/// The client keeps a session in each group that it writes to or reads from. They are closed when the last handle is
-/// dropped. [`Self::close`] closes them at once and waits until they are closed.
+/// The client keeps a session in each Raft group that it uses. These sessions are closed when the last handle is
+/// dropped. [`Self::close`] closes them immediately, and waits for the confirmation.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::map::Map;
+/// use margay_client::{Client, ClientError, sync};
+/// use std::time::Duration;
+///
+/// async fn on_tokio() -> Result<(), ClientError> {
+///     let client = Client::connect("n1:7400,n2:7400").await?.within(Duration::from_secs(30));
+///     let map = client.keyspace::<Map>("kv").await?;
+///     println!("the key belongs to group {}", map.of("greeting").group());
+///     client.close().await
+/// }
+///
+/// fn with_threads() -> Result<(), ClientError> {
+///     let client = sync::Client::connect("n1:7400,n2:7400")?.within(Duration::from_secs(30));
+///     let map = client.keyspace::<Map>("kv")?;
+///     println!("the key belongs to group {}", map.of("greeting").group());
+///     client.close()
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(super) driver: DriverClient,
@@ -39,21 +62,22 @@ struct Shared {
 
 public_calls!(
     impl Client {
-        /// Connects to a cluster. `addresses` are the addresses of its nodes, with commas between them:
-        /// `n1:7400,n2:7400`. One that answers is enough: the client finds the other nodes by itself.
+        /// Connects to a cluster. `addresses` is a comma-separated list of its nodes, such as `n1:7400,n2:7400`. Only
+        /// one of them has to answer, because the client discovers the other nodes.
         ///
-        /// Each call waits for at most five seconds. [`Self::within`] returns a handle with another timeout.
+        /// Each call of the client waits for at most five seconds. [`Self::within`] returns a handle with another
+        /// timeout.
         ///
         /// # Errors
-        /// `NotReached` when no node answered in time, or an address is invalid.
+        /// Returns `NotReached` if no node answered in time, or if an address is invalid.
         ///
         /// # Panics
-        /// The asynchronous client does outside of a Tokio runtime, or in one without IO and time.
+        /// The Tokio client panics outside of a Tokio runtime, or if the runtime has I/O or timers disabled.
         pub async fn connect(addresses: &str) -> Result<Self, ClientError> {
             Self::begin(None, None, addresses, Options::default(), TIMEOUT).await
         }
 
-        /// Connects with your own options. Each call waits for at most `timeout`.
+        /// Connects to a cluster with the given options. Each call of the client waits for at most `timeout`.
         ///
         /// # Errors
         /// See [`Self::connect`].
@@ -68,10 +92,11 @@ public_calls!(
             Self::begin(None, None, addresses, options, timeout).await
         }
 
-        /// Like [`Self::connect_with`], with this TLS instead of that of the process.
+        /// Connects like [`Self::connect_with`], but uses the given TLS configuration instead of the process-wide
+        /// default.
         ///
         /// # Errors
-        /// See [`Self::connect`]. If one side refuses the certificate of the other, the reason of `NotReached` says
+        /// See [`Self::connect`]. If one side rejects the certificate of the other, the `reason` of `NotReached` says
         /// why.
         ///
         /// # Panics
@@ -86,11 +111,11 @@ public_calls!(
             Self::begin(None, Some(tls), addresses, options, timeout).await
         }
 
-        /// Like [`Self::connect_with`], but only to a cluster with this name. Addresses of other clusters are passed
-        /// over.
+        /// Connects like [`Self::connect_with`], but only to a cluster with the name `cluster`. Addresses that belong
+        /// to other clusters are skipped.
         ///
         /// # Errors
-        /// See [`Self::connect`]. `Refused` with `OtherCluster` when all addresses belong to other clusters.
+        /// See [`Self::connect`]. Returns `Refused(OtherCluster)` if all addresses belong to other clusters.
         ///
         /// # Panics
         /// See [`Self::connect`].
@@ -103,7 +128,8 @@ public_calls!(
             Self::begin(Some(cluster), None, addresses, options, timeout).await
         }
 
-        /// A token of all that this client has seen, in all groups.
+        /// Returns a token that covers everything that this client has seen, in all groups. Another client can pass the
+        /// token to `at_least`, and then reads this client's writes.
         ///
         /// # Errors
         /// See [`Session::token`].
@@ -111,37 +137,38 @@ public_calls!(
             self.stamps().token(&self.driver, None).await
         }
 
-        /// From now on, all queries of this client reflect at least what the token stands for, at any level and
-        /// replica. That holds until a group is recovered. Unless the client has seen as much itself, this asks the
-        /// token's groups.
+        /// Makes all later queries of this client reflect at least the state that `token` covers, at any query level
+        /// and on any replica. The guarantee for a group ends with a forced recovery of that group. Checks the token
+        /// with its groups, unless this client has already seen that state.
         ///
         /// # Errors
-        /// See [`TokenError`].
+        /// Returns a [`TokenError`] if the token is not valid for this cluster, or cannot be checked.
         pub async fn at_least(&self, token: &Token) -> Result<(), TokenError> {
             self.stamps().at_least(&self.driver, token).await
         }
 
-        /// Finds a keyspace whose groups run the machine `M`.
+        /// Finds a keyspace whose groups run the state machine `M`.
         ///
         /// # Errors
-        /// `NoKeyspace` when there is no keyspace with this name, or it runs another machine: see [`Machine::NAME`].
-        /// `NotReached` when no node answered in time.
+        /// Returns `NoKeyspace` if there is no keyspace with this name, or if it runs another state machine (see
+        /// [`Machine::NAME`]). Returns `NotReached` if no node answered in time.
         pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
             let known = awaitable(self.driver.slot_map(name)).await?;
             let slots = slots_of::<M>(&self.driver, &known, name).await?;
             Ok(Keyspace::new(self.clone(), slots))
         }
 
-        /// Finds the session of a machine without keys, such as a counter or a lock. All its state is in one group.
+        /// Returns the shared session of a keyspace that has a single group. Use this for a state machine without keys,
+        /// such as a counter.
         ///
         /// # Errors
-        /// See [`Self::keyspace`]. Also `NoKeyspace` if the keyspace is spread over several groups; the message says
-        /// so.
+        /// See [`Self::keyspace`]. Also returns `NoKeyspace`, with an explanation, if the keyspace is spread over
+        /// several groups.
         pub async fn session<M: Machine>(&self, keyspace: &str) -> Result<Session<M>, ClientError> {
             awaitable(self.keyspace(keyspace)).await?.only(keyspace)
         }
 
-        /// Finds a keyspace, whichever machine it runs.
+        /// Finds a keyspace, whichever state machine it runs. Also returns the names of that machine.
         ///
         /// # Errors
         /// See [`Self::keyspace`].
@@ -172,11 +199,11 @@ impl Client {
         })
     }
 
-    /// A handle to the same client with another timeout. Calls through this handle, and through keyspaces opened with
-    /// it, wait for at most `timeout`.
+    /// Returns a handle to the same client with another timeout. Calls through the new handle, and through keyspaces
+    /// that are found with it, wait for at most `timeout`.
     ///
-    /// When there are too many calls at once, some must wait. A call that still waits after nine tenths of `timeout` is
-    /// not sent, and returns `TimedOut`. The last tenth is left for the answers to calls that were sent.
+    /// If there are too many concurrent calls, some must wait before they are sent. A call that is still waiting after
+    /// nine tenths of `timeout` is not sent, and returns `TimedOut`. The last tenth is reserved for the answer.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
@@ -185,8 +212,8 @@ impl Client {
         }
     }
 
-    /// A handle to the same client. The sessions that it opens have this policy for the case that they cannot keep up
-    /// with their events. Sessions that are open already keep theirs.
+    /// Returns a handle to the same client that opens sessions with this overflow policy. The policy decides what
+    /// happens when a session cannot keep up with its events. Sessions that are already open keep their policy.
     #[must_use]
     pub fn on_overflow(&self, overflow: Overflow) -> Self {
         Self {
@@ -195,26 +222,30 @@ impl Client {
         }
     }
 
-    /// A handle that reads at this replica, **except in shared sessions that are open already**.
+    /// Returns a handle to the same client that reads at the chosen replica, **except in shared sessions that are
+    /// already open**.
     ///
-    /// A session reads and listens at one replica, and all handles of a client share one session in each group. So the
-    /// first call in a group, even a command, decides where [`Session::ask`] and [`Session::events`] go for all of
-    /// them. To choose for the whole client, call this right after `connect`, and keep only this handle.
+    /// A session gets its answers to queries and its events from one replica, and all handles of a client share one
+    /// session in each group. The handle that opens the session, even for a command, therefore decides which replica
+    /// serves [`Session::ask`] and [`Session::events`] for all handles. To choose for the whole client, call this right
+    /// after `connect`, and keep only the returned handle.
     ///
-    /// [`Session::read`], the sessions from [`Session::open`] and new watches always follow this handle.
+    /// [`Session::read`], new sessions from [`Session::open`] and new watches always use the choice of their handle.
     #[must_use]
     pub fn read_at(&self, read_at: ReadAt) -> Self {
         self.with(|strategy| strategy.read_at = read_at)
     }
 
-    /// A handle to the same client whose `Causal` and `Sequential` queries reflect all that was committed `age` before
-    /// they were asked. A replica asks its leader once in that time.
+    /// Returns a handle to the same client with a bound on staleness. Its `Causal` and `Sequential` queries reflect
+    /// everything that was committed at least `age` before they were sent. To ensure that, a replica contacts its
+    /// leader once per `age`.
     #[must_use]
     pub fn no_staler_than(&self, age: Duration) -> Self {
         self.with(|strategy| strategy.staleness_max = Some(age))
     }
 
-    /// A handle to the same client. The sessions that [`Session::open`] opens through it are renewed at this pace.
+    /// Returns a handle to the same client with another renewal rate. The rate applies to the sessions that
+    /// [`Session::open`] opens through the new handle.
     #[must_use]
     pub fn renewing(&self, renewal: Renewal) -> Self {
         self.with(|strategy| strategy.renewal = Some(renewal))
@@ -227,13 +258,14 @@ impl Client {
         }
     }
 
-    /// Whether the client is in touch with its cluster.
+    /// Returns whether the client is connected to its cluster, is trying to reconnect, or is closed.
     #[must_use]
     pub fn state(&self) -> ClientState {
         self.driver.state().value()
     }
 
-    /// The driver below this client, which programs rarely need: see [`crate::tokio`] or [`crate::blocking`].
+    /// Returns the driver, the lower layer that owns the client's connections. Programs rarely need it. See
+    /// [`crate::tokio`] or [`crate::blocking`].
     #[must_use]
     pub const fn driver(&self) -> &DriverClient {
         &self.driver

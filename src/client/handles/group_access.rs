@@ -1,4 +1,5 @@
-//! The calls that a watch makes to follow one group. Both the blocking and the Tokio client compile this file.
+//! Implements `GroupAccess`, the calls with which a watch of a `map` follows one group. Both the blocking and the Tokio
+//! client compile this file.
 
 use super::own_session::OwnSession;
 use super::session::Session;

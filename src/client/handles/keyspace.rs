@@ -1,8 +1,9 @@
-//! A keyspace, which maps keys to groups.
+//! Defines `Keyspace`, which routes each key to the Raft group that holds it.
 //!
-//! `sync` and `asynchronous` both compile the files of this folder, each with its own `waits` and `sending`. So users
-//! see two plain types instead of a generic one, whose methods rustdoc would not show. A call is written once, as an
-//! `async fn` inside `public_calls!`, which makes a blocking function of it for `sync`.
+//! The modules `sync` and `asynchronous` both compile the files of this folder, each with its own `waits` and
+//! `sending`. Users therefore see two plain types instead of one generic type, whose methods rustdoc would not show.
+//! Each call is written once, as an `async fn` inside `public_calls!`. For `sync`, that macro turns it into a blocking
+//! function.
 
 use super::client::Client;
 use super::session::Session;
@@ -15,7 +16,28 @@ use margay_wire::admin::Slots;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A keyspace whose groups run the machine `M`. Clones are handles to the same keyspace.
+/// A handle to a keyspace: a named set of Raft groups that run the state machine `M`. Each key belongs to one of these
+/// groups. Clones are handles to the same keyspace.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::map::{Map, Put};
+/// use margay_client::{Client, sync};
+/// use std::error::Error;
+///
+/// async fn on_tokio(client: &Client, key: &[u8]) -> Result<(), Box<dyn Error>> {
+///     let map = client.keyspace::<Map>("kv").await?;
+///     map.of(key).call(&Put { key, value: b"hello" }).await??;
+///     Ok(())
+/// }
+///
+/// fn with_threads(client: &sync::Client, key: &[u8]) -> Result<(), Box<dyn Error>> {
+///     let map = client.keyspace::<Map>("kv")?;
+///     map.of(key).call(&Put { key, value: b"hello" })??;
+///     Ok(())
+/// }
+/// ```
 pub struct Keyspace<M> {
     pub(super) client: Client,
     pub(super) slots: Arc<Slots>,
@@ -48,21 +70,22 @@ impl<M: Machine> Keyspace<M> {
         }
     }
 
-    /// The session of the group that has this key. All programs find a key in the same group.
+    /// Returns the shared session of the group that holds `key`. All clients route a key to the same group.
     #[must_use]
     pub fn of(&self, key: impl AsRef<[u8]>) -> Session<M> {
         let group = self.slots.group_of(key.as_ref());
         Session::new(self.client.clone(), group)
     }
 
-    /// The sessions of all groups that have keys. Use it to ask the whole keyspace, group by group.
+    /// Returns the shared session of each group that keys are routed to. Use this to query the whole keyspace, group by
+    /// group.
     pub fn sessions(&self) -> impl Iterator<Item = Session<M>> + '_ {
         let groups = self.slots.groups().into_iter();
         groups.map(|group| Session::new(self.client.clone(), group))
     }
 
-    /// The session of the keyspace's only group. `name` is the name of this keyspace, for the error if it has several
-    /// groups.
+    /// Returns the shared session of the keyspace's only group, or fails if there are several groups. `name` names the
+    /// keyspace in that error.
     pub(super) fn only(&self, name: &str) -> Result<Session<M>, ClientError> {
         let mut sessions = self.sessions();
         let first = sessions.next();
@@ -70,7 +93,7 @@ impl<M: Machine> Keyspace<M> {
         only.ok_or_else(|| spread(name))
     }
 
-    /// A handle to the same keyspace whose calls wait for at most `timeout`.
+    /// Returns a handle to the same keyspace whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
@@ -81,7 +104,8 @@ impl<M: Machine> Keyspace<M> {
 }
 
 impl Keyspace<Kv> {
-    /// The session of the one group in which the revisions and leases of a store count.
+    /// Returns the shared session of the store's group. Fails if the keyspace has several groups, because revisions and
+    /// leases are valid only within one group.
     pub(super) fn store(&self) -> Result<Session<Kv>, ClientError> {
         self.only("with the machine kv")
     }

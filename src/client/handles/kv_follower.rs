@@ -1,12 +1,14 @@
-//! Follows the changes of some keys of a `kv`, in a task or a thread.
+//! The background task or thread of a `KvWatcher`, which fetches the changes to the watched keys of a `kv` store.
+//!
+//! It is called a *follower* because it follows the changes. It is unrelated to Raft's followers.
 //!
 //! ```text
 //!   open a session, and listen ──> read the changes after the known revision <──> wait for an event
 //!         ^─────────────────────────────────────── interrupted ──────────────────────────┘
 //! ```
 //!
-//! An event says only that the store has moved. All changes are read from its history, so neither a lost event nor a
-//! lost session can leave one out or repeat it.
+//! An event says only that the store has reached a new revision. The follower reads all changes from the store's
+//! history, so neither a lost event nor a lost session can make it skip or repeat a change.
 
 use super::own_session::OwnSession;
 use super::session::Session;
@@ -30,26 +32,27 @@ use margay_types::Overflow;
 use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
 
-/// The watch of some keys.
+/// Fetches the changes for one `KvWatcher`.
 pub(super) struct KvFollower {
     shared: Session<Kv>,
-    /// Encoded, because `Keys` only borrows.
+    /// The watched keys. They are stored encoded, because `Keys` only borrows its bytes.
     keys: Vec<u8>,
     sender: UpdateSender,
-    /// The changes up to this revision are sent. `None` until the present values are.
+    /// The revision up to which all changes were sent to the watcher. `None` until the initial values are sent, if the
+    /// watch starts with `Start::PresentValues`.
     known: Option<u64>,
 }
 
-/// A session that hears when the store moves.
+/// A session that receives an event when the store reaches a new revision.
 struct Listener {
     session: OwnSession<Kv>,
     events: EventReader,
-    /// The store has reached this revision.
+    /// A revision that the store is known to have reached.
     store_revision: u64,
 }
 
 impl KvFollower {
-    /// Returns when the watch is set.
+    /// Subscribes to the store's events, checks `start`, and spawns the follower. Returns the receiver of its updates.
     pub(super) async fn begin(
         shared: Session<Kv>,
         keys: Keys<'_>,
@@ -76,7 +79,8 @@ impl KvFollower {
         Ok(updates)
     }
 
-    /// Runs until the watch is dropped, or something fails that waiting does not mend.
+    /// Follows the store, and opens a new session after each interruption. Ends when the watcher is dropped, or after
+    /// an error that a retry cannot fix.
     async fn run(mut self, first: Listener) {
         let mut listener = Ok(first);
         let error = loop {
@@ -98,7 +102,7 @@ impl KvFollower {
         self.sender.fail(error);
     }
 
-    /// Follows in one session, until that cannot go on.
+    /// Follows the store in one session. Returns when that session is suspended or ends, or when an error occurs.
     async fn follow(&mut self, mut listener: Listener) -> Result<Interruption, WatchError> {
         let mut known = match self.known {
             Some(known) => known,
@@ -123,14 +127,15 @@ impl KvFollower {
                     return Err(WatchError::KeyspaceDeleted);
                 }
                 Err(EventError::SessionEnded(why)) => return Ok(Interruption::SessionEnded(why)),
-                // An event may be missing, and the history tells what it would have.
+                // An event may have been missed, so read the history in any case.
                 Err(_) => {}
             }
             known = self.send_changes(&listener, known).await?;
         }
     }
 
-    /// Returns the revision at which they were read.
+    /// Reads the current values of the watched keys, and sends them as one update. Returns the revision at which they
+    /// were read.
     async fn send_present_values(&mut self, listener: &Listener) -> Result<u64, WatchError> {
         let (mut values, mut at, mut from) = (Vec::new(), At::Now, Vec::new());
         let revision = loop {
@@ -153,7 +158,8 @@ impl KvFollower {
         Ok(revision)
     }
 
-    /// Sends the revisions after `known`, as far as the store has come now. Returns the last one.
+    /// Sends the changes after the revision `known`, at least up to the revision that the store has now. Returns the
+    /// last revision that is covered.
     async fn send_changes(&mut self, listener: &Listener, known: u64) -> Result<u64, WatchError> {
         let mut query = Changes::new(keys_of(&self.keys), Position::after(known));
         let (mut level, mut goal, mut changes) = (QueryLevel::Sequential, None, Vec::new());
@@ -164,7 +170,7 @@ impl KvFollower {
             for change in &page.changes {
                 changes.push(listener.fetch_full_value(&change.pair).await?);
             }
-            // A page may end inside a revision, which then waits for its rest.
+            // A page may end in the middle of a revision. Hold that revision's changes back until all are read.
             let through = page.next.revision - 1;
             let rest = changes.split_off(changes.partition_point(|it| it.revision <= through));
             send_by_revision(&self.sender, core::mem::replace(&mut changes, rest));
@@ -174,14 +180,14 @@ impl KvFollower {
                 return Ok(through);
             }
             if page.revision < listener.store_revision {
-                // This replica is behind the one that sent the event.
+                // The replica that answered lags behind the replica that sent the event, so require a fresh read.
                 level = QueryLevel::Linearizable;
             }
             query.from = page.next;
         }
     }
 
-    /// Waits until the program has taken all updates, or has gone.
+    /// Waits until the program has taken all queued updates. Fails if the watcher was dropped.
     async fn await_capacity(&self) -> Result<(), WatchError> {
         loop {
             let capacity = poll_within(Duration::MAX, |context| self.sender.poll_capacity(context));
@@ -204,7 +210,9 @@ impl Listener {
         })
     }
 
-    /// Whether a watch may begin after this revision. The grace after a compaction is for those that are under way.
+    /// Returns `revision` if a watch may start after it. Fails if it lies in the future, or if later changes were
+    /// compacted. The store keeps compacted history for a short grace period, but that is meant only for running
+    /// watches.
     async fn check(&self, revision: u64) -> Result<u64, WatchError> {
         let answer = awaitable(self.session.ask(&Status, QueryLevel::Sequential)).await?;
         let status = answer.value()?;
@@ -217,7 +225,8 @@ impl Listener {
         }
     }
 
-    /// It ends before the session is suspended, so that the program hears of that in time.
+    /// Sends a query that times out when the session would be suspended, so that the program is notified of the
+    /// interruption in time.
     async fn ask<Q: Query<Kv> + Copy>(
         &self,
         query: &Q,
@@ -228,7 +237,8 @@ impl Listener {
     {
         let time = until_suspension(self.session.confirmed_ns(), self.session.timeout());
         let session = self.session.within(time);
-        // Both queries have the same answer. Nodes that do not know the first have no users.
+        // Ask as the store's owner, in case the store has users with access rights. Older nodes reject `As`, but they
+        // have no users either, so the plain query gives the same answer.
         match awaitable(session.ask(&As(Caller::Owner, *query), level)).await {
             Err(ClientError::Refused(Refusal::BadOperation)) => {
                 awaitable(session.ask(query, level)).await
@@ -237,7 +247,7 @@ impl Listener {
         }
     }
 
-    /// Fetches the rest of a long value.
+    /// Converts `pair` into a `Change`. A page has only the beginning of a long value, so this fetches the rest.
     async fn fetch_full_value(&self, pair: &Pair<'_>) -> Result<Change, WatchError> {
         let mut value = pair.value.to_vec();
         while (value.len() as u64) < pair.value_bytes {

@@ -1,4 +1,5 @@
-//! The watch of a `kv`, as its program holds it. Each client adds the calls that wait, in its `kv_updates.rs`.
+//! Defines `KvWatcher`, the program's handle to a watch of a `kv` store. The blocking and the Tokio client both compile
+//! this file, and each adds the methods that wait for updates in its `kv_updates.rs`.
 
 use super::keyspace::Keyspace;
 use super::kv_follower::KvFollower;
@@ -7,11 +8,36 @@ use crate::kv::{Start, UpdateReceiver};
 use crate::watch::WatchError;
 use margay_resources::kv::{Keys, Kv};
 
-/// A running watch of the machine `kv`, from [`Keyspace::watch_keys`]. It yields [`Update`](crate::kv::Update)s: each
-/// revision that changes its keys, once and in order, also after changes of leader and lost sessions.
+/// A running watch of keys in the state machine `kv`, started by [`Keyspace::watch_keys`]. It yields an
+/// [`Update`](crate::kv::Update) for each revision that changes the watched keys. Each revision is delivered once and
+/// in order, even across leader changes and lost sessions.
 ///
-/// It is a stream on Tokio, and an iterator for threads. Both wait without a limit, and end after their first error.
-/// Dropping it ends the watch and closes its session.
+/// The watcher is a `Stream` in the Tokio client, and an `Iterator` in the blocking client. Both wait without a
+/// timeout, and end after their first error. Dropping the watcher ends the watch and closes its session.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::kv::Start;
+/// use margay_client::resources::kv::{Keys, Kv};
+/// use margay_client::watch::WatchError;
+/// use margay_client::{Keyspace, sync};
+///
+/// async fn on_tokio(store: &Keyspace<Kv>) -> Result<(), WatchError> {
+///     let mut watcher = store.watch_keys(Keys::Prefix(b"workers/"), Start::PresentValues).await?;
+///     while let Some(update) = watcher.next().await {
+///         println!("{:?}", update?);
+///     }
+///     Ok(())
+/// }
+///
+/// fn with_threads(store: &sync::Keyspace<Kv>) -> Result<(), WatchError> {
+///     for update in store.watch_keys(Keys::Prefix(b"workers/"), Start::PresentValues)? {
+///         println!("{:?}", update?);
+///     }
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 pub struct KvWatcher {
     pub(super) updates: UpdateReceiver,
@@ -19,12 +45,14 @@ pub struct KvWatcher {
 
 public_calls!(
     impl Keyspace<Kv> {
-        /// Begins a watch of a key, a prefix or a range, and returns when it is set. It has a session of its own, and a
-        /// task or a thread. On Tokio, the future may be dropped at any point: nothing stays behind.
+        /// Starts a watch of a key, a prefix or a range, and returns once it is registered. The watch uses a separate
+        /// session, and a background task or thread. On Tokio, the future may be dropped at any point without leaking
+        /// either.
         ///
         /// # Errors
-        /// `Compacted` or `FutureRevision` if the store lacks the revisions to begin with. `Call` if a request is not
-        /// answered within the timeout of this handle. From then on the watch waits through outages.
+        /// Returns `Compacted` or `FutureRevision` if the store does not have the revisions that `start` requires.
+        /// Returns `Call` if a request is not answered within the timeout of this handle. Once started, the watch
+        /// survives outages of the cluster.
         pub async fn watch_keys(
             &self,
             keys: Keys<'_>,
@@ -37,15 +65,17 @@ public_calls!(
 );
 
 impl KvWatcher {
-    /// The updates that were returned so far have all changes up to this revision, and no others. A later watch of the
-    /// same keys can go on [after](Start::After) it.
+    /// Returns the revision that the watcher has reached. The updates returned so far contain all changes up to this
+    /// revision, and no later ones. A later watch of the same keys can resume [after](Start::After) it.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.updates.revision()
     }
 
-    /// Whether the watch has caught up and is in touch at this moment. This reads the clock, so it is right even in the
-    /// first instant after a pause of the process. Updates may still wait to be taken.
+    /// Returns whether the watch has caught up and is in contact with its group. Even if this returns `true`, some
+    /// changes may still be waiting to be returned by `next`.
+    ///
+    /// This method reads the clock, so its result is correct even immediately after the process was paused.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.updates.is_current()

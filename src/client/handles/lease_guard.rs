@@ -1,4 +1,7 @@
-//! A lease of `kv` that is held, and the task or thread that renews it.
+//! Defines `LeaseGuard`, which holds a lease of the state machine `kv`, and the *renewer*, a background task or thread
+//! that keeps the lease from expiring.
+//!
+//! A lease has a time to live (TTL). When the lease ends, the store deletes the keys that are attached to it.
 
 use super::keyspace::Keyspace;
 use super::lock_guard::{CLOCK_POLL_INTERVAL, deadline_after};
@@ -17,21 +20,50 @@ use margay_resources::kv::{As, Caller, Grant, Kv, Refused, Renew, RenewAs, Revok
 use margay_wire::Refusal;
 use std::time::Duration;
 
-/// A lease of the machine `kv` that renews itself, from [`Keyspace::grant_lease`]. Keys that are put with its
-/// [id](Self::id) are deleted when it ends.
+/// A lease of the state machine `kv` that is renewed in the background, created by [`Keyspace::grant_lease`]. Keys that
+/// are put with its [id](Self::id) are deleted when the lease ends.
 ///
-/// It counts as lost before the group can let it expire. Ask [`Self::check`] before each step of the work, or wait for
-/// [`Self::lost`] beside it. If somebody else revokes the lease, the guard learns that with its next renewal.
+/// If renewals are not confirmed, the guard reports the lease as lost before the group can expire it. Call
+/// [`Self::check`] before each step of the work, or wait for [`Self::lost`] concurrently with the work. If another
+/// client revokes the lease, the guard notices that at its next renewal.
 ///
-/// Dropping it revokes the lease in the background. If the program or its client ends first, the lease runs out by
-/// itself: only [`Self::release`] waits until it is gone.
+/// Dropping the guard revokes the lease in the background. If the program or its client ends before that succeeds, the
+/// lease stays until it expires. Only [`Self::release`] waits until the lease is revoked.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::kv::{Kv, Put, Step, Txn};
+/// use margay_client::{Keyspace, sync};
+/// use std::{error::Error, time::Duration};
+///
+/// async fn on_tokio(store: &Keyspace<Kv>) -> Result<(), Box<dyn Error>> {
+///     let lease = store.grant_lease(Duration::from_secs(10)).await?;
+///     let mut put = Put::new(b"workers/7", b"10.0.0.7:80");
+///     put.lease = Some(lease.id());
+///     store.of(put.key).call(&Txn::from(Step::Put(put))).await??;
+///     lease.check()?; // Repeat this before each step of the work.
+///     lease.release().await?; // This deletes the key.
+///     Ok(())
+/// }
+///
+/// fn with_threads(store: &sync::Keyspace<Kv>) -> Result<(), Box<dyn Error>> {
+///     let lease = store.grant_lease(Duration::from_secs(10))?;
+///     let mut put = Put::new(b"workers/7", b"10.0.0.7:80");
+///     put.lease = Some(lease.id());
+///     store.of(put.key).call(&Txn::from(Step::Put(put)))??;
+///     lease.check()?;
+///     lease.release()?;
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 #[must_use = "dropping it revokes the lease"]
 pub struct LeaseGuard {
     held: HeldLease,
 }
 
-/// What a guard and its renewer share.
+/// The state that a guard and its renewer share.
 #[derive(Clone, Debug)]
 struct HeldLease {
     shared: Session<Kv>,
@@ -40,25 +72,26 @@ struct HeldLease {
     action: WatchCell<RenewerAction>,
 }
 
-/// What the guard wants of its renewer.
+/// The guard's instruction to its renewer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RenewerAction {
     Renew,
     Revoke,
-    /// The guard has revoked the lease itself.
+    /// The renewer only has to stop, because `release` has already revoked the lease.
     Nothing,
 }
 
 public_calls!(
     impl Keyspace<Kv> {
-        /// Creates a lease, and renews it five times per `ttl` until the guard is dropped. `ttl` is rounded up to whole
-        /// seconds, and to at least two. The guard has a session of its own, and a task or a thread.
+        /// Creates a lease, and renews it five times per `ttl` until the guard is dropped or the lease is lost. `ttl`
+        /// is rounded up to whole seconds, and to at least two seconds. The guard uses a separate session, and a
+        /// background task or thread.
         ///
-        /// On Tokio, the future may be dropped at any point. At worst, a lease without keys stays until it runs out.
+        /// On Tokio, the future may be dropped at any point. At worst, a lease without keys remains until it expires.
         ///
         /// # Errors
-        /// `Refused`. `Call` if a request is not answered within the timeout of this handle. `Lost` if the answer took
-        /// almost the whole `ttl`.
+        /// Returns `Refused` if the store refuses the lease, and `Call` if a request is not answered within the timeout
+        /// of this handle. Returns `Lost` if the answer took almost the whole `ttl`.
         pub async fn grant_lease(&self, ttl: Duration) -> Result<LeaseGuard, LeaseError> {
             let shared = self.store()?;
             let seconds = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
@@ -81,12 +114,14 @@ public_calls!(
 
 public_calls!(
     impl LeaseGuard {
-        /// Revokes the lease, which deletes its keys, and waits until the group has confirmed that. `Ok` means that it
-        /// was held all the time. On Tokio, dropping the future is like dropping the guard.
+        /// Revokes the lease, which deletes its keys, and waits until the group has confirmed that. `Ok` means that the
+        /// lease was held without interruption. On Tokio, dropping the future has the same effect as dropping the
+        /// guard.
         ///
         /// # Errors
-        /// `Lost` if it was lost. `Call` if it was held until now, but its end was not confirmed within the timeout of
-        /// its keyspace's handle. It is not renewed again in either case.
+        /// Returns `Lost` if the lease was already lost. Returns `Call` if the lease was held until now, but the
+        /// revocation was not confirmed within the timeout of the `Keyspace` handle that granted it. In both cases, the
+        /// lease is not renewed again.
         pub async fn release(self) -> Result<(), LeaseError> {
             self.check()?;
             let revoked = self.held.revoke().await?;
@@ -97,23 +132,24 @@ public_calls!(
 );
 
 impl LeaseGuard {
-    /// The id that binds a key to this lease: see [`Put::lease`](crate::resources::kv::Put::lease).
+    /// Returns the id of the lease. Set it as [`Put::lease`](crate::resources::kv::Put::lease) to attach a key to the
+    /// lease.
     #[must_use]
     pub const fn id(&self) -> i64 {
         self.held.id
     }
 
-    /// Checks that the lease is not lost at this moment. It asks no server but reads the clock, so it is right even in
-    /// the first instant after a pause of the process.
+    /// Checks that the lease is not lost at this moment. This contacts no server. It reads the clock, so its result is
+    /// correct even immediately after the process was paused.
     ///
     /// # Errors
-    /// Why it is lost.
+    /// Returns the reason if the lease is lost.
     pub fn check(&self) -> Result<(), LeaseLoss> {
         self.held.loss().map_or(Ok(()), Err)
     }
 
-    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lease, even if a clock is
-    /// slewed. The lease counts as lost from then on. Each renewal moves this time on.
+    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lease, even if a time
+    /// daemon slews a clock. The lease counts as lost from then on. Each confirmed renewal moves this time forward.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         self.held.validity.value().loss_ns()
@@ -141,12 +177,14 @@ impl Drop for LeaseGuard {
 
 impl HeldLease {
     fn loss(&self) -> Option<LeaseLoss> {
-        // The clock is read first. So a renewal that this does not see finds the time as late, and the loss stays.
+        // Read the clock before the shared state. If this call reports a loss, a renewal that is recorded afterwards
+        // reads an even later time, so `on_answer` ignores it and the loss stays final.
         let now_ns = now_ns();
         self.validity.value().loss(now_ns)
     }
 
-    /// Renews until the lease is lost. It revokes only when the guard has gone, because its holder needs time to stop.
+    /// Runs the renewer. Renews the lease until it is lost, the guard is dropped or released, or the client is closed.
+    /// Even a lost lease is revoked only once the guard is dropped, because its holder needs time to stop working.
     async fn run(self, mut session: OwnSession<Kv>) {
         let other = |action| (action != RenewerAction::Renew).then_some(action);
         let mut due_ns = self.validity.value().renewal_ns();
@@ -169,13 +207,13 @@ impl HeldLease {
         }
         drop(session);
         if self.action.until(other).await == RenewerAction::Revoke {
-            // If this fails, the lease runs out by itself.
+            // If the revocation fails, the lease expires after its TTL.
             let _ = self.revoke().await;
         }
     }
 
-    /// Returns whether the store still has the lease. It waits for as long as an answer is of use, so that an outage
-    /// does not pile up renewals.
+    /// Sends one renewal, and returns whether the store still has the lease. Waits for the answer until the lease would
+    /// count as lost, so that renewals do not pile up during an outage.
     async fn renew(&self, session: &mut OwnSession<Kv>) -> Result<bool, ClientError> {
         let until_ns = self.validity.value().loss_ns();
         if matches!(session.state(), SessionState::Ended(_)) {
@@ -196,7 +234,8 @@ impl HeldLease {
     }
 }
 
-/// Names the caller only if the store has users: older stores do not know such commands.
+/// Runs a command. If the store denies it because it has users with access rights, repeats it as the store's owner. The
+/// plain command is tried first, because older stores do not know `As`.
 async fn call<C, T>(session: &Session<Kv>, command: C) -> Result<Result<T, Refused>, ClientError>
 where
     C: Command<Kv, Output = Result<T, Refused>>,
@@ -208,7 +247,8 @@ where
     }
 }
 
-/// In the shared session, a renewal would wait behind the program's other commands.
+/// Opens a separate session for the renewals. In the shared session, a renewal would wait behind the program's other
+/// commands.
 async fn open(shared: &Session<Kv>, until_ns: u64) -> Result<OwnSession<Kv>, ClientError> {
     let client = shared.client.read_at(ReadAt::Leader).within(left(until_ns));
     awaitable(Session::new(client, shared.group).open()).await

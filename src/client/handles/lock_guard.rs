@@ -1,7 +1,9 @@
-//! A lock that is asked for, and one that is held.
+//! Acquires and holds locks of the state machine `lock`. `LockRequest` is a pending request, and `LockGuard` is a
+//! granted lock.
 //!
-//! Each request has a session of its own. So whatever ends the request closes the session, and that takes it out of the
-//! queue or releases the lock, even if its fence never arrived.
+//! Each request opens a separate session, which is closed when the request or its guard is dropped. Closing the session
+//! removes the request from the lock's wait queue, or releases the lock. That works even if the client never received
+//! the answer with the request's *fence*, the fencing token that identifies the request.
 
 use super::keyspace::Keyspace;
 use super::own_session::OwnSession;
@@ -18,57 +20,89 @@ use margay_wire::Refusal;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// The longest wait between two looks at the clock. Timers stand still while the machine is suspended.
+/// The longest time that a wait sleeps before it reads the clock again. Timers stop while the computer is suspended, so
+/// a single long timer could fire too late.
 pub(super) const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A request for a lock that has its place in the queue. Dropping it withdraws it.
+/// A request for a lock that the group has queued, or has already granted. Dropping the request withdraws it.
 #[derive(Debug)]
 #[must_use = "dropping it withdraws the request"]
 pub struct LockRequest {
     session: OwnSession<Locks>,
     fence: u64,
-    /// Where the grant will come from; `None` if it has come with the answer.
+    /// The events of the session, one of which will report the grant. `None` if the lock was granted immediately.
     events: Option<Events<Outcome>>,
-    /// When the wait ends.
+    /// The deadline for the grant.
     until_ns: u64,
-    /// When the time for the cluster's answer ends.
+    /// The deadline for the cluster's first answer, which follows from the timeout of the handle.
     answer_ns: u64,
 }
 
-/// A lock that was granted. Dropping it releases the lock, also in a panic.
+/// A lock that was granted. Dropping the guard releases the lock, also during a panic.
 ///
-/// Nothing can stop a holder that has lost its lock. Ask [`Self::check`] before each step of the work, or wait for
-/// [`Self::lost`] beside it, and pass the [fence](Self::fence) to whatever the lock protects.
+/// Margay cannot stop a holder that has lost its lock. Call [`Self::check`] before each step of the work, or wait for
+/// [`Self::lost`] concurrently with the work. Also pass the [fence](Self::fence), a fencing token, to the resource that
+/// the lock protects.
 ///
-/// The client renews the lock ten times per session timeout. It counts as lost before the group can give it to another.
-/// Only the deletion of its keyspace and the closing of its client end it without that warning.
+/// The client renews the lock's session ten times per session timeout. If the renewals are not confirmed, the guard
+/// reports the lock as lost before the group can grant it to another client. The lock ends without that advance warning
+/// only if its keyspace is deleted or its client is closed.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::lock::Locks;
+/// use margay_client::{Keyspace, LockError, sync};
+/// use std::time::Duration;
+///
+/// async fn on_tokio(locks: &Keyspace<Locks>, step: impl Fn(u64)) -> Result<(), LockError> {
+///     let guard = locks.lock_within("nightly", Duration::from_secs(20)).await?;
+///     for _ in 0..3 {
+///         guard.check()?;
+///         step(guard.fence());
+///     }
+///     guard.release().await
+/// }
+///
+/// fn with_threads(locks: &sync::Keyspace<Locks>, step: impl Fn(u64)) -> Result<(), LockError> {
+///     let guard = locks.lock_within("nightly", Duration::from_secs(20))?;
+///     for _ in 0..3 {
+///         guard.check()?;
+///         step(guard.fence());
+///     }
+///     guard.release()
+/// }
+/// ```
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock"]
 pub struct LockGuard {
     session: OwnSession<Locks>,
     fence: u64,
-    /// A loss that the holder was told of. A late confirmation does not take it back.
+    /// The first loss that was reported to the holder. It is kept so that a late renewal cannot make the lock count as
+    /// held again.
     loss: OnceLock<LockLoss>,
 }
 
 public_calls!(
     impl Keyspace<Locks> {
-        /// Waits for the lock with this name. Waiters get it in the order in which they asked. It is not reentrant.
+        /// Acquires the lock with this name, and waits as long as necessary. Waiters get the lock in the order of their
+        /// requests. Locks are not reentrant.
+        ///
         /// On Tokio, dropping the future at any point withdraws the request, or releases the lock.
         ///
         /// # Errors
-        /// `Call` if the request is not answered within the timeout of this handle. `Lost` if its session ends while it
-        /// waits. `Refused`.
+        /// Returns `Call` if the request is not answered within the timeout of this handle, `Lost` if its session ends
+        /// during the wait, and `Refused` if the state machine rejects the request.
         pub async fn lock(&self, name: &str) -> Result<LockGuard, LockError> {
             let request = LockRequest::send(self.of(name), name, None).await?;
             awaitable(request.granted()).await
         }
 
-        /// Like [`Self::lock`], but waits for at most `wait` by this host's clock. The cluster has the timeout of this
-        /// handle for its first answer, even if that is longer.
+        /// Acquires a lock like [`Self::lock`], but waits for at most `wait`, measured by the local clock. The
+        /// cluster's first answer may take up to the timeout of this handle, even if that is longer than `wait`.
         ///
         /// # Errors
-        /// `Taken` when the time is over. See also [`Self::lock`].
+        /// Returns `Taken` if the lock is not granted within `wait`. See also [`Self::lock`].
         pub async fn lock_within(
             &self,
             name: &str,
@@ -78,18 +112,20 @@ public_calls!(
             awaitable(request.granted()).await
         }
 
-        /// Takes the lock if it is free.
+        /// Acquires the lock with this name if it is free, without waiting for its holder.
         ///
         /// # Errors
-        /// `Taken` if it is not. See also [`Self::lock`].
+        /// Returns `Taken` if the lock is held. See also [`Self::lock`].
         pub async fn try_lock(&self, name: &str) -> Result<LockGuard, LockError> {
             awaitable(self.lock_within(name, Duration::ZERO)).await
         }
 
-        /// The first half of [`Self::lock`], or of [`Self::lock_within`]: it takes a place in the queue.
+        /// Joins the wait queue of a lock, but does not wait for the grant. This is the first half of [`Self::lock`]
+        /// or, if `wait` is given, of [`Self::lock_within`]. `LockRequest::granted` is the second half.
         ///
         /// # Errors
-        /// `Call` or `Refused`. `Taken` only if `wait` has run out already.
+        /// Returns `Call` if the request is not answered within the timeout of this handle, and `Refused` if the state
+        /// machine rejects it. Returns `Taken` only if the lock is held and `wait` has already run out.
         pub async fn request_lock(
             &self,
             name: &str,
@@ -101,7 +137,8 @@ public_calls!(
 );
 
 impl LockRequest {
-    /// `shared` is the session of the group that has the name.
+    /// Opens a separate session and requests the lock in it. `shared` is the shared session of the group that holds the
+    /// lock `name`.
     async fn send(
         shared: Session<Locks>,
         name: &str,
@@ -113,7 +150,7 @@ impl LockRequest {
         let client = client.renewing(Renewal::Eager);
         let client = client.on_overflow(Overflow::LoseOldest);
         let session = awaitable(Session::new(client, shared.group).open()).await?;
-        // The group keeps the time, too: a process that is stopped must not get a lock that it no longer wants.
+        // The group enforces the deadline too, so that a paused process is not granted a lock that it no longer wants.
         let wait = wait.map(|_| left(until_ns));
         let timed_session = session.within(left(answer_ns));
         let (acquired, events) =
@@ -133,7 +170,7 @@ impl LockRequest {
         })
     }
 
-    /// Whether the lock was taken when the request arrived.
+    /// Returns whether the request had to join the wait queue, because the lock was held when the request arrived.
     #[must_use]
     pub const fn is_queued(&self) -> bool {
         self.events.is_some()
@@ -142,24 +179,26 @@ impl LockRequest {
 
 public_calls!(
     impl LockRequest {
-        /// Waits for the grant.
+        /// Waits until the lock is granted, and returns its guard.
         ///
         /// # Errors
-        /// `Taken` when the time of the wait is over. `Lost` if the session has ended.
+        /// Returns `Taken` if the `wait` of the request runs out. Returns `Lost` if the session of the request has
+        /// ended, or if the group does not confirm in time that the session is still open.
         pub async fn granted(mut self) -> Result<LockGuard, LockError> {
             while let Some(events) = &mut self.events {
                 match awaitable(events.next_within(left(self.until_ns))).await {
                     Ok(outcome) if outcome.is_granted => break,
                     Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
                     Err(EventError::SessionEnded(why)) => return Err(ended(why)),
-                    // The session gets only one event, and the newest one is never lost.
+                    // Keep waiting. The session gets only one event, and an overflow never drops the newest event.
                     Err(EventError::Suspended | EventError::Resumed | EventError::Lost(_)) => {}
                     Err(error @ (EventError::Undecodable(_) | EventError::Call(_))) => {
                         return Err(ClientError::BadAnswer(error.to_string()).into());
                     }
                 }
             }
-            // The grant may have waited in a stopped process. It counts once the session is known to live.
+            // The process may have been paused since the grant, and the session may have expired meanwhile. So wait
+            // until the session is known to be open.
             let status = &self.session.own.status;
             let known = status.until(|it| match (evaluate_lock(it, now_ns()).0, it.end) {
                 (_, Some(why)) => Some(Err(ended(why))),
@@ -178,11 +217,12 @@ public_calls!(
 
 public_calls!(
     impl LockGuard {
-        /// Releases the lock, and waits until the group has confirmed that. `Ok` means that it was held all the time.
+        /// Releases the lock, and waits until the group has confirmed that. `Ok` means that the lock was held without
+        /// interruption.
         ///
         /// # Errors
-        /// `Lost` if it was lost. `Call` if it was held until now, but the release was not confirmed in time: the lock
-        /// is then free when its session expires.
+        /// Returns `Lost` if the lock was already lost. Returns `Call` if the lock was held until now, but the release
+        /// was not confirmed in time. The lock is then freed when its session expires.
         pub async fn release(self) -> Result<(), LockError> {
             self.check()?;
             let closed = awaitable(self.session.clone().close()).await;
@@ -195,34 +235,35 @@ public_calls!(
 );
 
 impl LockGuard {
-    /// A number that is greater than that of all earlier grants of this lock.
+    /// Returns the fencing token of this grant, a number that is greater than those of all earlier grants of this lock.
     #[must_use]
     pub const fn fence(&self) -> u64 {
         self.fence
     }
 
-    /// The state at this moment, by the clock: it is right even in the first instant after a pause of the process.
+    /// Returns the current state of the lock. This reads the clock, so the result is correct even immediately after the
+    /// process was paused.
     #[must_use]
     pub fn state(&self) -> LockState {
         self.evaluate().0
     }
 
-    /// Checks that the lock is not lost at this moment. It asks no server.
+    /// Checks that the lock is not lost at this moment. This contacts no server.
     ///
     /// # Errors
-    /// Why it is lost.
+    /// Returns the reason if the lock is lost.
     pub fn check(&self) -> Result<(), LockLoss> {
         loss_of(self.state()).map_or(Ok(()), Err)
     }
 
-    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lock, even if a clock is
-    /// slewed. The lock counts as lost from then on. Each renewal moves this time on.
+    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lock, even if a time
+    /// daemon slews a clock. The lock counts as lost from then on. Each confirmed renewal moves this time forward.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         reliable_until_ns(self.session.confirmed_ns(), self.session.timeout())
     }
 
-    /// Waits until the lock is in doubt or lost.
+    /// Waits until the lock is `Doubtful` or `Lost`, and returns that state. Returns `None` after `timeout`.
     pub(super) async fn until_doubt(&self, timeout: Duration) -> Option<LockState> {
         let doubt = |state| (state != LockState::Held).then_some(state);
         self.until(timeout, doubt).await
@@ -255,9 +296,11 @@ impl LockGuard {
         }
     }
 
-    /// The session may live on, because time stands still without a leader. Then it must not keep the lock from all
-    /// others until this guard is dropped. The session is closed only after its whole timeout, which leaves the
-    /// holder as much time to stop as an expiry would.
+    /// Arranges for the session of a lost lock to be closed, and returns `loss`.
+    ///
+    /// The session may outlast the loss, because a group expires no sessions while it has no leader. It would then keep
+    /// the lock from all other clients until this guard is dropped. The session is closed only after its full timeout,
+    /// which gives the holder as much time to stop as an expiry would.
     fn give_up(&self, loss: LockLoss) -> LockLoss {
         let timeout_end_ns = self.session.confirmed_ns() + nanoseconds(self.session.timeout());
         let status = &self.session.own.status;

@@ -1,6 +1,7 @@
-//! A session that the program has opened itself.
+//! Defines `OwnSession`, a session that a program opens for its exclusive use.
 //!
-//! Each client adds the calls whose signatures differ, in its `own.rs`.
+//! The blocking and the Tokio client both compile this file. Each adds the methods whose signatures differ between the
+//! clients in its `own.rs`.
 
 use super::session::Session;
 use super::sessions::OwnSessionGuard;
@@ -12,11 +13,39 @@ use margay_types::SessionId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A session of the program's own, from [`Session::open`]. It has all calls of a [`Session`], but:
+/// A session for the exclusive use of its owner, opened by [`Session::open`]. It has all methods of [`Session`], but
+/// differs from the client's shared session in three ways:
 ///
-/// * It is shared only with its clones. When the last handle is dropped, it is closed.
-/// * It never opens again. After its end, each call fails with `Refused` and the reason.
-/// * It has a [`SessionState`], and its events tell of each change: it is suspended before its group can expire it.
+/// * Only its clones share it. It is closed when the last clone is dropped.
+/// * It is never reopened. After it has ended, each call in it fails with `Refused` and the reason.
+/// * It has a [`SessionState`], and readers of its events are notified when that changes. The state becomes `Suspended`
+///   before the group can expire the session.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::map::{Map, Reach, Watch};
+/// use margay_client::{Keyspace, sync};
+/// use std::{error::Error, time::Duration};
+///
+/// async fn on_tokio(map: &Keyspace<Map>, key: &[u8]) -> Result<(), Box<dyn Error>> {
+///     let session = map.of(key).open().await?;
+///     let mut events = session.events().await?;
+///     session.call(&Watch { key, reach: Reach::Key }).await??;
+///     println!("{:?}", events.next_within(Duration::from_secs(30)).await?);
+///     session.close().await?; // This also ends the watch.
+///     Ok(())
+/// }
+///
+/// fn with_threads(map: &sync::Keyspace<Map>, key: &[u8]) -> Result<(), Box<dyn Error>> {
+///     let session = map.of(key).open()?;
+///     let mut events = session.events()?;
+///     session.call(&Watch { key, reach: Reach::Key })??;
+///     println!("{:?}", events.next_within(Duration::from_secs(30))?);
+///     session.close()?;
+///     Ok(())
+/// }
+/// ```
 pub struct OwnSession<M> {
     session: Session<M>,
     pub(super) own: Arc<OwnSessionGuard>,
@@ -57,38 +86,41 @@ impl<M: Machine> OwnSession<M> {
         Self { session, own }
     }
 
-    /// The id by which the machine knows the session.
+    /// Returns the id by which the state machine knows this session.
     #[must_use]
     pub fn id(&self) -> SessionId {
         self.own.status.value().id
     }
 
-    /// The recovery number of its group. Indexes, and what a machine derives from them, compare only within one.
+    /// Returns the recovery number of the session's group, which changes with each forced recovery. Log indexes, and
+    /// values that a state machine derives from them, can be compared only if their recovery numbers are equal.
     #[must_use]
     pub fn recoveries(&self) -> u32 {
         self.own.status.value().recoveries
     }
 
-    /// The state at this moment, by the clock: it is right even in the first instant after a pause of the process.
+    /// Returns the current state of the session. This reads the clock, so the result is correct even immediately after
+    /// the process was paused.
     #[must_use]
     pub fn state(&self) -> SessionState {
         self.own.status.value().state()
     }
 
-    /// Returns when the last confirmed request was sent, as a time of [`crate::clock::now_ns`]. The group counts
-    /// [`Self::timeout`] from then with its own clock: see [`crate::clock::reliable_until_ns`].
+    /// Returns when the client sent the last request that the group has confirmed, as a time of
+    /// [`crate::clock::now_ns`]. The group cannot expire the session until [`Self::timeout`] has passed since then. The
+    /// group uses its own clock, so see [`crate::clock::reliable_until_ns`].
     #[must_use]
     pub fn confirmed_ns(&self) -> u64 {
         self.own.status.value().confirmed_ns
     }
 
-    /// How long the session lives without a sign of its client.
+    /// Returns the session timeout, which is how long the group keeps the session without hearing from the client.
     #[must_use]
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(self.own.status.value().timeout_ms.into())
     }
 
-    /// A handle to the same session whose calls wait for at most `timeout`.
+    /// Returns a handle to the same session whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {

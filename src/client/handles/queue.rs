@@ -1,4 +1,5 @@
-//! A work queue: the calls that push its items, settle their leases and look after it. `taker.rs` takes them.
+//! Defines `Queue`, with the calls that push items to a work queue, acknowledge or return leased items, and administer
+//! the queue. `taker.rs` has the calls that take items.
 
 use super::keyspace::Keyspace;
 use super::session::Session;
@@ -15,8 +16,46 @@ use margay_wire::client::QueryLevel;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A queue. Clones are handles to the same one, so the items of one [taker](Self::taker) can be acknowledged
-/// anywhere.
+/// A handle to a work queue of the state machine `queue`.
+///
+/// A [taker](Self::taker) gets items under a *lease*, which hides them from other takers for a given time. An item
+/// returns to the queue unless it is acknowledged before its lease ends. After too many failed tries, an item is
+/// *dead*, and ordinary takers no longer get it.
+///
+/// Clones are handles to the same queue. Any of them can acknowledge the items of any taker.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::queue::Queues;
+/// use margay_client::{Keyspace, QueueError, sync};
+/// use std::time::Duration;
+///
+/// const LEASE: Duration = Duration::from_secs(30);
+/// const WAIT: Duration = Duration::from_secs(1);
+///
+/// async fn on_tokio(queues: &Keyspace<Queues>, send: impl Fn(&[u8])) -> Result<(), QueueError> {
+///     let mails = queues.queue("mails");
+///     mails.push(b"welcome").await?;
+///     let mut taker = mails.taker();
+///     while let Some(taken) = taker.take(16, LEASE, WAIT).await? {
+///         taken.items.iter().for_each(|item| send(&item.bytes));
+///         mails.acknowledge(taken.receipts()).await?;
+///     }
+///     Ok(())
+/// }
+///
+/// fn with_threads(queues: &sync::Keyspace<Queues>, send: impl Fn(&[u8])) -> Result<(), QueueError> {
+///     let mails = queues.queue("mails");
+///     mails.push(b"welcome")?;
+///     let mut taker = mails.taker();
+///     while let Some(taken) = taker.take(16, LEASE, WAIT)? {
+///         taken.items.iter().for_each(|item| send(&item.bytes));
+///         mails.acknowledge(taken.receipts())?;
+///     }
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Queue {
     pub(super) shared: Session<Queues>,
@@ -24,7 +63,8 @@ pub struct Queue {
 }
 
 impl Keyspace<Queues> {
-    /// The queue with this name. It exists from its first push until it is deleted, and takers may wait before that.
+    /// Returns a handle to the queue with this name. A queue exists from its first push until it is deleted. Takers may
+    /// wait for items before the queue exists.
     #[must_use]
     pub fn queue(&self, name: &str) -> Queue {
         Queue {
@@ -36,10 +76,10 @@ impl Keyspace<Queues> {
 
 public_calls!(
     impl Keyspace<Queues> {
-        /// All queues, in the order of their names.
+        /// Returns a summary of each queue in the keyspace, sorted by name.
         ///
         /// # Errors
-        /// A group has not answered.
+        /// Fails if one of the keyspace's groups does not answer.
         pub async fn list(&self) -> Result<Vec<Summary>, ClientError> {
             let mut all = Vec::new();
             for group in self.sessions() {
@@ -65,13 +105,13 @@ async fn page(group: &Session<Queues>, list: List<'_>) -> Result<Vec<Summary>, C
 }
 
 impl Queue {
-    /// Its name.
+    /// Returns the name of the queue.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// A handle to the same queue whose calls wait for at most `timeout`.
+    /// Returns a handle to the same queue whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
@@ -86,7 +126,8 @@ impl Queue {
         Ok(awaitable(self.shared.call(&push)).await??)
     }
 
-    /// Runs a command that ends the leases of these items.
+    /// Runs a command that ends the leases of the items in `receipts`. Returns `LeaseEnded` if some of these leases had
+    /// already ended.
     async fn settle<C>(&self, command: &C, receipts: &[Receipt]) -> Result<(), QueueError>
     where
         C: Command<Queues, Output = Result<Vec<bool>, Refused>>,
@@ -100,7 +141,8 @@ impl Queue {
         }
     }
 
-    /// Gives items back: with a delay after a try, or without either.
+    /// Returns leased items to the queue. With a `delay`, this counts as a failed try of each item. With `None`, no try
+    /// is counted and the items are not delayed.
     async fn send_back(
         &self,
         receipts: Vec<Receipt>,
@@ -120,19 +162,20 @@ impl Queue {
 
 public_calls!(
     impl Queue {
-        /// Adds an item, exactly once. Returns its id.
+        /// Adds an item to the queue, exactly once, and returns its id.
         ///
         /// # Errors
-        /// `Refused` if the item is too large or the queue is full. `Call`.
+        /// Returns `Refused` if the item is too large or the queue is full, and `Call` if the request fails.
         pub async fn push(&self, item: &[u8]) -> Result<u64, QueueError> {
             self.send(vec![item], Duration::ZERO).await
         }
 
-        /// Adds all of these items or none. Nobody gets them before `delay` has passed. Returns the id of the first
-        /// one; the others have the next numbers.
+        /// Adds either all of these items or none. They cannot be taken until `delay` has passed. Returns the id of the
+        /// first item, and the other items get consecutive ids.
         ///
         /// # Errors
-        /// See [`Self::push`]. A push has at most 1,024 items, and must fit into a command of 1 MiB.
+        /// See [`Self::push`]. Also fails if there are more than 1,024 items, or if they do not fit into a command of 1
+        /// MiB.
         pub async fn push_all<'a>(
             &self,
             items: impl IntoIterator<Item = &'a [u8]>,
@@ -141,10 +184,11 @@ public_calls!(
             self.send(items.into_iter().collect(), delay).await
         }
 
-        /// Removes up to 1,024 leased items for good.
+        /// Acknowledges up to 1,024 leased items, which removes them from the queue permanently.
         ///
         /// # Errors
-        /// `LeaseEnded` names those that had returned, and may be in other hands. `Call`.
+        /// Returns `LeaseEnded` with the items whose leases had already ended. Another taker may have those items now.
+        /// Returns `Call` if the request fails.
         pub async fn acknowledge(
             &self,
             receipts: impl IntoIterator<Item = Receipt>,
@@ -153,8 +197,8 @@ public_calls!(
             self.settle(&command, &command.receipts).await
         }
 
-        /// Returns leased items after a try that has failed. They can be taken again after `delay`, unless they are
-        /// dead.
+        /// Returns leased items to the queue after a failed try. They can be taken again after `delay`, unless they
+        /// have used up their tries and are dead.
         ///
         /// # Errors
         /// See [`Self::acknowledge`].
@@ -167,7 +211,8 @@ public_calls!(
                 .await
         }
 
-        /// Returns leased items that were not tried. Their take does not count.
+        /// Returns leased items to the queue without counting a try. Use this for items that the worker has not started
+        /// on.
         ///
         /// # Errors
         /// See [`Self::acknowledge`].
@@ -178,20 +223,21 @@ public_calls!(
             self.send_back(receipts.into_iter().collect(), None).await
         }
 
-        /// Lets the lease with this fence end after `lease` from now. Returns `false` if it has ended already.
+        /// Changes a lease so that it ends at `lease` from now. `fence` identifies the lease, and comes from
+        /// `Taken::fence`. Returns `false` if the lease has already ended.
         ///
         /// # Errors
-        /// The call has no result.
+        /// Fails if the command is refused or not answered in time.
         pub async fn extend(&self, fence: u64, lease: Duration) -> Result<bool, ClientError> {
             awaitable(self.shared.call(&Extend::new(fence, lease))).await
         }
 
-        /// The keys of the items of a take, in their order. Unlike ids they never repeat, so a worker can remember
-        /// which it has done.
+        /// Returns the key of each item in `taken`, in the same order. Unlike ids, keys never repeat, so a worker can
+        /// use them to remember which items it has processed.
         ///
         /// # Errors
-        /// `LeaseEnded` names those that have returned. `Call`, with `BadOperation` until version 2 of the machine is
-        /// in force.
+        /// Returns `LeaseEnded` with the items whose leases have ended. Returns `Call` if the request fails, which it
+        /// does with `BadOperation` until version 2 of the state machine is in force.
         pub async fn keys(&self, taken: &Taken) -> Result<Vec<ItemKey>, QueueError> {
             let query = Identify::new(taken.receipts());
             let answer = awaitable(self.shared.read(&query, QueryLevel::Linearizable)).await?;
@@ -201,20 +247,21 @@ public_calls!(
             Option::from_iter(keys).ok_or(QueueError::LeaseEnded(ended))
         }
 
-        /// Whether the last taker of an item may have died of it. A program with several takers runs such an item
-        /// alone, so that it takes no others with it again.
+        /// Returns whether this item may have crashed its previous taker. A program with several takers should process
+        /// such an item alone, so that another crash does not affect other items.
         ///
         /// # Errors
-        /// Its group has not answered.
+        /// Fails if the queue's group does not answer.
         pub async fn is_suspect(&self, receipt: Receipt) -> Result<bool, ClientError> {
             let query = IsSuspect::new(receipt);
             awaitable(self.shared.read(&query, QueryLevel::Linearizable)).await?.value()
         }
 
-        /// Up to `count` dead items, the longest dead first. They stay as they are. `None` if there is no queue.
+        /// Returns up to `count` dead items without changing them, starting with the item that has been dead longest.
+        /// Returns `None` if the queue does not exist.
         ///
         /// # Errors
-        /// Its group has not answered.
+        /// Fails if the queue's group does not answer.
         pub async fn dead(&self, count: u32) -> Result<Option<Vec<Item>>, ClientError> {
             let (mut items, mut query) = (Vec::new(), ListDead::new(&self.name, count));
             while query.count > 0 {
@@ -230,22 +277,24 @@ public_calls!(
             Ok(Some(items))
         }
 
-        /// How the queue stands; `None` if it does not exist.
+        /// Returns the item counts and the size of the queue, or `None` if the queue does not exist.
         ///
         /// # Errors
-        /// Its group has not answered.
+        /// Fails if the queue's group does not answer.
         pub async fn summary(&self) -> Result<Option<Summary>, ClientError> {
             let first = page(&self.shared, List::new(&self.name, 1)).await?.pop();
             Ok(first.filter(|it| it.name == *self.name))
         }
 
-        /// Returns the dead items to the queue, with their tries reset. Returns their number; `None` if there is no
-        /// queue.
+        /// Moves the dead items back into the queue, and resets their tries. Returns the number of moved items, or
+        /// `None` if the queue does not exist.
         ///
         /// # Errors
-        /// A call has no result. Each one moves up to 1,024 items, so some may have returned.
+        /// Fails if a command is refused or not answered in time. Each command moves up to 1,024 items, so some items
+        /// may have been moved even after an error.
         pub async fn retry(&self) -> Result<Option<u64>, ClientError> {
-            // It stops after as many items as were dead at first, because they may die again as fast as they return.
+            // Move at most as many items as were dead at the start. Items may die again as fast as they are moved, and
+            // the loop would then never end.
             let (mut moved, mut left) = (None, u64::MAX);
             while left > 0
                 && let Some(batch) =
@@ -257,27 +306,29 @@ public_calls!(
             Ok(moved)
         }
 
-        /// Removes the waiting and delayed items. Returns their number; `None` if there is no queue.
+        /// Removes the waiting and delayed items. Returns the number of removed items, or `None` if the queue does not
+        /// exist.
         ///
         /// # Errors
-        /// The call has no result.
+        /// Fails if the command is refused or not answered in time.
         pub async fn purge(&self) -> Result<Option<u64>, ClientError> {
             self.purge_items(false).await
         }
 
-        /// Like [`Self::purge`], for the dead items.
+        /// Removes the dead items. Like [`Self::purge`], returns the number of removed items, or `None` if the queue
+        /// does not exist.
         ///
         /// # Errors
-        /// The call has no result.
+        /// Fails if the command is refused or not answered in time.
         pub async fn purge_dead(&self) -> Result<Option<u64>, ClientError> {
             self.purge_items(true).await
         }
 
-        /// Removes the queue with all its items, and ends their leases. Returns their number; `None` if there is no
-        /// queue.
+        /// Deletes the queue with all its items, and ends their leases. Returns the number of removed items, or `None`
+        /// if the queue does not exist.
         ///
         /// # Errors
-        /// The call has no result.
+        /// Fails if the command is refused or not answered in time.
         pub async fn delete(&self) -> Result<Option<u64>, ClientError> {
             awaitable(self.shared.call(&Delete::new(&self.name))).await
         }

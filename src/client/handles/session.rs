@@ -1,4 +1,5 @@
-//! The session of a group, which opens when it is needed.
+//! Defines `Session`, a handle to the client's session in one Raft group. `calls.rs` has the methods that send commands
+//! and queries.
 
 use super::client::Client;
 use super::sessions::OwnSessionGuard;
@@ -11,18 +12,47 @@ use margay_wire::Refusal;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The session of a client in one group, whose machine is `M`. All clones, and all handles of the client, share it.
+/// A handle to the client's shared session in one Raft group, whose state machine is `M`. All clones, and all handles
+/// of the same client, use the same session.
 ///
-/// Its commands are applied in the order in which they got their turn, each exactly once, even when connections break
-/// and leaders change. The session opens with the first call. If it ends because nothing reached the cluster for longer
-/// than its timeout, the next call opens a new one, without the locks and watches of the old one. If that matters, use
-/// [`Self::open`].
+/// The session's commands are applied in the order in which the client accepts them for sending. Each is applied
+/// exactly once, even when connections break and leaders change.
+///
+/// The first call opens the session. It expires if the group hears nothing from the client for longer than the session
+/// timeout. The next call then silently opens a new session, without the locks and watches of the old one. If that
+/// matters, use [`Self::open`] to get a session that reports its end.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::map::{Get, Map, Put};
+/// use margay_client::{Keyspace, QueryLevel, sync};
+/// use std::error::Error;
+///
+/// async fn on_tokio(map: &Keyspace<Map>, key: &[u8]) -> Result<(), Box<dyn Error>> {
+///     let session = map.of(key);
+///     // The first `?` handles a failed call, and the second a map that is full.
+///     session.call(&Put { key, value: b"hello" }).await??;
+///     let answer = session.ask(&Get { key }, QueryLevel::Linearizable).await?;
+///     println!("{:?}", answer.value()?);
+///     Ok(())
+/// }
+///
+/// fn with_threads(map: &sync::Keyspace<Map>, key: &[u8]) -> Result<(), Box<dyn Error>> {
+///     let session = map.of(key);
+///     session.call(&Put { key, value: b"hello" })??;
+///     let answer = session.ask(&Get { key }, QueryLevel::Linearizable)?;
+///     println!("{:?}", answer.value()?);
+///     Ok(())
+/// }
+/// ```
 pub struct Session<M> {
     pub(super) client: Client,
     pub(super) group: GroupId,
-    /// Takes the place of the shared session.
+    /// Set if this handle belongs to an `OwnSession`. Calls then use that session instead of the shared one.
     pub(super) own: Option<Arc<OwnSessionGuard>>,
-    /// Whether a command that nobody waits for any more is cancelled. Only the client on Tokio can be told so.
+    /// Whether a command is cancelled when its call times out or is dropped. Only the Tokio client can set this, with
+    /// `giving_up`.
     pub(super) gives_up: bool,
     machine: PhantomData<fn() -> M>,
 }
@@ -57,30 +87,32 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// The group of this session.
+    /// Returns the Raft group of this session.
     #[must_use]
     pub const fn group(&self) -> GroupId {
         self.group
     }
 
-    /// A handle to the same session whose calls wait for at most `timeout`.
+    /// Returns a handle to the same session whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         self.with_client(self.client.within(timeout))
     }
 
-    /// A handle to the same session whose `Causal` and `Sequential` queries reflect all that was committed `age` before
-    /// they were asked.
+    /// Returns a handle to the same session with a bound on staleness. Its `Causal` and `Sequential` queries reflect
+    /// everything that was committed at least `age` before they were sent.
     #[must_use]
     pub fn no_staler_than(&self, age: Duration) -> Self {
         self.with_client(self.client.no_staler_than(age))
     }
 
-    /// A handle to the same session whose queries wait until the group has applied an entry after `index`, which is
-    /// usually that of the last answer. Asking again and again then follows a machine as fast as events do.
+    /// Returns a handle to the same session whose queries wait until the group has applied an entry after `index`. Use
+    /// it for long polling, with the index of the previous answer. Such a loop sees changes as quickly as events would
+    /// report them.
     ///
-    /// If no entry comes, the answer comes after 0.1 to 0.2 seconds all the same. It comes at once from a node of an
-    /// older version, and with a bound on staleness. So pause if the index of a quick answer has not moved.
+    /// If no entry is applied, the query is answered anyway after 0.1 to 0.2 seconds. The query does not wait at all if
+    /// the node runs an older version, or if the handle has a bound on staleness. So pause the loop if an answer
+    /// arrives quickly and its index has not advanced.
     #[must_use]
     pub fn after(&self, index: Index) -> Self {
         self.with_client(self.client.with(|strategy| strategy.after = Some(index)))
@@ -96,7 +128,8 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// Why a session of the program's own has refused a call: it has ended, and no other takes its place.
+    /// Returns the error for a call in an `OwnSession` that has ended, with the reason for its end. Returns `None` for
+    /// the shared session, which can be reopened.
     pub(super) fn own_session_error(&self) -> Option<ClientError> {
         let facts = self.own.as_ref()?.status.value();
         Some(ClientError::Refused(

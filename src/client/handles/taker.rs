@@ -1,4 +1,8 @@
-//! One who takes items from a queue.
+//! Defines `Taker`, the consumer of a work queue.
+//!
+//! A taker gets items under a *lease*, which hides them from other takers until they are acknowledged or the lease
+//! ends. On Tokio, the future of `take` may be dropped after the group has leased items to it. The taker therefore
+//! stores the request in flight, and the next call finishes it.
 
 use super::own_session::OwnSession;
 use super::queue::Queue;
@@ -19,20 +23,21 @@ use margay_wire::client::QueryLevel;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Takes items from a queue, in a session of its own. Dropping it ends their leases.
+/// A consumer that takes items from a queue, in a separate session. Dropping the taker ends the leases of its items.
 pub struct Taker {
     queue: Queue,
     dead: bool,
-    /// It opens with the first take, and again after it has ended.
+    /// The taker's session. The first request opens it, and a later request reopens it if it has ended.
     session: Option<OwnSession<Queues>>,
     asked_ns: u64,
-    /// The request under way. It outlives a future that is dropped. The lock only lets threads share a taker.
+    /// The request in flight. It is stored here so that it survives when the caller drops its future. The mutex is
+    /// never locked, and only makes `Taker` implement `Sync`.
     attempt: Mutex<Option<Attempt>>,
 }
 
 type Attempt = Pin<Box<dyn Future<Output = AttemptResult> + Send>>;
 
-/// What has come of one request.
+/// The result of one `Take` request, with the session and the time at which it was made.
 struct AttemptResult {
     session: Option<OwnSession<Queues>>,
     asked_ns: u64,
@@ -52,15 +57,19 @@ impl fmt::Debug for Taker {
 
 public_calls!(
     impl Taker {
-        /// Takes at least one item and at most `count`, with all their bytes, under one lease. If none is ready, it
-        /// waits for an event, for at most `wait`, and then returns `None`. With `Duration::MAX` it waits for ever.
+        /// Takes between one and `count` items, with their full contents, under one lease of the duration `lease`. If
+        /// no item is ready, waits for at most `wait`, and then returns `None`. The wait is ended by an event from the
+        /// group, not by polling. With `Duration::MAX`, it has no time limit.
         ///
-        /// On Tokio, the future may be dropped at any point, as in `select!`. The next call then gets the items that it
-        /// had asked for, with its count and lease.
+        /// On Tokio, the future may be dropped at any point, for example by `select!`. The next call then returns the
+        /// items that the dropped call had requested, with the `count` and `lease` of the dropped call.
         ///
         /// # Errors
-        /// `Refused`, `Call`, or `LeaseEnded` if large items were not fetched in time. The taker can be used again. If
-        /// the outcome is unknown, items may have been leased. They return when their lease ends, or this taker does.
+        /// Returns `Refused` if the queue rejects the request, and `Call` if the request fails. Returns `LeaseEnded` if
+        /// the lease ended before large items were fetched. The taker can be used again after an error.
+        ///
+        /// If the outcome of the request is unknown, items may have been leased. They return to the queue when their
+        /// lease ends, or when this taker is closed or dropped.
         pub async fn take(
             &mut self,
             count: u32,
@@ -84,11 +93,12 @@ public_calls!(
             }
         }
 
-        /// Waits until an item may be ready, for at most `wait`, and takes none. So a worker that stops meanwhile costs
-        /// no item a try. On Tokio, the future may be dropped at any point.
+        /// Waits for at most `wait` until an item may be ready, but takes no item. Returns `false` if the time ran out.
+        /// A worker that stops during this wait therefore does not use up a try of any item. On Tokio, the future may
+        /// be dropped at any point.
         ///
         /// # Errors
-        /// `Refused`, or `Call`.
+        /// Returns `Refused` if the queue rejects the request, and `Call` if the request fails.
         pub async fn ready(&mut self, wait: Duration) -> Result<bool, QueueError> {
             if self.attempt().is_some() {
                 return Ok(true);
@@ -99,14 +109,15 @@ public_calls!(
             Ok(await_ready(result.answer?.1, until).await)
         }
 
-        /// Ends its leases, and waits until the group has confirmed that. Items that a dropped future had asked for are
-        /// put back without a try.
+        /// Ends the leases of this taker's items, and waits until the group has confirmed that. Items that were
+        /// requested by a dropped future of `take` are put back without counting a try.
         ///
         /// # Errors
-        /// `TimedOut`. They then end when its session expires.
+        /// Returns `TimedOut` if the group does not confirm in time. The leases then end when the taker's session
+        /// expires.
         pub async fn close(mut self) -> Result<(), ClientError> {
             if let Ok(Some(taken)) = self.resume().await {
-                // If this fails, they return with the end of the session.
+                // If this fails, the items return to the queue when the session ends.
                 let _ = awaitable(self.queue.put_back(taken.receipts())).await;
             }
             match self.session {
@@ -118,13 +129,14 @@ public_calls!(
 );
 
 impl Queue {
-    /// A taker of the items that wait.
+    /// Returns a new taker for the items that are waiting in this queue.
     #[must_use]
     pub fn taker(&self) -> Taker {
         Taker::new(self.clone(), false)
     }
 
-    /// A taker of the dead items. Those that it does not acknowledge are dead again.
+    /// Returns a new taker for the dead items, which have used up their tries. Items that it does not acknowledge
+    /// become dead again.
     #[must_use]
     pub fn taker_of_dead(&self) -> Taker {
         Taker::new(self.clone(), true)
@@ -142,15 +154,17 @@ impl Taker {
         }
     }
 
-    /// The lease of the last take has not begun before this time of [`crate::clock::now_ns`]. The group measures the
-    /// lease with its own clock, so use [`crate::clock::reliable_until_ns`] to compute its end.
+    /// Returns the time of [`crate::clock::now_ns`] at which the last take was requested. Its lease cannot have started
+    /// earlier. The group measures the lease with its own clock, so use [`crate::clock::reliable_until_ns`] to compute
+    /// its end.
     #[must_use]
     pub const fn asked_ns(&self) -> u64 {
         self.asked_ns
     }
 
     /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the taker's session, even if a
-    /// clock is slewed. Each renewal moves this time on. Leases end with the session, however long they are.
+    /// time daemon slews a clock. Each confirmed renewal moves this time forward. When the session ends, the leases of
+    /// its items end too, however long they are. Returns 0 if the taker has no session.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         let session = self.session.as_ref();
@@ -174,7 +188,8 @@ impl Taker {
         result
     }
 
-    /// The items that a dropped future had asked for, unless their lease has run out meanwhile.
+    /// Finishes the request of a dropped future, if there is one. Returns its items, unless their lease may have run
+    /// out meanwhile.
     async fn resume(&mut self) -> Result<Option<Taken>, QueueError> {
         if self.attempt().is_none() {
             return Ok(None);
@@ -188,7 +203,7 @@ impl Taker {
         let is_leased = now_ns() < reliable_until_ns(asked_ns, lease);
         match answer {
             Ok((taken, _)) => Ok(Some(taken).filter(|it| is_leased && !it.items.is_empty())),
-            // Its deadline has passed while nobody waited.
+            // The request timed out because it was not polled, which is not an error of the current call.
             Err(QueueError::Call(ClientError::TimedOut)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -234,7 +249,8 @@ async fn ask(
     Ok((fetch_large_items(session, taken?).await?, events))
 }
 
-/// Returns whether it is worth asking again before the time is over.
+/// Waits for an event which suggests that an item is ready. Returns `true` if another take is worth trying, and `false`
+/// if the deadline has passed.
 async fn await_ready(mut events: Events<Ready>, until: Deadline) -> bool {
     loop {
         match awaitable(events.next_within(until.left().unwrap_or_default())).await {
@@ -245,7 +261,7 @@ async fn await_ready(mut events: Events<Ready>, until: Deadline) -> bool {
     }
 }
 
-/// Fetches the items that were too large for the output.
+/// Fetches the contents of the items that were too large to be included in the output of `Take`.
 async fn fetch_large_items(
     session: &Session<Queues>,
     mut taken: Taken,

@@ -1,7 +1,7 @@
-//! How long a lease of `kv` is known to live, and why it does no longer.
+//! Tracks how long a lease of the state machine `kv` is known to be valid, and defines the errors of leases.
 //!
-//! A holder that is cut off is not told that its lease has ended. So it judges by its own clock, from the time at which
-//! it sent the last renewal that the group has confirmed.
+//! A holder that is cut off from the cluster cannot be notified that its lease has expired. It therefore uses its own
+//! clock, and counts the lease's time to live (TTL) from when it sent the last renewal that the group has confirmed.
 
 use crate::clock::{nanoseconds, reliable_until_ns};
 use crate::error::ClientError;
@@ -9,19 +9,19 @@ use margay_resources::kv::Refused;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Why a lease counts as lost. This is final.
+/// The reason why a lease counts as lost. A lost lease never becomes valid again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeaseLoss {
-    /// The group has confirmed no renewal for nine tenths of the time to live.
+    /// The group has confirmed no renewal for nine tenths of the lease's time to live.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
-    /// The store does not have it any more: it was revoked, or lost in a recovery, or its keyspace was deleted.
+    /// The store no longer has the lease. It was revoked, or lost in a forced recovery, or its keyspace was deleted.
     #[error("the store does not have it any more")]
     Ended,
 }
 
-/// Why a lease was not granted, or its release not confirmed.
+/// The reason why a lease was not granted, or why its release was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeaseError {
@@ -31,16 +31,16 @@ pub enum LeaseError {
     /// The lease was lost.
     #[error("the lease is lost: {0}")]
     Lost(#[from] LeaseLoss),
-    /// The cluster has not answered in time, or has refused.
+    /// The cluster has not answered the request in time, or has refused it.
     #[error(transparent)]
     Call(#[from] ClientError),
 }
 
-/// What a holder knows of its lease. Times are those of [`crate::clock::now_ns`].
+/// The holder's view of how long its lease is valid. All times are those of [`crate::clock::now_ns`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaseValidity {
     ttl: Duration,
-    /// When the last request was sent that the group has confirmed.
+    /// When the holder sent the last grant or renewal request that the group has confirmed.
     confirmed_ns: u64,
     has_ended: bool,
 }
@@ -54,7 +54,8 @@ impl LeaseValidity {
         }
     }
 
-    /// A renewal is due early, so that the lease outlives an outage of seven tenths of its time.
+    /// Returns when the next renewal is due, which is after a fifth of the TTL. The lease counts as lost after nine
+    /// tenths, so it survives an outage of seven tenths of its TTL.
     pub(crate) fn renewal_ns(self) -> u64 {
         self.confirmed_ns.saturating_add(nanoseconds(self.ttl) / 5)
     }
@@ -74,7 +75,8 @@ impl LeaseValidity {
         }
     }
 
-    /// A late answer changes nothing: the holder may have been told of the loss.
+    /// Records the answer to a renewal that was sent at `sent_ns`. Ignores the answer if the lease already counts as
+    /// lost, because the holder may have seen that loss.
     pub(crate) fn on_answer(&mut self, is_renewed: bool, sent_ns: u64, now_ns: u64) {
         match (self.loss(now_ns), is_renewed) {
             (None, true) => self.confirmed_ns = sent_ns,

@@ -1,7 +1,7 @@
-//! What the watchers and leases of the machine `kv` tell their program.
+//! The updates of watches and the errors of leases, for the state machine `kv`.
 //!
-//! `Keyspace::watch_keys` and `Keyspace::grant_lease` of either client begin them. The commands and queries of the
-//! machine are in [`crate::resources::kv`], and the errors of a watch in [`crate::watch`].
+//! In both clients, `Keyspace::watch_keys` starts a watch and `Keyspace::grant_lease` creates a lease. The commands and
+//! queries of the state machine are in [`crate::resources::kv`], and the errors of a watch are in [`crate::watch`].
 
 mod lease_validity;
 mod update;

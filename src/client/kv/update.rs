@@ -1,45 +1,49 @@
-//! Where a watch of `kv` begins, and what it tells its program.
+//! The starting points and the updates of a watch of the state machine `kv`. Each change of a `kv` store gets the next
+//! *revision* number.
 
 use crate::watch::Interruption;
 
-/// Where a watch begins.
+/// The point from which a watch delivers changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Start {
-    /// With the next revision.
+    /// The watch starts with the store's next revision.
     Now,
-    /// With the present values of its keys, all in one update. Their changes follow.
+    /// The watch first delivers the current values of the watched keys in one update, and then their changes.
     PresentValues,
-    /// With the first revision after this one, such as the `revision()` of an earlier watcher of the same keys.
+    /// The watch starts with the first revision after this one. To resume an earlier watcher of the same keys, pass its
+    /// `revision()`.
     After(u64),
 }
 
-/// The changes of a revision, or news about the watch.
+/// An item that a `KvWatcher` yields: the changes of one revision, or a notice about the state of the watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Update {
-    /// All that one revision did to the watched keys, in its order. Each revision comes once, and whole.
+    /// All changes that one revision made to the watched keys, in the order in which it made them. Each revision is
+    /// delivered once, and is never split. The initial values of `Start::PresentValues` also arrive as one such update.
     Changed(Vec<Change>),
-    /// The watch is in touch with its group, and has delivered what it had to catch up with.
+    /// The watch is in contact with its group, and has delivered all changes that it had to catch up on.
     CaughtUp,
-    /// Changes may be late from now on, until `CaughtUp`. The watch goes on by itself, and leaves none out.
+    /// Changes may be delayed until the next `CaughtUp`. The watch recovers by itself, and skips no change.
     Interrupted(Interruption),
 }
 
-/// A key as a put or a deletion has left it.
+/// The state of a key after a put or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Change {
     /// The key.
     pub key: Vec<u8>,
-    /// The whole value, however large it is. `None` after a deletion, which makes the last three numbers 0.
+    /// The complete value, however large it is. `None` after a deletion, in which case `created`, `version` and `lease`
+    /// are 0.
     pub value: Option<Vec<u8>>,
     /// The revision that made the change.
     pub revision: u64,
     /// The revision that created the key.
     pub created: u64,
-    /// The number of puts since then.
+    /// The number of puts since the key was created, including the put that created it.
     pub version: u64,
-    /// The lease with which the key ends, or 0.
+    /// The id of the lease to which the key is attached, or 0 if there is none.
     pub lease: i64,
 }

@@ -1,7 +1,8 @@
-//! Carries updates from the follower of a `kv` watch to its program, and keeps the revision of what the program has
-//! taken.
+//! The channel that carries updates from a `KvFollower` (the background task or thread of a `kv` watch) to the
+//! program's `KvWatcher`. It also tracks the revision up to which the program has taken the updates.
 //!
-//! It holds one page at most. The store keeps the rest, so the follower asks for the next when this one is taken.
+//! The channel needs no size limit. The store keeps the history, so the follower requests the next page of changes only
+//! when the program has emptied the channel.
 
 use super::update::Update;
 use crate::calls::status::{SessionState, SessionStatus};
@@ -14,30 +15,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]
 struct State {
-    /// Each with the revision that the program has reached when it takes it.
+    /// The queued items. Each is paired with the revision that the program reaches by taking it.
     items: VecDeque<(Result<Update, WatchError>, u64)>,
-    /// The changes up to this revision are taken.
+    /// The revision up to which the program has taken all changes.
     taken: u64,
-    /// Those up to this one are taken, or among the items.
+    /// The revision up to which all changes are either taken or queued in `items`.
     sent: u64,
-    /// The session in which the follower has caught up, until it is interrupted.
+    /// The status of the session in which the follower has caught up. `None` before that, and after an interruption.
     session: Option<SessionStatus>,
-    /// What the program was last told, so that an outage does not repeat it.
+    /// The last interruption that was queued since the follower caught up. It keeps the retries of a long outage from
+    /// reporting the same interruption repeatedly.
     interruption: Option<Interruption>,
     has_ended: bool,
     program_waker: Option<Waker>,
     follower_waker: Option<Waker>,
 }
 
-/// The side of the program. Dropping it ends the follower.
+/// The program's end of the channel. Dropping it stops the follower.
 #[derive(Debug)]
 pub(crate) struct UpdateReceiver(Arc<Mutex<State>>);
 
-/// The side of the follower.
+/// The follower's end of the channel.
 #[derive(Debug)]
 pub(crate) struct UpdateSender(Arc<Mutex<State>>);
 
-/// No code that can panic runs while the lock is held.
+/// Locks the state and ignores poisoning, because no code that can panic runs while the lock is held.
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -52,7 +54,7 @@ impl UpdateReceiver {
         (Self(Arc::clone(&state)), UpdateSender(state))
     }
 
-    /// The next update. An error comes once, and then there is `None`.
+    /// Polls for the next update. An error is returned once, and all later polls return `None`.
     pub(crate) fn poll_next(
         &self,
         context: &Context<'_>,
@@ -111,7 +113,8 @@ impl State {
 }
 
 impl UpdateSender {
-    /// Passes on the update of a revision, if it has one. There is no other up to that revision.
+    /// Advances the channel to `revision`, and queues `update` if there is one. The caller must already have sent the
+    /// updates of all earlier revisions.
     pub(crate) fn advance(&self, revision: u64, update: Option<Update>) {
         let mut state = lock(&self.0);
         state.sent = revision;
@@ -136,7 +139,7 @@ impl UpdateSender {
         }
     }
 
-    /// Ends the watch. The first reason counts.
+    /// Ends the watch with `error`. Does nothing if the watch has already ended.
     pub(crate) fn fail(&self, error: WatchError) {
         let mut state = lock(&self.0);
         if !core::mem::replace(&mut state.has_ended, true) {
@@ -144,9 +147,10 @@ impl UpdateSender {
         }
     }
 
-    /// Ready when the program has taken all, and with an error when it has gone.
+    /// Polls until the program has taken all queued items. Returns an error if the watch has ended.
     pub(crate) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
-        // This stores the waker first, so room that is made in between is not missed.
+        // `poll_end` stores the waker before the queue is checked, so no wakeup is missed if the program empties the
+        // queue in between.
         let end = self.poll_end(context);
         match end.is_pending() && lock(&self.0).items.is_empty() {
             true => Poll::Ready(Ok(())),
@@ -154,7 +158,7 @@ impl UpdateSender {
         }
     }
 
-    /// Ready when the program has gone.
+    /// Polls until the watch has ended, for example because the program has dropped its watcher.
     pub(crate) fn poll_end(&self, context: &Context<'_>) -> Poll<WatchError> {
         let mut state = lock(&self.0);
         state.follower_waker = Some(context.waker().clone());
@@ -166,7 +170,8 @@ impl UpdateSender {
 }
 
 impl Drop for UpdateSender {
-    /// A follower ends only after its watch, unless its runtime has gone. Then the program must not wait for ever.
+    /// Ends the watch, so that the program does not wait forever. This matters only if the follower's runtime shuts
+    /// down, because the follower otherwise runs until the watch has ended.
     fn drop(&mut self) {
         self.fail(closed());
     }

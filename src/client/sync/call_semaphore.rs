@@ -1,4 +1,7 @@
-//! Limits concurrent calls: when there is no room, calls wait in order of arrival instead of being refused.
+//! A fair semaphore that limits the concurrent calls of the blocking client.
+//!
+//! The driver refuses a command when too many commands or bytes are waiting to be sent. Each call therefore first
+//! acquires permits according to its size. If too few are free, calls wait in order of arrival instead of failing.
 
 use crate::calls::answer::{AnswerSender, answer_channel};
 use crate::calls::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
@@ -8,11 +11,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A call takes one place for each started block of this size, and at least one. So neither the limit in bytes nor the
-/// limit in commands is exceeded.
+/// The number of bytes that one permit covers. A call takes its size divided by this number, rounded up, and at least
+/// one permit. So one semaphore enforces the limits on both the bytes and the number of waiting commands.
 const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 
-/// The places, and the calls that wait for them.
+/// A fixed number of permits, and the queue of calls that wait for them.
 #[derive(Debug)]
 pub(super) struct CallSemaphore {
     count: usize,
@@ -22,19 +25,19 @@ pub(super) struct CallSemaphore {
 #[derive(Debug)]
 struct State {
     free: usize,
-    /// In order of arrival.
+    /// The waiting calls, in order of arrival.
     waiting: VecDeque<Waiter>,
 }
 
-/// A call that waits for its places. The thread that frees places hands them to the next calls, so no thread wakes in
-/// vain.
+/// A call that waits for permits. The thread that frees permits assigns them directly to the next waiters, so a thread
+/// is woken only when it can proceed.
 #[derive(Debug)]
 struct Waiter {
     permits: usize,
     granted: AnswerSender<()>,
 }
 
-/// The places of one call. Dropping it frees them.
+/// The permits of one call. Dropping this frees them.
 #[derive(Debug)]
 pub(super) struct CallPermit<'a> {
     semaphore: &'a CallSemaphore,
@@ -42,14 +45,14 @@ pub(super) struct CallPermit<'a> {
 }
 
 impl Default for CallSemaphore {
-    /// As many places as commands may wait in one session.
+    /// Creates a semaphore with one permit for each command that may wait in a session.
     fn default() -> Self {
         Self::with_permits(WAITING_COMMANDS_MAX)
     }
 }
 
 impl CallSemaphore {
-    /// `count` places, all of them free.
+    /// Creates a semaphore with `count` free permits.
     pub(super) const fn with_permits(count: usize) -> Self {
         Self {
             count,
@@ -60,7 +63,8 @@ impl CallSemaphore {
         }
     }
 
-    /// Waits for the places of a call; `None` when there was no room in time.
+    /// Blocks until the permits for a call of `bytes` bytes are free, and takes them. Returns `None` after nine tenths
+    /// of the time until `until_ns`, because the last tenth is reserved for the answer to the call.
     pub(super) fn acquire(&self, bytes: usize, until_ns: u64) -> Option<CallPermit<'_>> {
         let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, self.count);
         let now_ns = now_ns();
@@ -75,7 +79,7 @@ impl CallSemaphore {
             .is_pending()
         {
             let mut state = self.lock();
-            // Places are given only under this lock, so this check is final.
+            // Permits are granted only under this lock, so none can be granted between this check and the removal.
             if receiver.wait_for(Duration::ZERO).is_pending() {
                 let late = receiver.ticket();
                 state.waiting.retain(|call| !call.granted.has_ticket(&late));
@@ -96,7 +100,7 @@ impl CallSemaphore {
 }
 
 impl State {
-    /// Gives free places to the calls that are next.
+    /// Grants free permits to the waiters at the front of the queue.
     fn grant_permits(&mut self) {
         let free = &mut self.free;
         while let Some(next) = self.waiting.pop_front_if(|next| next.permits <= *free) {

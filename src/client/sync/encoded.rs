@@ -1,4 +1,5 @@
-//! The blocking calls with encoded operations: see [`crate::encoded`].
+//! The call of the blocking client that takes a query as an id and encoded bytes, instead of as a Rust type. See
+//! [`crate::encoded`].
 
 use super::session::Session;
 use crate::calls::answer::wait;
@@ -9,10 +10,11 @@ use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
 
 impl Session<AnyMachine> {
-    /// Asks a query: like [`Self::ask`] in an [`OwnSession`](super::OwnSession), and otherwise like [`Self::read`].
+    /// Sends an encoded query and returns the encoded answer. In an [`OwnSession`](super::OwnSession), this works like
+    /// [`Self::ask`]. In a shared session, it works like [`Self::read`], which opens no session.
     ///
     /// # Errors
-    /// See those.
+    /// Fails in the same cases as `ask` or `read`.
     pub fn read_encoded(
         &self,
         operation: OperationId,

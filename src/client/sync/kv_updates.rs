@@ -1,4 +1,4 @@
-//! How threads wait for the updates of a `kv` watch.
+//! Lets a thread wait for the updates of a `KvWatcher`, with `next_within` or as an `Iterator`.
 
 use super::kv_watcher::KvWatcher;
 use super::watcher::next_within;
@@ -9,10 +9,10 @@ use core::future::poll_fn;
 use core::time::Duration;
 
 impl KvWatcher {
-    /// Waits for the next update, for at most `timeout`. `None` if none came.
+    /// Waits for at most `timeout` for the next update. Returns `None` if no update arrives in that time.
     ///
     /// # Errors
-    /// The watch has ended. The first error says why.
+    /// Fails if the watch has ended. Only the first error gives the reason.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Update>, WatchError> {
         next_within(timeout, poll_fn(|context| self.updates.poll_next(context)))
     }

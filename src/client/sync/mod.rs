@@ -1,4 +1,5 @@
-//! The client for programs with threads: a client, its keyspaces, and the sessions of their groups. Calls block.
+//! The blocking client, for programs with threads. It has handles for keyspaces, sessions, locks, leases, queues and
+//! watches.
 //!
 //! ```no_run
 //! use margay_client::QueryLevel;
@@ -17,7 +18,8 @@
 //! }
 //! ```
 //!
-//! Handles can be cloned and used in any thread. The client has its own thread, which keeps the sessions alive.
+//! A client and its keyspace and session handles can be cloned and used in any thread. The client runs a background
+//! thread, which keeps the sessions alive.
 
 mod call_semaphore;
 #[path = "../handles/calls.rs"]

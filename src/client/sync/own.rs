@@ -1,4 +1,4 @@
-//! The blocking calls of a session of the program's own.
+//! The methods of `OwnSession` that are specific to the blocking client.
 
 use super::own_session::OwnSession;
 use crate::calls::answer::wait_within;
@@ -10,25 +10,30 @@ use margay_wire::Refusal;
 use std::time::Duration;
 
 impl<M: Machine> OwnSession<M> {
-    /// Waits until the state is another than `from`, for at most `timeout`. Returns the state then.
+    /// Waits for at most `timeout` until the state of the session differs from `from`. Returns the state at the end of
+    /// the wait.
     #[must_use]
     pub fn changed(&self, from: SessionState, timeout: Duration) -> SessionState {
         wait_within(timeout, self.own.status.changed(from)).unwrap_or_else(|| self.state())
     }
 
-    /// Waits for the end of the session, for at most `timeout`. Returns its reason.
+    /// Waits for at most `timeout` until the session has ended. Returns the reason, or `None` if the session has not
+    /// ended in that time.
     #[must_use]
     pub fn ended(&self, timeout: Duration) -> Option<Refusal> {
         wait_within(timeout, self.own.status.ended())
     }
 
-    /// Submits a command without waiting. Commands are applied in the order of their submission, but one that fails
-    /// does not stop the later ones. It fails with `QueueFull` if too many wait to be sent.
+    /// Submits a command, and returns a handle to its outcome without waiting. Commands are applied in the order of
+    /// their submission, but a command that fails does not stop the later ones. The command fails with `QueueFull` if
+    /// too many commands are waiting to be sent.
     ///
-    /// After `Fate::UnderWay` the call can be waited for again, for as long as the session lives.
+    /// If waiting for the returned call gives `Fate::UnderWay`, the outcome is not known yet. You can then wait again,
+    /// for as long as the session is open.
     ///
     /// # Errors
-    /// When the session or the client has ended, or the queue is full. The command was not accepted.
+    /// Fails if the session or the client has ended, or if the client's request queue is full. The command was then not
+    /// accepted.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Result<Call<C::Output>, ClientError> {
         if let SessionState::Ended(why) = self.state() {
             return Err(ClientError::Refused(why));
@@ -37,20 +42,21 @@ impl<M: Machine> OwnSession<M> {
             .submit(&mut self.client.driver().clone(), command)
     }
 
-    /// Cancels a command. Its call then ends with `Refused` and `Skipped`, or with its output if it was too late.
-    /// It may say `UnderWay` once more before that.
+    /// Cancels a submitted command. The call then fails with `Refused(Skipped)`, or returns the command's output if the
+    /// cancellation came too late. Before that, the call may report `Fate::UnderWay` once more.
     ///
     /// # Errors
-    /// `NotReached` when the client has ended. `QueueFull` when its queue is full.
+    /// Returns `NotReached` if the client has ended, and `QueueFull` if the client's request queue is full.
     pub fn give_up<O>(&self, call: &Call<O>) -> Result<(), ClientError> {
         self.typed()
             .give_up(&mut self.client.driver().clone(), call)
     }
 
-    /// Closes the session for all its handles, after the commands that were submitted before, and waits for that.
+    /// Closes the session for all its handles, and waits until the group has confirmed that. Commands that were
+    /// submitted earlier are processed first.
     ///
     /// # Errors
-    /// `TimedOut` when the end was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its timeout.
     pub fn close(self) -> Result<(), ClientError> {
         self.typed().close(&mut self.client.driver().clone())
     }

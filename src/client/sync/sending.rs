@@ -1,4 +1,7 @@
-//! How the calls of a session reach the driver's thread. These block, so their futures are ready at once.
+//! Passes the calls of a `Session` to the blocking driver, the thread that owns the client's connections.
+//!
+//! The methods are `async` only because their caller, `handles/calls.rs`, is shared with the Tokio client. They block
+//! the calling thread, so their futures complete on the first poll.
 
 use super::call_semaphore::CallPermit;
 use super::session::Session;
@@ -13,7 +16,7 @@ use margay_wire::client::QueryLevel;
 
 pub(super) use crate::drivers::blocking::{Client as DriverClient, Events};
 
-/// A session that was open a moment ago.
+/// The key of a session that has been opened. The session may have ended since.
 pub(super) struct OpenSession(SessionKey);
 
 impl OpenSession {
@@ -23,7 +26,7 @@ impl OpenSession {
 }
 
 impl<M: Machine> Session<M> {
-    /// Waits until there is room for a call of this size.
+    /// Blocks until the client has capacity for a call of this size. Returns `TimedOut` if that takes too long.
     pub(super) fn acquire_permit(
         &self,
         bytes: usize,
@@ -41,7 +44,8 @@ impl<M: Machine> Session<M> {
         }
     }
 
-    /// The session has ended. Fails unless another one may take its place.
+    /// Forgets the shared session `ended`, so that the next call opens a new one. Fails if this handle belongs to an
+    /// `OwnSession`, which is never reopened.
     pub(super) async fn forget_ended(&self, ended: SessionKey) -> Result<(), ClientError> {
         self.client.sessions().forget_ended(self.group, ended);
         self.own_session_error().map_or(Ok(()), Err)

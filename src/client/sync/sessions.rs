@@ -1,4 +1,7 @@
-//! The sessions of a client: one for each group, opened by the first call that needs it.
+//! Keeps the sessions of the blocking client.
+//!
+//! All handles of a client share one session in each group, which the first call that needs it opens. A program can
+//! also open an `OwnSession` for its exclusive use, which is held by an `OwnSessionGuard`.
 
 use super::call_semaphore::CallSemaphore;
 use crate::calls::status::SessionStatus;
@@ -9,24 +12,25 @@ use margay_types::GroupId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The place for a group's session, which is empty until the session is open.
+/// Holds the shared session of one group, once it is open.
 #[derive(Debug)]
 struct SessionSlot {
-    /// Only one thread at a time opens the session. The others wait here until it is open.
+    /// A semaphore with one permit, used as a lock with a timeout. One thread opens the session while the other threads
+    /// wait for this lock.
     open_lock: CallSemaphore,
     session: Mutex<Option<SessionKey>>,
 }
 
-/// The sessions of all groups.
+/// The shared sessions of a client, by group.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     slots: Mutex<BTreeMap<GroupId, Arc<SessionSlot>>>,
-    /// The room for the calls of all of them.
+    /// Limits the concurrent calls of the whole client.
     pub(super) permits: CallSemaphore,
 }
 
 impl Sessions {
-    /// The session of a group. Opens it if there is none.
+    /// Returns the shared session of a group, and opens it if there is none.
     pub(super) fn open(
         &self,
         client: &Client,
@@ -34,7 +38,7 @@ impl Sessions {
         until_ns: u64,
     ) -> Result<SessionKey, ClientError> {
         let slot = self.slot(group);
-        // Most calls find the session open. They skip the door, where they would wait for each other.
+        // Most calls find the session open. They skip `open_lock`, so that they do not wait for each other.
         if let Some(session) = *lock(&slot.session) {
             return Ok(session);
         }
@@ -43,13 +47,13 @@ impl Sessions {
         if let Some(session) = *lock(&slot.session) {
             return Ok(session);
         }
-        // The wait at the door has taken some of the time.
+        // Keep the original deadline, because waiting for `open_lock` has used up part of the timeout.
         let session = client.until(until_ns).open(group)?;
         *lock(&slot.session) = Some(session);
         Ok(session)
     }
 
-    /// Forgets a session that has ended. The next call opens a new one.
+    /// Forgets the session `ended`, so that the next call opens a new one.
     pub(super) fn forget_ended(&self, group: GroupId, ended: SessionKey) {
         lock(&self.slot(group).session).take_if(|session| *session == ended);
     }
@@ -66,7 +70,7 @@ impl Sessions {
     }
 }
 
-/// A session of the program's own. Dropping this closes it.
+/// The state that the handles of an `OwnSession` share. Dropping it closes the session.
 #[derive(Debug)]
 pub(super) struct OwnSessionGuard {
     client: Client,
@@ -91,7 +95,7 @@ impl Drop for OwnSessionGuard {
     }
 }
 
-/// No code that can panic runs while these locks are held.
+/// Locks a mutex and ignores poisoning, because no code that can panic runs while these locks are held.
 fn lock<T>(shared: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,5 @@
-//! The blocking calls that wait for the state of a client, a lock or a lease, or end the client.
+//! The methods of the blocking client that wait for a state change of the client, a lock or a lease, and the method
+//! that closes the client.
 
 use super::client::Client;
 use super::lease_guard::LeaseGuard;
@@ -11,30 +12,33 @@ use crate::lock_state::{LockLoss, LockState};
 use std::time::Duration;
 
 impl Client {
-    /// Waits until the state differs from `from`, for at most `timeout`. Returns the state at that moment.
+    /// Waits for at most `timeout` until the state of the client differs from `from`. Returns the new state, or `from`
+    /// if the state has not changed.
     #[must_use]
     pub fn changed(&self, from: ClientState, timeout: Duration) -> ClientState {
         let other = self.driver.state().until(|it| (it != from).then_some(it));
         wait_within(timeout, other).unwrap_or(from)
     }
 
-    /// Closes the sessions after all earlier calls, and ends the client for all its handles.
+    /// Closes the client's sessions after all earlier calls, and shuts the client down for all its handles.
     ///
     /// # Errors
-    /// `TimedOut` when the end of a session was not confirmed. The session then ends by its timeout.
+    /// Returns `TimedOut` if a group did not confirm in time that a session was closed. That session then expires after
+    /// its timeout.
     pub fn close(self) -> Result<(), ClientError> {
         self.driver.end()
     }
 }
 
 impl LockGuard {
-    /// Waits until the lock is in doubt or lost, for at most `timeout`. Returns its state then.
+    /// Waits for at most `timeout` until the state of the lock is `Doubtful` or `Lost`. Returns that state, or `None`
+    /// if the state is still `Held`.
     #[must_use]
     pub fn doubted(&self, timeout: Duration) -> Option<LockState> {
         answer::wait(self.until_doubt(timeout))
     }
 
-    /// Waits until the lock is lost, for at most `timeout`. Returns the reason.
+    /// Waits for at most `timeout` until the lock is lost. Returns the reason, or `None` if the lock is not lost.
     #[must_use]
     pub fn lost(&self, timeout: Duration) -> Option<LockLoss> {
         answer::wait(self.until_loss(timeout))
@@ -42,7 +46,7 @@ impl LockGuard {
 }
 
 impl LeaseGuard {
-    /// Waits until the lease is lost, for at most `timeout`. Returns the reason.
+    /// Waits for at most `timeout` until the lease is lost. Returns the reason, or `None` if the lease is not lost.
     #[must_use]
     pub fn lost(&self, timeout: Duration) -> Option<LeaseLoss> {
         answer::wait(self.until_loss(timeout))

@@ -1,4 +1,6 @@
-//! How the code that both clients compile waits in a thread: it blocks, so its futures need no runtime.
+//! The blocking versions of the primitives with which the shared code in `handles` waits and spawns background work.
+//! They block the calling thread, so the futures of that code need no async runtime. `asynchronous/waits.rs` has the
+//! Tokio versions.
 
 use crate::calls::answer::{wait, wait_within};
 use crate::error::ClientError;
@@ -7,10 +9,11 @@ use core::task::{Context, Poll};
 use margay_types::GroupId;
 use std::time::Duration;
 
-/// Makes the result of a call fit for `.await`. Here the call has blocked, and the result is there.
+/// Wraps a call that blocks in this client but is async on Tokio, so that shared code can `.await` it in both. Here the
+/// call has already returned, so its result becomes a ready future.
 pub(super) use core::future::ready as awaitable;
 
-/// Takes an `impl` of public `async fn`s, and makes of each a plain `fn` that blocks until its body is done.
+/// Takes an `impl` block of public `async fn`s, and turns each into a plain `fn` that blocks until its body completes.
 macro_rules! public_calls {
     (impl $(<$machine:ident: $machine_bound:path>)? $handle:ident $(<$argument:ty>)? {$(
         $(#[$attribute:meta])*
@@ -31,7 +34,7 @@ pub(super) async fn within<F: Future>(timeout: Duration, future: F) -> Option<F:
     wait_within(timeout, future)
 }
 
-/// Waits until `poll` is ready; `None` after `timeout`. It polls at least once.
+/// Waits until `poll` is ready, or returns `None` after `timeout`. Polls at least once.
 pub(super) async fn poll_within<T>(
     timeout: Duration,
     poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
@@ -39,7 +42,8 @@ pub(super) async fn poll_within<T>(
     wait_within(timeout, poll_fn(poll))
 }
 
-/// Runs work for a group in a thread with this name. The work must end by itself when its owner has gone.
+/// Runs `work` in a new thread called `name`. The thread is detached, so `work` must end by itself when its owner is
+/// dropped. `group` appears only in the error if the thread cannot be started.
 pub(super) fn spawn(
     name: &str,
     group: GroupId,

@@ -1,4 +1,4 @@
-//! The watch of a `map`, for threads.
+//! The `Watcher` of the blocking client, which yields the changes to keys of the state machine `map`.
 
 use crate::calls::answer::{wait, wait_within};
 use crate::error::ClientError;
@@ -7,30 +7,50 @@ use core::future::poll_fn;
 use core::time::Duration;
 use margay_wire::Refusal;
 
-/// A running watch: see [`crate::watch`]. As an iterator it waits for each update without a limit, and ends after its
-/// first error. Dropping it ends the watch and closes its sessions.
+/// A running watch of keys in a `map` keyspace. See [`crate::watch`] for its guarantees.
+///
+/// A `Watcher` is an iterator that waits for each update without a timeout, and ends after its first error. Dropping
+/// the watcher ends the watch and closes its sessions.
+///
+/// # Examples
+///
+/// ```no_run
+/// use margay_client::resources::map::Map;
+/// use margay_client::sync::Client;
+/// use margay_client::watch::WatchOptions;
+///
+/// fn print_jobs(client: &Client) -> Result<(), Box<dyn std::error::Error>> {
+///     let map = client.keyspace::<Map>("kv")?;
+///     for update in map.watch(WatchOptions::prefix("jobs/").with_present_values())? {
+///         println!("{:?}", update?);
+///     }
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 pub struct Watcher {
     pub(super) updates: UpdateReceiver,
 }
 
 impl Watcher {
-    /// Waits for the next update, for at most `timeout`. `None` if none came.
+    /// Waits for at most `timeout` for the next update. Returns `None` if no update arrives in that time.
     ///
     /// # Errors
-    /// The watch has ended. The first error says why.
+    /// Fails if the watch has ended. Only the first error gives the reason.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Update>, WatchError> {
         next_within(timeout, poll_fn(|context| self.updates.poll_next(context)))
     }
 
-    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first
-    /// instant after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
+    /// Returns whether the watch has caught up and is in contact with all its groups. A cache should check this before
+    /// it serves a read. Even if this returns `true`, some changes may still be waiting to be returned by `next`.
+    ///
+    /// This method reads the clock, so its result is correct even immediately after the process was paused.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.updates.is_current()
     }
 
-    /// The position after the updates that were returned so far. A later watch can go on from it.
+    /// Returns the position after the updates that were returned so far. A later watch can resume from this position.
     #[must_use]
     pub fn position(&self) -> Position {
         self.updates.position()

@@ -1,4 +1,4 @@
-//! Begins the watch of a `map`, for threads.
+//! Starts a watch of keys in a `map` keyspace, for the blocking client.
 
 use super::keyspace::Keyspace;
 use super::session::Session;
@@ -10,18 +10,20 @@ use core::future::poll_fn;
 use margay_resources::map::Map;
 
 impl Keyspace<Map> {
-    /// Begins a watch, and returns when it is set in all groups that have its keys. In each it has its own session,
-    /// and a thread.
+    /// Starts a watch, and returns once it is registered in all groups that hold the watched keys. The watch uses a
+    /// separate session and a thread for each group.
     ///
     /// # Errors
-    /// See [`WatchError`]. From then on the watch waits through outages.
+    /// Returns a [`WatchError`] if the watch cannot be started. Once started, the watch survives outages of the
+    /// cluster.
     pub fn watch(&self, options: WatchOptions) -> Result<Watcher, WatchError> {
         let groups = options.groups(&self.slots);
         let updates = UpdateReceiver::new(&options, &groups)?;
         for group in groups {
             let access = Session::<Map>::new(self.client.clone(), group);
             let follower = Follower::new(access, &options, &updates);
-            // It ends when the feed is dropped, or after the call in which it is then.
+            // The thread ends when `updates` is dropped. If the thread is blocked in a call then, it ends after that
+            // call.
             spawn("margay-watch", group, follower.run())?;
         }
         wait(poll_fn(|context| updates.poll_begun(context)))?;

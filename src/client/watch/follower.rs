@@ -1,12 +1,21 @@
-//! Follows the changes of some keys in one group.
+//! The background task or thread that fetches the changes to the watched keys of a `map` from one group.
+//!
+//! It is called a *follower* because it follows the changes. It is unrelated to Raft's followers. The map reports
+//! changes as events, but events can be lost and sessions can expire. So the follower then opens a new session, and
+//! uses queries to catch up:
 //!
 //! ```text
-//!   open a session ──> set the watch ──> fetch what was missed ──> pass events on ── interrupted, or reset ──┐
-//!         ^──────────────────────────────────────────────────────────────────────────────────────────────────┘
+//!   open a session ──> register the watch ──> fetch missed changes ──> forward events ── interrupted, or reset ──┐
+//!         ^──────────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Changes are sent in the order of their versions. So the version of the last one is safe to go on from: each key that
-//! was not sent yet has a later one. A version that a query finds beyond the start of the events is left to its event.
+//! Each change has a *version*, which is derived from its log index. The follower sends changes to the program in the
+//! order of their versions. It can therefore resume from the version of the last change that it sent, because all
+//! unsent changes have later versions. If a query finds a change that was made after the watch was registered, the
+//! follower skips it, because its event will deliver it.
+//!
+//! If the follower cannot determine what has changed, it *resets* the watch. That starts a new *round*, in which the
+//! followers of all groups send the current values of all watched keys.
 
 use super::group_access::{GroupAccess, History};
 use super::missed_changes::MissedChanges;
@@ -24,17 +33,17 @@ use margay_resources::map::{Change, Get, List, NotWatched};
 use margay_wire::Refusal;
 use std::collections::BTreeMap;
 
-/// After this time without a change, a follower asks how far the group has come. The map forgets old deletions, so the
-/// watch could not go on from a version of long ago.
+/// How long a follower waits for an event before it asks the group for its current version. That keeps the position of
+/// an idle watch recent. The map forgets old deletions, so a watch could not resume from a very old version.
 pub(crate) const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The pause before the next session.
+/// The delay before a follower opens a new session after an interruption.
 pub(crate) const REOPEN_DELAY: Duration = Duration::from_millis(100);
 
-/// Large values that were fetched before their events came, with their versions, by key.
+/// Large values that were fetched before their events arrived. Maps each key to the version and the value.
 type PrefetchedValues = BTreeMap<Vec<u8>, (u64, Vec<u8>)>;
 
-/// Why a follower gives up its session.
+/// The reason why a follower abandons its current session.
 enum StopReason {
     RoundOver,
     Interrupted(Interruption),
@@ -53,14 +62,15 @@ impl From<ClientError> for StopReason {
     }
 }
 
-/// The watch of one group.
+/// Fetches the changes of one group for a watch.
 pub(crate) struct Follower<L> {
     access: L,
     options: WatchOptions,
     sender: UpdateSender,
-    /// The changes up to this version are sent, or not wanted. `None` stands for now.
+    /// The version up to which all changes were sent to the program, or precede the start of the watch. `None` if the
+    /// watch starts at the current version, which is not known yet.
     known: Option<u64>,
-    /// The history to which `known` belongs, if that is known.
+    /// The history (cluster, group and recovery number) to which the version `known` belongs, if it is known.
     history: Option<History>,
     has_begun: bool,
 }
@@ -86,7 +96,8 @@ impl<L: GroupAccess> Follower<L> {
         }
     }
 
-    /// Runs until the watch is dropped, or something fails that waiting does not mend.
+    /// Follows the group, and opens a new session after each interruption or reset. Ends when the watch has ended, or
+    /// after an error that a retry cannot fix.
     pub(crate) async fn run(mut self) {
         loop {
             let Err(stop) = self.follow().await;
@@ -113,7 +124,8 @@ impl<L: GroupAccess> Follower<L> {
         }
     }
 
-    /// Follows in one session, until that cannot go on.
+    /// Opens a session, registers the watch, catches up, and then forwards events. Returns only when the session has to
+    /// be abandoned.
     async fn follow(&mut self) -> Result<Infallible, StopReason> {
         let (session, events) = self.access.open().await?;
         self.sender.on_opened(events.status.clone());
@@ -144,7 +156,8 @@ impl<L: GroupAccess> Follower<L> {
             .await
     }
 
-    /// Why the versions that were sent say nothing about the group as it is now.
+    /// Returns why the watch cannot resume from `version`, or `None` if it can. `version` belongs to the history
+    /// `before`. The group now has the history `history`, and has reached the version `newest`.
     fn discontinuity(
         &self,
         before: History,
@@ -162,18 +175,23 @@ impl<L: GroupAccess> Follower<L> {
         } else if version > newest {
             Some(ResetReason::Ahead { version, newest })
         } else {
-            // A bare version has no history, but its era tells that it is from before a recovery or a deletion.
+            // A version that the program supplied without a position has no history to compare. But the high part of a
+            // version, its *era*, shows whether it predates a recovery or a deletion of the keyspace.
             (version < serial_at(newest, 0)).then_some(ResetReason::OtherPosition)
         }
     }
 
     fn reset(&self, why: ResetReason) -> StopReason {
-        // If the round is over already, another follower has done the same.
+        // Sending fails if the round is already over, because another follower has reset the watch or the watch has
+        // ended. No further reset is needed then.
         let _ = self.sender.send(Item::Reset(why));
         StopReason::RoundOver
     }
 
-    /// Passes events on. Those up to the version `reached` have arrived: they precede the answer that named it.
+    /// Forwards the session's events to the program, and reports `Reached` whenever the follower has caught up.
+    ///
+    /// All events up to the version `reached` are already in `events`, because the client receives them before the
+    /// answer from which that version was taken.
     async fn forward_events(
         &mut self,
         session: &L::Session,
@@ -241,7 +259,8 @@ impl<L: GroupAccess> Follower<L> {
         }
     }
 
-    /// How far the group has come. A query needs no entry, so this works on a full disk, too.
+    /// Returns the version that the group has reached. This uses a query, which needs no log entry and therefore also
+    /// works when the disk is full.
     async fn present_version(&self, session: &L::Session) -> Result<u64, ClientError> {
         let probe = List {
             prefix: self.options.keys().key,
@@ -253,8 +272,10 @@ impl<L: GroupAccess> Follower<L> {
         Ok(serial_at(self.known.unwrap_or(0), answer.index().number()))
     }
 
-    /// Completes an event. A value that did not fit is fetched. If it is gone, the one that was found instead is kept
-    /// for its own event, so that a key that changes all the time still has some of its values delivered.
+    /// Converts an event into an update. Fetches the value if it was too large for the event.
+    ///
+    /// If the key has changed again meanwhile, returns `Superseded`, and stores the newer value in `prefetched` for its
+    /// own event. Otherwise a key that changes constantly might never have any of its values delivered.
     async fn update_of(
         &self,
         session: &L::Session,
@@ -309,7 +330,8 @@ impl<L: GroupAccess> Follower<L> {
     }
 }
 
-/// Whether waiting may mend an error. Only a watch that has begun, in a client that is not closed, `may_wait`.
+/// Converts an error into an interruption if a retry may fix it. Otherwise returns the error that ends the watch.
+/// Callers set `may_wait` only if the watch has started and the client is not closed. Without it, every error is final.
 pub(crate) fn classify_error(
     error: WatchError,
     may_wait: bool,

@@ -1,4 +1,5 @@
-//! What a follower needs of a client. Each of the two clients implements it, so that the logic exists once.
+//! The interface between a `Follower`, which fetches the changes of one group for a watch, and the client that it runs
+//! in. The blocking and the Tokio client both implement it, so the logic of a watch is written only once.
 
 use crate::calls::answered::Answered;
 use crate::calls::lookups::{RequestQueue, cluster_of, stamp_of};
@@ -13,7 +14,10 @@ use margay_resources::map::{Map, NotWatched, Watch};
 use margay_types::{ClusterId, GroupId, Stamp};
 use margay_wire::client::QueryLevel;
 
-/// Versions can be compared only within one history of one group.
+/// Identifies the sequence of changes to which a version belongs. Versions can be compared only within one history.
+///
+/// `stamp` distinguishes groups that were given the same id. `recovery` changes with each forced recovery of the group,
+/// which may discard committed changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct History {
     pub(crate) cluster: ClusterId,
@@ -34,42 +38,46 @@ impl History {
         })
     }
 
-    /// Whether both are of the same group. Servers that do not tell stamps may be upgraded while a watch runs.
+    /// Returns whether both histories belong to the same group. Older servers report no stamp, which is stored as 0.
+    /// That matches any stamp, because the servers may be upgraded while a watch runs.
     pub(super) fn has_group_of(self, other: Self) -> bool {
         let lacks_stamp = self.stamp.number() == 0 || other.stamp.number() == 0;
         self.cluster == other.cluster && (lacks_stamp || self.stamp == other.stamp)
     }
 }
 
-/// The time until a session with this confirmation and timeout is suspended.
+/// Returns the time that remains until a session is suspended, which means that its group may have expired it.
+/// `confirmed_ns` is when the session's last confirmed request was sent.
 pub(crate) fn until_suspension(confirmed_ns: u64, timeout: Duration) -> Duration {
     let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
     Duration::from_nanos(suspension_ns(confirmed_ns, timeout_ms).saturating_sub(now_ns()))
 }
 
-/// The way to one group. The futures of the blocking client are ready when they are first polled.
+/// The calls that a follower makes to one group. In the blocking client, the calls block, so their futures complete on
+/// the first poll.
 pub(crate) trait GroupAccess {
-    /// A session that nobody else uses. Dropping it closes it.
+    /// A session for the exclusive use of the follower. Dropping it closes the session.
     type Session;
 
     fn group(&self) -> GroupId;
 
-    /// Whether the client was closed, so that no later call can succeed.
+    /// Returns whether the client was closed, in which case no later call can succeed.
     fn is_closed(&self) -> bool;
 
-    /// Opens a session, with the reader of its events.
+    /// Opens a session, and returns it together with a reader of its events.
     async fn open(&self) -> Result<(Self::Session, EventReader), ClientError>;
 
-    /// Sets a watch. Returns the version after which its events begin.
+    /// Registers a watch of `keys` in the session. Returns the current version. The session gets events for the changes
+    /// after that version.
     async fn set(
         session: &Self::Session,
         keys: Watch<'_>,
     ) -> Result<Result<u64, NotWatched>, ClientError>;
 
-    /// The history to which the session belongs.
+    /// Returns the history of the group in which the session was opened.
     async fn history(&self, session: &Self::Session) -> Result<History, ClientError>;
 
-    /// The same session, whose calls end before it is suspended.
+    /// Returns a handle to the same session whose calls time out when the session would be suspended.
     fn until_suspended(session: &Self::Session) -> Self::Session;
 
     async fn ask<Q: Query<Map>>(
@@ -78,7 +86,7 @@ pub(crate) trait GroupAccess {
         level: QueryLevel,
     ) -> Result<Answered<Map, Q>, ClientError>;
 
-    /// Waits until `poll` is ready; `None` after `timeout`. It polls at least once.
+    /// Waits until `poll` is ready, or returns `None` after `timeout`. Polls at least once.
     async fn wait<T>(timeout: Duration, poll: impl FnMut(&mut Context<'_>) -> Poll<T>)
     -> Option<T>;
 }

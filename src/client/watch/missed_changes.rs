@@ -1,6 +1,8 @@
-//! Fetches what has changed after a version: the deletions, and the last value of each key.
+//! Fetches the changes that a watch of a `map` has missed since a given version.
 //!
-//! Nodes with an older binary lack the queries for this. They are asked the older ones, which fetch more.
+//! A map keeps no old values, so the result consists of the deletions and the latest value of each changed key. Nodes
+//! with an older binary reject the queries `DeletionsAfter` and `ChangedAfter`. The code then falls back to
+//! `DeletedAfter` and `List`, which transfer more data.
 
 use super::group_access::GroupAccess;
 use super::options::WatchOptions;
@@ -12,17 +14,18 @@ use std::collections::BTreeMap;
 
 const UNKNOWN_QUERY: ClientError = ClientError::Refused(Refusal::BadOperation);
 
-/// The changes after a version.
+/// The changes to the watched keys after the version `known`.
 #[derive(Debug)]
 pub(super) struct MissedChanges {
     known: u64,
-    /// By version: an entry changes one key at most.
+    /// The changes by version. Versions are unique, because a log entry changes at most one key.
     updates: BTreeMap<u64, Update>,
     read_at: u64,
 }
 
 impl MissedChanges {
-    /// Fetches the changes after the version `known`. `None` if the map has forgotten deletions that matter.
+    /// Fetches the changes after the version `known`. Returns `None` if the map no longer remembers deletions that the
+    /// watch needs.
     pub(super) async fn fetch<L: GroupAccess>(
         session: &L::Session,
         options: &WatchOptions,
@@ -33,10 +36,11 @@ impl MissedChanges {
             updates: BTreeMap::new(),
             read_at: 0,
         };
-        // Whoever knows nothing needs no deletions.
+        // At version 0, the program has no keys yet, so it needs no deletions.
         let is_complete = known == 0 || missed.add_deletions::<L>(session, options).await?;
         match options.keys().reach {
-            // A key that has a value needs none either: that value is all there is to know.
+            // A watch of a single key needs no deletions if the key has a value, because that value replaces whatever
+            // the program had.
             Reach::Key => {
                 let has_value = missed.add_value::<L>(session, options).await?;
                 Ok((is_complete || has_value).then_some(missed))
@@ -49,19 +53,20 @@ impl MissedChanges {
         }
     }
 
-    /// The index of the newest state that was read. Changes up to it may have hidden earlier ones.
+    /// Returns the log index of the newest state that was read. Changes up to this index may have overwritten earlier
+    /// changes, which are then missing from the result.
     pub(super) const fn read_at(&self) -> u64 {
         self.read_at
     }
 
-    /// The changes before a version, oldest first.
+    /// Returns the changes whose versions are less than `end`, oldest first.
     pub(super) fn before(self, end: u64) -> impl Iterator<Item = (u64, Update)> {
         self.updates
             .into_iter()
             .take_while(move |(version, _)| *version < end)
     }
 
-    /// Returns whether the map remembers them all.
+    /// Adds the deletions after `known`. Returns `false` if the map no longer remembers all of them.
     async fn add_deletions<L: GroupAccess>(
         &mut self,
         session: &L::Session,
@@ -96,7 +101,7 @@ impl MissedChanges {
         Ok(deletions.is_some())
     }
 
-    /// Returns whether the key has a value.
+    /// Adds the value of the single watched key, if it has changed after `known`. Returns whether the key has a value.
     async fn add_value<L: GroupAccess>(
         &mut self,
         session: &L::Session,

@@ -1,14 +1,16 @@
-//! Follows keys of a `map`, through lost events, lost sessions and outages.
+//! Watches keys of the state machine `map`, and recovers from lost events, lost sessions and outages.
 //!
-//! `Keyspace::watch` of either client begins a watch. It yields [`Update`]s. A program that applies them in order has a
-//! true copy of its keys at each [`Update::CaughtUp`], and stays up to date from then on. For the machine `kv`, see
-//! [`crate::kv`].
+//! In both clients, `Keyspace::watch` starts a watch, which yields [`Update`]s. A program that applies them in order
+//! has an accurate copy of the watched keys at each [`Update::CaughtUp`], and later updates keep that copy current. For
+//! the state machine `kv`, see [`crate::kv`].
+//!
+//! A watch has a *follower* for each group that holds watched keys. A follower is a background task or thread with its
+//! own session. The followers send their updates into one channel, which also tracks the `Position` up to which the
+//! program has read:
 //!
 //! ```text
 //!   follower of group 1 ──┐
-//!   follower of group 2 ──┼──> feed ──> Watcher::next         the feed knows the position of what was taken
-//!   (a task or a thread,  │
-//!    with its own session)┘
+//!   follower of group 2 ──┴──> update channel ──> Watcher::next
 //! ```
 
 mod follower;

@@ -1,4 +1,4 @@
-//! Which keys a watch is for, and where it begins.
+//! The options of a watch of a `map`: which keys it covers, and where it starts.
 
 use super::position::Position;
 use margay_machine::Digest;
@@ -7,7 +7,8 @@ use margay_types::GroupId;
 use margay_wire::admin::Slots;
 use margay_wire::client::QueryLevel;
 
-/// The keys of a watch, and where it begins. By default it delivers the changes from now on.
+/// Selects the keys of a watch, and where the watch starts. By default, a watch delivers only the changes that are made
+/// after it has started.
 #[derive(Clone, Debug)]
 pub struct WatchOptions {
     key: Vec<u8>,
@@ -16,11 +17,11 @@ pub struct WatchOptions {
     pub(super) level: QueryLevel,
 }
 
-/// Where a watch begins.
+/// The point from which a watch delivers changes.
 #[derive(Clone, Debug)]
 pub(super) enum Start {
     Now,
-    /// After version 0 lie all present values.
+    /// The watch starts after this version. Version 0 precedes all changes, so it yields all current values.
     AfterVersion(u64),
     After(Position),
 }
@@ -37,7 +38,7 @@ impl WatchOptions {
         }
     }
 
-    /// Watches all keys that begin with `prefix`, in whichever groups they are.
+    /// Watches all keys that begin with `prefix`, in all groups of the keyspace.
     #[must_use]
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         Self {
@@ -46,35 +47,40 @@ impl WatchOptions {
         }
     }
 
-    /// Begins with the present values.
+    /// Makes the watch deliver the current values of its keys first, and then their changes.
     #[must_use]
     pub fn with_present_values(self) -> Self {
         self.after_version(0)
     }
 
-    /// Begins with what has changed after a position of an earlier watch. If that cannot be told, the watch begins with
-    /// [`Update::Reset`](super::Update::Reset).
+    /// Resumes an earlier watch: delivers the changes after `position`. If those changes cannot be determined, the
+    /// watch starts with [`Update::Reset`](super::Update::Reset).
     #[must_use]
     pub fn after(self, position: Position) -> Self {
         let start = Start::After(position);
         Self { start, ..self }
     }
 
-    /// Begins with what has changed after a version, for keys in one group. Prefer [`Self::after`]: a version does not
-    /// say from which keyspace and history it is, and one from `List` or `Get` says nothing about other keys.
+    /// Makes the watch deliver the changes after `version`. Unless `version` is 0, all watched keys must be in one
+    /// group.
+    ///
+    /// Prefer [`Self::after`]. A bare version does not identify its keyspace, or the forced recoveries that its group
+    /// has had. And a version from `List` or `Get` describes only one key, so it is not a safe starting point for other
+    /// keys.
     #[must_use]
     pub fn after_version(self, version: u64) -> Self {
         let start = Start::AfterVersion(version);
         Self { start, ..self }
     }
 
-    /// The level of the queries by which the watch catches up; `Sequential` by default. No level loses a change.
+    /// Sets the level of the queries with which the watch catches up. The default is `Sequential`. The watch misses no
+    /// change at any level.
     #[must_use]
     pub fn level(self, level: QueryLevel) -> Self {
         Self { level, ..self }
     }
 
-    /// The groups that have the keys.
+    /// Returns the groups that may hold watched keys.
     pub(crate) fn groups(&self, slots: &Slots) -> Vec<GroupId> {
         match self.reach {
             Reach::Key => vec![slots.group_of(&self.key)],
@@ -82,7 +88,8 @@ impl WatchOptions {
         }
     }
 
-    /// The same keys and level. A position has a mark for each group, too much to be copied for each.
+    /// Returns a copy with the same keys and level, but without the starting point. The watch keeps one copy per group,
+    /// and a position has an entry for each group, so copying it would take quadratic memory.
     pub(super) fn without_position(&self) -> Self {
         Self {
             key: self.key.clone(),
@@ -96,7 +103,8 @@ impl WatchOptions {
         Watch { key, reach }
     }
 
-    /// Tells these keys from others in a position.
+    /// Returns a hash of the watched key or prefix. A position stores this hash, so that a watch can detect a position
+    /// that belongs to other keys.
     pub(super) fn fingerprint(&self) -> u64 {
         let mut digest = Digest::new();
         digest.bytes(&[u8::from(self.reach == Reach::Prefix)]);

@@ -1,7 +1,8 @@
-//! How far a watch has come, in a form that a program can store.
+//! Defines `Position`, which records how far a watch has progressed, in a form that a program can store.
 //!
-//! Its text is the fingerprint of the keys, a dash, and a token with a version for each group. The token has a
-//! checksum; a damaged fingerprint belongs to other keys. So no damaged text leads to a wrong place.
+//! The text of a position consists of a fingerprint (a hash of the watched key or prefix), a dash, and a `Token` with
+//! one version for each group. Damaged text cannot make a watch resume at the wrong point: the token has a checksum,
+//! and a damaged fingerprint does not match the watched keys.
 
 use super::group_access::History;
 use core::fmt;
@@ -10,31 +11,32 @@ use margay_types::{ClusterId, GroupId, Index};
 use margay_wire::client::{self, Token};
 use std::collections::BTreeMap;
 
-/// A place from which a watch can go on without missing a change. Store its text together with your copy of the keys.
+/// A point from which a watch can resume without missing a change. Store its text together with your copy of the keys.
 ///
-/// Only a watch gives out positions, because no version from a list or a write is safe to go on from.
+/// Only a watch creates positions, because it is not safe to resume from the version of a listed or written key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     pub(super) keys: u64,
-    /// Of a group that is missing here, nothing was delivered.
+    /// The progress in each group. If a group is missing, none of its changes were delivered.
     pub(super) marks: BTreeMap<GroupId, Mark>,
 }
 
-/// The changes of one history of a group were delivered up to this version.
+/// The progress of a watch in one group: the changes up to `version` were delivered. `history` identifies the group and
+/// its recovery number, because versions cannot be compared across forced recoveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) history: History,
     pub(super) version: u64,
 }
 
-/// A text is not a position.
+/// The error for a text that is not a valid `Position`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this is not a whole position of a watch")]
 #[non_exhaustive]
 pub struct MalformedPosition;
 
 impl Position {
-    /// The version up to which the changes of a group were delivered; 0 if none were.
+    /// Returns the version up to which the changes of `group` were delivered, or 0 if none were delivered.
     #[must_use]
     pub fn version(&self, group: GroupId) -> u64 {
         self.marks.get(&group).map_or(0, |mark| mark.version)

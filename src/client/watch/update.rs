@@ -1,4 +1,4 @@
-//! What a watch tells its program.
+//! The updates and errors that a watch of a `map` yields. Watches of `kv` also use `Interruption` and `WatchError`.
 
 use crate::error::ClientError;
 use margay_resources::map::NotWatched;
@@ -6,28 +6,29 @@ use margay_types::GroupId;
 use margay_wire::Refusal;
 use thiserror::Error;
 
-/// A change of a watched key, or news about the watch. The changes of one group come in the order of their versions.
+/// A change of a watched key, or a notice about the state of the watch. Each change has a *version*, a number that
+/// grows within its group. The changes of one group arrive in the order of their versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Update {
-    /// The key has this value.
+    /// The key was set to this value.
     Put {
         /// The key.
         key: Vec<u8>,
         /// The version of the value.
         version: u64,
-        /// The whole value, however large it is.
+        /// The complete value, however large it is.
         value: Vec<u8>,
     },
-    /// The key was deleted. After an interruption this may name a key whose value was never delivered.
+    /// The key was deleted. After an interruption, this may name a key whose value was never delivered.
     Deleted {
         /// The key.
         key: Vec<u8>,
         /// The version of the deletion.
         version: u64,
     },
-    /// The key got a value that was too large for an event, and has changed again before it could be fetched. That
-    /// change follows.
+    /// The key was set to a value that was too large for an event, and changed again before the watch could fetch that
+    /// value. An update for the later change follows.
     Superseded {
         /// The key.
         key: Vec<u8>,
@@ -41,90 +42,97 @@ pub enum Update {
         /// The version of the deletion.
         version: u64,
     },
-    /// The watch is in touch with all its groups, and has delivered what it had to catch up with.
+    /// The watch is in contact with all its groups, and has delivered all changes that it had to catch up on.
     CaughtUp,
-    /// Changes may be late from now on, until `CaughtUp`. The watch goes on by itself. Of the changes that it misses
-    /// meanwhile, it may deliver only the deletions and the last value of each key.
+    /// Changes may be delayed until the next `CaughtUp`. The watch recovers by itself. Of the changes that it misses
+    /// meanwhile, it may deliver only the deletions and the latest value of each key.
     Interrupted(Interruption),
-    /// The watch cannot tell what has changed. **Discard your copy of the keys.** All present values follow.
+    /// The watch cannot determine what has changed. **Discard your copy of the keys.** The current values of all
+    /// watched keys follow.
     Reset(ResetReason),
 }
 
-/// Why a watch is behind.
+/// The reason why a watch is interrupted, and may lag behind its group.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Interruption {
-    /// The group has not confirmed the session for almost its whole timeout.
+    /// The group has not confirmed the watch's session for almost the whole session timeout.
     #[error("the cluster does not answer")]
     Suspended,
-    /// Events were not read in time, or did not decode.
+    /// Events were dropped because they were not read in time, or could not be decoded.
     #[error("events are lost")]
     EventsLost,
-    /// A key that fits into no event has changed.
+    /// A key has changed that is too long to fit into an event.
     #[error("a key is too large for an event")]
     LongKey,
-    /// The session has ended. The watch opens another.
+    /// The watch's session has ended. The watch opens a new one.
     #[error("its session has ended: {0}")]
     SessionEnded(Refusal),
-    /// A call has failed, and will be repeated.
+    /// A call has failed, and will be retried.
     #[error(transparent)]
     Call(ClientError),
-    /// The group has no room for the watch of a new session. The watch asks again.
+    /// The group has too many watches to register this watch for its new session. The watch retries.
     #[error("there are too many watches")]
     Crowded,
 }
 
-/// Why a watch begins again with all present values.
+/// The reason why a watch starts over with the current values of all its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ResetReason {
-    /// The watch was away for longer than the map remembers its deletions.
+    /// The watch is so far behind that the map no longer remembers all deletions that the watch has missed.
     #[error("the map has forgotten what was deleted after version {version}")]
     Forgotten {
         /// The last version that the watch knew.
         version: u64,
     },
-    /// A recovery may take back changes that were delivered, and give their versions to others.
+    /// The group has had a forced recovery. That may have undone changes that were delivered, and their versions may be
+    /// reused for other changes.
     #[error("group {group} was recovered, and may have lost changes that were delivered")]
     Recovered {
-        /// The group.
+        /// The group that was recovered.
         group: GroupId,
     },
-    /// The position is from a watch of other keys, from another cluster, or from an earlier keyspace of this name. Or
-    /// the version after which the watch should begin is from such a keyspace, or from before a recovery.
+    /// The starting point does not belong to this watch. A position may come from a watch of other keys, from another
+    /// cluster, or from a deleted keyspace of the same name. A bare version may come from such a deleted keyspace, or
+    /// predate a forced recovery.
     #[error("the position belongs to other keys, or to another keyspace")]
     OtherPosition,
-    /// The group has not come as far as the version after which the watch should begin.
+    /// The group has not reached the version after which the watch should start.
     #[error("version {version} lies ahead: the newest is {newest}")]
     Ahead {
-        /// The version that was asked for.
+        /// The version that was requested.
         version: u64,
-        /// The version of the group.
+        /// The version that the group has reached.
         newest: u64,
     },
 }
 
-/// Why a watch cannot begin, or has ended for good.
+/// The reason why a watch cannot start, or has ended permanently.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum WatchError {
-    /// The map refuses the watch.
+    /// The state machine `map` has refused the watch.
     #[error(transparent)]
     Refused(#[from] NotWatched),
-    /// The watch should begin after a version, but its keys are in several groups. Use a position.
+    /// The watch should start after a version, but its keys are spread over several groups, each with its own versions.
+    /// Use a `Position` instead.
     #[error("these keys are in several groups, each with its own versions")]
     SeveralGroups,
     /// The keyspace was deleted.
     #[error("the keyspace was deleted")]
     KeyspaceDeleted,
-    /// The cluster was not reached at the beginning, refuses for good, or the client was closed.
+    /// A call has failed, and the watch does not retry it. The cluster was not reached when the watch started, or it
+    /// refuses the call permanently, or the client was closed.
     #[error(transparent)]
     Call(#[from] ClientError),
-    /// A watch of `kv` needs changes from before this revision, which are gone. A restore and a recovery have the same
-    /// effect. Discard your copy of the keys, and begin again with their present values.
+    /// A watch of `kv` needs changes from before this revision, and a compaction has removed them. A restore or a
+    /// forced recovery has the same effect. Discard your copy of the keys, and start a new watch with their current
+    /// values.
     #[error("the history before revision {0} was compacted: begin again with the present values")]
     Compacted(u64),
-    /// A watch of `kv` should begin after a revision that the store has not reached, so it belongs to another store.
+    /// A watch of `kv` should start after a revision that the store has not reached. That revision must come from
+    /// another store.
     #[error("the store has not reached the revision after which the watch should begin")]
     FutureRevision,
 }

@@ -1,7 +1,10 @@
-//! Carries updates from the followers of a watch to its program, and keeps the position of what the program has taken.
+//! The channel that carries the updates of a `map` watch to the program. It also tracks the position up to which the
+//! program has taken the updates.
 //!
-//! A reset concerns all groups, because a program cannot tell the keys of one group from those of another. It begins a
-//! new *round*. Whatever a follower still sends for the round before is refused, and the follower begins again.
+//! The senders are the *followers*, one background task or thread for each watched group. A follower that cannot
+//! determine what has changed sends a *reset*, which makes the program discard its copy of the keys. A reset applies to
+//! all groups, because the program does not know which keys belong to which group. So each reset starts a new *round*.
+//! The channel rejects items of earlier rounds, and each follower starts over with all current values.
 
 use super::group_access::History;
 use super::options::{Start, WatchOptions};
@@ -15,55 +18,58 @@ use margay_wire::Refusal;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes of the updates that wait for the program. At the limit followers wait, and catch up if they lose events.
+/// The limit on the total size of the queued updates. Followers wait when it is reached. If they lose events while they
+/// wait, they catch up afterwards.
 /// Test: `a_follower_waits_for_a_program_that_does_not_read`.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
-/// What an item counts in addition to its key and value.
+/// The size that each item counts towards `QUEUED_BYTES_MAX`, in addition to its key and value.
 const OVERHEAD_BYTES: usize = 256;
 
-/// What a follower sends.
+/// A message from a follower to the program's end of the channel.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// The changes up to the mark are delivered with this one.
+    /// A change of a key. Once the program takes it, all changes of the group up to the mark are delivered.
     Change(Update, Mark),
-    /// The follower is in touch, and there is no other change up to the mark.
+    /// The follower is in contact with its group, and has sent all changes up to the mark.
     Reached(Mark),
     Interrupted(Interruption),
     Reset(ResetReason),
     Failed(WatchError),
 }
 
-/// The round of a follower is over, because of a reset or because the watch has ended.
+/// The error that a follower gets when its round is over, because of a reset or because the watch has ended.
 #[derive(Debug)]
 pub(super) struct RoundEnd;
 
 #[derive(Debug)]
 struct State {
-    /// The fingerprint of the keys.
+    /// The fingerprint (hash) of the watched key or prefix.
     keys: u64,
     groups: Vec<GroupId>,
     items: VecDeque<(GroupId, Item)>,
     bytes: usize,
-    /// `None` once the watch has ended.
+    /// The number of the current round, or `None` once the watch has ended.
     round: Option<u64>,
-    /// The groups whose watch was never set.
+    /// The groups in which the watch has not yet been registered for the first time.
     unset: BTreeSet<GroupId>,
-    /// These three are as of the last item that the program has taken.
+    /// The position after the last item that the program has taken. `behind` (the groups that have not caught up) and
+    /// `interruption` (the last one reported) also reflect only the items that were taken.
     position: Position,
     behind: BTreeSet<GroupId>,
     interruption: Option<Interruption>,
     program_waker: Option<Waker>,
     follower_wakers: BTreeMap<GroupId, Waker>,
-    /// The present session of each follower. After a pause of the process, the program may run before they do.
+    /// The status of each follower's current session. After the process was paused, the program may run before the
+    /// followers do, so it checks the sessions itself.
     sessions: BTreeMap<GroupId, SessionStatus>,
 }
 
-/// The side of the program. Dropping it ends the followers.
+/// The program's end of the channel. Dropping it stops the followers.
 #[derive(Debug)]
 pub(crate) struct UpdateReceiver(Arc<Mutex<State>>);
 
-/// The side of one follower.
+/// One follower's end of the channel.
 #[derive(Debug)]
 pub(super) struct UpdateSender {
     state: Arc<Mutex<State>>,
@@ -71,7 +77,7 @@ pub(super) struct UpdateSender {
     round: u64,
 }
 
-/// No code that can panic runs while the lock is held.
+/// Locks the state and ignores poisoning, because no code that can panic runs while the lock is held.
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -114,7 +120,7 @@ impl UpdateReceiver {
         }
     }
 
-    /// Ready when the watch is set in all groups, or cannot be.
+    /// Polls until the watch is registered in all groups. Returns an error if a follower fails before that.
     pub(crate) fn poll_begun(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
         let mut state = lock(&self.0);
         if state.unset.is_empty() {
@@ -127,7 +133,7 @@ impl UpdateReceiver {
         Poll::Pending
     }
 
-    /// The next update. An error comes once, and then there is `None`.
+    /// Polls for the next update. An error is returned once, and all later polls return `None`.
     pub(crate) fn poll_next(
         &self,
         context: &Context<'_>,
@@ -193,14 +199,14 @@ impl State {
         let (group, item) = self.items.pop_front()?;
         let before = self.bytes;
         self.bytes -= item.bytes();
-        // Followers that wait for room are woken once for many items.
+        // Wake the blocked followers only when the queue drains to half its limit, instead of after each item.
         if (self.bytes + 1..=before).contains(&(QUEUED_BYTES_MAX / 2)) {
             self.wake_followers();
         }
         Some((group, item))
     }
 
-    /// Accounts for an item. Returns what the program is told of it.
+    /// Updates the state for an item that the program takes. Returns the update or error to report for it, if any.
     fn take(&mut self, group: GroupId, item: Item) -> Option<Result<Update, WatchError>> {
         let update = match item {
             Item::Change(update, mark) => {
@@ -231,7 +237,8 @@ impl State {
         Some(Ok(update))
     }
 
-    /// What the clock says of a session whose follower has not said it yet.
+    /// Finds a group that counts as caught up, although its session is suspended or has expired. Its follower has not
+    /// reported that interruption yet.
     fn unnoticed_interruption(&self) -> Option<(GroupId, Interruption)> {
         let mut sessions = self
             .sessions
@@ -276,7 +283,8 @@ impl UpdateSender {
             .extend(session.map(|it| (self.group, it)));
     }
 
-    /// The watch of this group is set for the first time. `version` is where it begins, unless a position says so.
+    /// Records that the watch is registered in this group for the first time. `version` is the version after which the
+    /// watch starts. It is `None` if the initial position already says where to start.
     pub(super) fn begin(&self, history: History, version: Option<u64>) {
         let mut state = lock(&self.state);
         let mark = version.map(|version| (self.group, Mark { history, version }));
@@ -285,20 +293,21 @@ impl UpdateSender {
         state.program_waker.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Ready when there is room for an item.
+    /// Polls until the queue has capacity for an item. Returns an error if the queue is full and this follower's round
+    /// is over.
     pub(super) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<(), RoundEnd>> {
         if lock(&self.state).bytes < QUEUED_BYTES_MAX {
             return Poll::Ready(Ok(()));
         }
         let over = self.poll_over(context).map(Err);
-        // The program may have made room before the waker was stored.
+        // Check again, because the program may have drained the queue before the waker was stored.
         match lock(&self.state).bytes < QUEUED_BYTES_MAX {
             true => Poll::Ready(Ok(())),
             false => over,
         }
     }
 
-    /// Ready when the round of this follower is over.
+    /// Polls until this follower's round is over.
     pub(super) fn poll_over(&self, context: &Context<'_>) -> Poll<RoundEnd> {
         let mut state = lock(&self.state);
         if state.round != Some(self.round) {
@@ -319,7 +328,7 @@ impl UpdateSender {
         Ok(())
     }
 
-    /// Ends the watch, in whichever round it is.
+    /// Ends the watch with `error`, even if this follower's round is over. Does nothing if the watch has already ended.
     pub(super) fn fail(&self, error: WatchError) {
         let mut state = lock(&self.state);
         if state.round.is_some() {
@@ -327,7 +336,8 @@ impl UpdateSender {
         }
     }
 
-    /// Joins the present round. Returns whether that is a new one; `None` if the watch has ended.
+    /// Moves this follower to the current round. Returns whether its round has changed, or `None` if the watch has
+    /// ended.
     pub(super) fn join(&mut self) -> Option<bool> {
         let round = lock(&self.state).round?;
         Some(core::mem::replace(&mut self.round, round) != round)
@@ -335,7 +345,8 @@ impl UpdateSender {
 }
 
 impl Drop for UpdateSender {
-    /// A follower ends only after its watch, unless its runtime has gone. Then the program must not wait for ever.
+    /// Ends the watch, so that the program does not wait forever. This matters only if the follower's runtime shuts
+    /// down, because the follower otherwise runs until the watch has ended.
     fn drop(&mut self) {
         self.fail(ClientError::Refused(Refusal::SessionClosed).into());
     }

@@ -341,7 +341,8 @@ codes! {
     KeyspaceFull = 253, Done, "a keyspace is nearly full, or full";
     /// A node uses most of its memory.
     LittleMemory = 254, Done, "memory is getting short";
-    /// A node refuses commands that grow the state, because its memory is nearly used up.
+    /// The memory of a node is nearly used up. A group refuses commands that grow its state while this node leads it,
+    /// or while it has no quorum with free memory.
     MemoryFull = 255, Done, "the memory is full";
     /// The machine of a replica is not loaded, because the node lacks the memory for its state.
     StateDoesNotFit = 256, Done, "a state does not fit into memory";

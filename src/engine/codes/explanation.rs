@@ -46,7 +46,7 @@ pub struct Explanation {
     pub remedy: &'static str,
     /// Mistakes to avoid.
     pub avoid: &'static str,
-    /// Related settings, options, verbs, table columns, process limits and codes.
+    /// Related settings, options, subcommands, table columns, process limits and codes.
     pub concerns: &'static [&'static str],
 }
 

@@ -28,7 +28,8 @@ pub const SLOWED_BYTES_PER_SECOND: u64 = 1 << 20;
 /// Memory use from which `margay health` shows a warning.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_LOW_PERCENT: u64 = 80;
-/// Memory use from which the node counts as full. Commands that grow the state are then refused with `NoSpace`.
+/// Memory use from which the node counts as full. A group refuses commands that grow its state with `NoSpace` if its
+/// leader is full, or if the members that are not full are no quorum.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_FULL_PERCENT: u64 = 90;
 /// A node hands over its leaderships when its memory has been full for this long.

@@ -379,8 +379,8 @@ impl<S: Environment> Shard<S> {
         self.stop != StopPhase::Running
     }
 
-    /// Returns whether the shutdown is waiting for damaged or deleted log segments to be rewritten, or has given up on
-    /// that. Returns `None` otherwise.
+    /// Returns `Awaited` while the shutdown waits for damaged or deleted log segments to be rewritten, `GivenUp` if it
+    /// has stopped waiting before they were, and `None` otherwise.
     pub fn unfinished_rewrite(&self) -> Option<RewriteStatus> {
         self.stop.rewrite()
     }

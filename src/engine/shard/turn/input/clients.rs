@@ -335,7 +335,7 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Records how the node secures its connections, and any problems with its certificates, for reports to operators.
-    /// Called by the runtime.
+    /// Called by the runtime, which reports the node's TLS state only to shard 0.
     pub fn on_security(
         &mut self,
         report: SecurityReport,

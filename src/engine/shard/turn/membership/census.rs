@@ -157,8 +157,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Removes a replica whose group still exists, because an operator drops it or a replica from a forced recovery
-    /// replaces it. Returns whether the log had space for the removal record.
+    /// Removes a replica although its group was not deleted. Either an operator drops a replica that is set aside, or a
+    /// replica from a forced recovery replaces it. Returns whether the log had space for the removal record.
     pub(crate) fn discard_replica(&mut self, group: GroupId) -> bool {
         let deleted = self.membership.deleted;
         self.remove_replica(group);

@@ -83,9 +83,9 @@ impl<S: Environment> Shard<S> {
             }
             StepWord::Step(step) => deliver_step(&mut self.groups, &mut self.context, from, step),
             StepWord::Noted(id, actual) => {
-                // A replica that conflicts with another history of its group (after a forced recovery) ignores the
-                // acknowledgement of its report. Group 0 may switch to the other history later, and an operator may
-                // then drop that history.
+                // Ignore group 0's acknowledgement of a report while the replica may have entries that another history
+                // of its group lacks. (Each forced recovery begins a new history.) Group 0 may later switch to that
+                // other history, which an operator may then drop.
                 if !self
                     .histories
                     .is_kept_for_its_entries(&self.groups, &self.context, id)

@@ -117,10 +117,10 @@ impl Tombstones {
         }
     }
 
-    /// Sends a removal query for the damaged replicas and the replicas that know no leader. After a new connection, the
-    /// query also includes the leaders. Called periodically.
+    /// Sends a removal query for the groups whose local replicas are damaged or know no leader. After a new connection,
+    /// the query also includes the groups that this shard leads. Called periodically.
     ///
-    /// The query is not limited to the members that a replica knows, because all of those may have been removed too.
+    /// The query is not sent only to the members that a replica knows, because all of those may have been removed too.
     pub(crate) fn ask_about_removals<S: Environment>(
         &mut self,
         groups: &Groups,

@@ -35,7 +35,7 @@ fn a_log_does_not_grow_with_what_was_ever_written_and_restarts_from_its_checkpoi
     let mut cluster = Cluster::with_groups(1);
     let group = cluster.groups()[0];
     for _ in 0..WRITTEN_MEBIBYTES / 20 {
-        let mut load = Load::start(&cluster, LARGE);
+        let mut load = Load::start_paced(&cluster, LARGE);
         load.advance(20 * COMMANDS_PER_MEBIBYTE);
         load.finish();
         cluster.demand_agreement(group);

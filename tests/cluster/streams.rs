@@ -21,7 +21,7 @@ fn a_node_that_was_away_for_long_gets_the_state_and_nobody_keeps_its_log() {
     let mut cluster = Cluster::with_groups(1);
     let group = cluster.groups()[0];
     let away = (cluster.leader(group) + 1) % 3;
-    let mut load = Load::start(&cluster, LARGE);
+    let mut load = Load::start_paced(&cluster, LARGE);
     load.advance(100);
     cluster.nodes[away].kill();
     load.advance(3_200);

@@ -6,7 +6,7 @@
 
 use super::cluster::{Cluster, KEYSPACE};
 use super::session_check::SessionCheck;
-use super::waiting::PATIENCE;
+use super::waiting::{PATIENCE, pass};
 use margay_client::clock::now_ns;
 use margay_client::{Completion, Driver, Options, Outcome, Protocol, Question};
 use margay_machine::{Command, Decode, Query};
@@ -26,6 +26,8 @@ const SESSION_TIMEOUT_MS: u32 = 300_000;
 const COMMANDS_PER_REPETITION: u64 = 64;
 /// The longest wait between two looks at the stop flag.
 const TURN_NS: u64 = 20_000_000;
+/// The highest write rate of [`Load::start_paced`], which is 64 MiB/s.
+const PACED_NS_PER_BYTE: u64 = 15;
 
 /// How much is asked of the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +69,17 @@ pub(crate) struct Load {
 impl Load {
     /// Begins, and waits until every session had an answer.
     pub(crate) fn start(cluster: &Cluster, shape: Shape) -> Self {
+        Self::start_at(cluster, shape, 0)
+    }
+
+    /// Begins a load whose write rate does not depend on the speed of the host. A test that bounds the size of a log
+    /// needs this. A shard takes checkpoints and frees segments in steps that are 100 ms apart, so its log also holds
+    /// the writes of the last few steps. At 250 MiB/s, these double a log with small segments.
+    pub(crate) fn start_paced(cluster: &Cluster, shape: Shape) -> Self {
+        Self::start_at(cluster, shape, PACED_NS_PER_BYTE)
+    }
+
+    fn start_at(cluster: &Cluster, shape: Shape, ns_per_byte: u64) -> Self {
         let shared = Arc::new(Shared::default());
         let endpoints = cluster.endpoints();
         let (groups, progress) = (cluster.groups(), Arc::clone(&shared));
@@ -74,7 +87,7 @@ impl Load {
         let thread = std::thread::spawn(move || {
             let mut worker = Worker::new(endpoints, &groups, shape);
             worker.open();
-            worker.write(&progress);
+            worker.write(&progress, ns_per_byte);
             worker.settle(&progress);
         });
         let mut load = Self { shared, thread };
@@ -165,13 +178,14 @@ impl Worker {
     }
 
     /// Writes until it is stopped, then waits for what is under way.
-    fn write(&mut self, shared: &Shared) {
+    fn write(&mut self, shared: &Shared, ns_per_byte: u64) {
+        let command_ns = self.shape.command_bytes as u64 * ns_per_byte;
         while !shared.is_stopped.load(Ordering::Relaxed) {
             let is_held = shared.is_held.load(Ordering::Relaxed);
             let is_drained = is_held && self.sessions.iter().all(|it| it.in_flight() == 0);
             shared.is_drained.store(is_drained, Ordering::Relaxed);
             if !is_held {
-                self.submit();
+                self.submit(command_ns);
             }
             self.turn(u64::MAX);
             self.take_answers(shared);
@@ -183,11 +197,13 @@ impl Worker {
         }
     }
 
-    fn submit(&mut self) {
+    /// Fills the windows of the sessions, and pauses for `command_ns` before each command.
+    fn submit(&mut self, command_ns: u64) {
         for session in &mut self.sessions {
             while session.in_flight() < self.shape.in_flight
                 && self.driver.protocol.has_room(session.key)
             {
+                pass(Duration::from_nanos(command_ns));
                 let payload = session.next_payload(self.shape.command_bytes);
                 let operation = <Append<'_> as Command<Bench>>::OPERATION;
                 let submitted =

@@ -1,8 +1,9 @@
 //! Creates keyspaces that are restored from a backup, in the state machine of group 0 (the metadata group).
 //!
-//! Each restored group gets a *seed*: the hash of the state that it must wait for, and the era in which it then opens
-//! for clients. The era is the high part of the group's serial numbers, such as fencing tokens and the versions of
-//! keys. Group 0 does not track the progress of a restore, because only the groups themselves know it.
+//! Each group for which the request names a state gets a *seed*: the hash of the state that it must wait for, and the
+//! era in which it then opens for clients. Any other group begins empty. The era is the high part of the group's serial
+//! numbers, such as fencing tokens and the versions of keys. Group 0 does not track the progress of a restore, because
+//! only the groups themselves know it.
 
 use super::eras;
 use super::keyspace_creation::KeyDistribution;

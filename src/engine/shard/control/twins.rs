@@ -21,7 +21,7 @@
 //! A process may also return after its twin has acted in its name. It has not restarted, so it would not run the
 //! startup check for lost votes and entries. Therefore the members of its groups send each process that connects the
 //! promises that they remember of it. If its replica has less, it is *fenced* like a replica on a rolled-back disk: it
-//! stops voting until it has caught up.
+//! stops voting until its leader readmits it.
 //!
 //! Limitation: two copies that no node sees at the same time cannot be distinguished.
 

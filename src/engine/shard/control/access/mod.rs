@@ -48,8 +48,8 @@ impl Access {
         &self.report
     }
 
-    /// Returns the security problems of the node: those of its certificates, and that it does not know the grants yet.
-    /// `is_formed` says whether the node belongs to a cluster.
+    /// Returns the security problems of the node. These are the problems of its certificates, plus a warning if the
+    /// node does not know the grants yet. `is_formed` says whether the node belongs to a cluster.
     pub(crate) fn problems(&self, is_formed: bool) -> Vec<(Code, String)> {
         let mut problems = self.problems.clone();
         if is_formed && self.lacks_grants() {

@@ -38,8 +38,9 @@ pub(super) fn first_members(
     let max = node_count.min(VOTERS_MAX);
     let max = max.min((2 * live_count).saturating_sub(1).max(live_count));
     let (wanted, count) = match usize::from(replicas) {
-        // A cluster that has lost nodes does not count as smaller, so the existing groups' numbers of voters also count
-        // towards its size. The new groups then get their missing replicas later, like the existing ones.
+        // Derive the default from the size of the cluster. A cluster that has lost nodes should not get smaller groups,
+        // so take the size as at least the highest number of voters that an existing group should have. The new groups
+        // then get their missing replicas later, like the existing ones.
         0 => {
             let lacking = mirror.ordinary().map(|it| usize::from(it.wanted.counts.0));
             let stays = |state| !matches!(state, NodeState::Gone | NodeState::Leaving);

@@ -26,8 +26,9 @@ const PASSES_MAX: usize = 6;
 /// The groups that an order changes, each with its new wanted members, or the reason why the order is refused.
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
-/// Checks that a group is free for a new change. It must not be part of a cancellable change other than `own`, and its
-/// members must have been confirmed since the last upgrade or forced recovery.
+/// Checks that a group is free for a new change. The group must not be part of a cancellable change other than `own`,
+/// and its placement must be confirmed. A placement is unconfirmed until the group reports its members after a forced
+/// recovery, or after the upgrade that introduced placements.
 fn require_free(
     mirror: &PlacementMirror,
     placement: &Placement,

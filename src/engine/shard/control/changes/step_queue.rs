@@ -370,11 +370,11 @@ impl ActiveStep {
         Step::new(placement.group, placement.stamp, change_request)
     }
 
-    /// Marks the step as sent, and returns its recipients. That is the known leader if it has answered recently, and
-    /// otherwise the group's voters.
+    /// Marks the step as sent, and returns its recipients. If the known leader has answered recently, it is the only
+    /// recipient.
     ///
-    /// A repetition also goes to the wanted voters. A repeated query step goes to all nodes, because the recorded
-    /// members may be stale and the group could be on any node.
+    /// Otherwise the step goes to the group's voters, and a repetition also goes to the wanted voters. A repeated query
+    /// step then goes to all nodes, because the recorded members may be stale and the group could be on any node.
     fn take_receivers(
         &mut self,
         mirror: &PlacementMirror,

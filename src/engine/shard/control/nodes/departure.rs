@@ -43,9 +43,9 @@ pub(crate) struct Departure {
 }
 
 impl Departure {
-    /// Transfers leaderships and reports the remaining replicas, if the node table says that this node is draining or
-    /// leaving. Called periodically. If `has_invited` is set, a replica that is being created on an invitation counts
-    /// as remaining.
+    /// Transfers leaderships if the node table says that this node is draining or leaving. If the node is leaving, also
+    /// reports the remaining replicas. Called periodically. If `has_invited` is set, a replica that is being created on
+    /// an invitation counts as remaining.
     pub(crate) fn follow_own_row<S: Environment>(
         &mut self,
         groups: &mut Groups,

@@ -1,32 +1,40 @@
-//! The roles of principals. Group 0 stores them, and every shard checks requests against its copy.
+//! Defines the roles of access control, and the requests that read and change them.
+//!
+//! A *principal* is the name in a certificate. A *grant* gives a principal a role in some keyspaces (named sets of Raft
+//! groups). Group 0, the cluster's metadata group, stores the grants. Every shard checks requests against its own copy
+//! of them.
 
 use super::system::{SystemCommand, SystemQuery};
 use core::fmt;
 use margay_types::{Index, LogTime, OperationId};
 use serde::{Deserialize, Serialize};
 
-/// The longest name of a principal, or of keyspaces, in a grant.
+/// The maximum length in bytes of a grant's principal, and of its keyspace pattern.
 pub const GRANT_NAME_BYTES_MAX: usize = 128;
 
-/// Most grants of a cluster, so that all fit in one frame. Further ones are refused with [`AccessRefusal::Full`].
+/// The maximum number of grants in a cluster, chosen so that all of them fit in one frame. Further grants are refused
+/// with [`AccessRefusal::Full`].
 /// Test: `the_table_of_grants_is_bounded_and_fits_in_a_frame`.
 pub const GRANTS_MAX: usize = 3_072;
 
-/// Stands for all keyspaces. Whoever is their `admin` administers the cluster itself.
+/// The keyspace pattern that matches all keyspaces. A principal with the role `admin` for this pattern also administers
+/// the cluster itself.
 pub const ALL_KEYSPACES: &str = "*";
 
-/// What a principal may do in a keyspace. Roles are ordered by what they include.
+/// The permissions of a principal in a keyspace. Roles are ordered: `Admin` includes `Write`, which includes `Read`.
+/// `Backup` sorts below `Read`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Role {
-    /// Queries, sessions and their events.
+    /// Allows opening sessions, sending queries and receiving events.
     Read = 0,
-    /// Commands.
+    /// Allows commands (writes), in addition to everything that `Read` allows.
     Write,
-    /// What operators do to a keyspace and its groups.
+    /// Allows operators' requests about a keyspace and its groups, in addition to everything that `Write` allows.
     Admin,
-    /// Saves keyspaces, grants and settings, and opens no session. Only for [`ALL_KEYSPACES`], since `Rules::TRUST`.
+    /// Allows backups of keyspaces, grants and settings, but no sessions. This role can be granted only for
+    /// [`ALL_KEYSPACES`], and exists since the cluster version `Rules::TRUST`.
     Backup = -1,
 }
 
@@ -41,20 +49,20 @@ impl fmt::Display for Role {
     }
 }
 
-/// The role of a principal in some keyspaces.
+/// The role of a principal in the keyspaces that match a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Grant {
-    /// The name in its certificate.
+    /// The name in the principal's certificate.
     pub principal: String,
-    /// The name of a keyspace, or the beginning of names with `*` behind it.
+    /// The pattern: either the name of a keyspace, or a prefix of names followed by `*`.
     pub keyspaces: String,
-    /// What it may do there.
+    /// The role that the principal has in the matching keyspaces.
     pub role: Role,
 }
 
 impl Grant {
-    /// A grant with these fields.
+    /// Creates a grant from its fields.
     #[must_use]
     pub const fn new(principal: String, keyspaces: String, role: Role) -> Self {
         Self {
@@ -64,14 +72,14 @@ impl Grant {
         }
     }
 
-    /// Whether both hold for some keyspace.
+    /// Returns whether some keyspace name matches the patterns of both grants.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         let covers = |one: &Self, other: &Self| one.covers(other.keyspaces.trim_end_matches('*'));
         covers(self, other) || covers(other, self)
     }
 
-    /// Whether it holds for this keyspace.
+    /// Returns whether `keyspace` matches the pattern of this grant.
     #[must_use]
     pub fn covers(&self, keyspace: &str) -> bool {
         match self.keyspaces.strip_suffix('*') {
@@ -81,28 +89,31 @@ impl Grant {
     }
 }
 
-/// The entry that changed the grants last. A recovered group 0 may use its index again, but not at the same time.
+/// The version of the grants: the index and the timestamp of the log entry that last changed them.
+///
+/// The index alone would be ambiguous. After a forced recovery, group 0 (the metadata group) may use an index again,
+/// but with a different timestamp.
 pub type AccessRevision = (Index, LogTime);
 
-/// All grants.
+/// All grants of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AccessTable {
-    /// Zero until the first change.
+    /// The version of the grants. Both parts are zero until the first change.
     pub revision: AccessRevision,
-    /// By principal, then by keyspaces.
+    /// The grants, sorted by principal and then by keyspace pattern.
     pub grants: Vec<Grant>,
 }
 
 impl AccessTable {
-    /// The grants of a principal.
+    /// Returns the grants of `principal`.
     pub fn of<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a Grant> {
         let first = self.grants.partition_point(|it| *it.principal < *principal);
         let grants = self.grants.iter().skip(first);
         grants.take_while(move |it| it.principal == principal)
     }
 
-    /// The highest role of a principal in a keyspace.
+    /// Returns the highest role that `principal` has in `keyspace`, or `None` if no grant matches.
     #[must_use]
     pub fn role_in(&self, principal: &str, keyspace: &str) -> Option<Role> {
         self.of(principal)
@@ -112,21 +123,23 @@ impl AccessTable {
     }
 }
 
-/// Gives a principal a role in some keyspaces, in the place of the one that it had in exactly these. Safe to repeat. A
-/// cluster with older rules than `Rules::ACCESS` refuses it as a bad request.
+/// A request to grant or revoke a role. It replaces the principal's grant with exactly the same keyspace pattern, if
+/// there is one. The request is safe to repeat.
+///
+/// A cluster whose version is older than `Rules::ACCESS` refuses it as a bad request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AccessChange {
-    /// See [`Grant`].
+    /// The name in the principal's certificate, as in a [`Grant`].
     pub principal: String,
-    /// See [`Grant`].
+    /// The keyspace pattern, as in a [`Grant`].
     pub keyspaces: String,
-    /// `None` takes the role away.
+    /// The new role, or `None` to revoke the grant.
     pub role: Option<Role>,
 }
 
 impl AccessChange {
-    /// A change with these fields.
+    /// Creates a change from its fields.
     #[must_use]
     pub const fn new(principal: String, keyspaces: String, role: Option<Role>) -> Self {
         Self {
@@ -136,7 +149,10 @@ impl AccessChange {
         }
     }
 
-    /// Whether its names can be in a grant.
+    /// Returns whether the change is well formed.
+    ///
+    /// The principal and the pattern must each have 1 to `GRANT_NAME_BYTES_MAX` bytes, and no control characters. The
+    /// pattern may have a `*` only at its end. The role `Backup` requires the pattern `*`.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let is_fit = |name: &str| {
@@ -150,59 +166,62 @@ impl AccessChange {
     }
 }
 
-/// Why grants were not changed.
+/// The reason why a change of the grants was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AccessRefusal {
-    /// See [`AccessChange::is_valid`].
+    /// The change is malformed: see [`AccessChange::is_valid`].
     BadName,
-    /// There are [`GRANTS_MAX`].
+    /// The cluster already has [`GRANTS_MAX`] grants.
     Full,
 }
 
-/// The role that the principal had before, and the revision that has the change.
+/// The answer to an `AccessChange`: the principal's previous role for that pattern, and the revision of the grants that
+/// includes the change.
 pub type AccessChanged = Result<(Option<Role>, AccessRevision), AccessRefusal>;
 
 impl SystemCommand for AccessChange {
     const OPERATION: OperationId = OperationId::new(50);
-    // A role can be taken away while the disks are full.
+    // It must be possible to revoke a role even while the disks are full.
     const IS_UPKEEP: bool = true;
     type Output = AccessChanged;
 }
 
-/// Asks a node for the grants that it goes by.
+/// Asks a node for the copy of the grants against which it checks requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AccessListRequest {}
 
-/// A door asks a node for the [`Callers`].
+/// Asks a node for the [`Callers`]. A proxy, such as the etcd proxy (the *door*), sends this request in order to check
+/// the roles of its own clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CallersRequest {
-    /// The revision that the asker has.
+    /// The revision of the grants that the requester already has, if any.
     pub known: Option<AccessRevision>,
 }
 
-/// Who may use the keyspaces in which the asker has a role.
+/// The principals that may use the keyspaces in which the requester has a role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Callers {
-    /// The grants for those keyspaces, unless the asker has their revision.
+    /// The grants for those keyspaces, or `None` if the requester already has the current revision.
     pub table: Option<AccessTable>,
-    /// The principals of the node's `security.admin`.
+    /// The principals that the node's setting `security.admin` lists.
     pub administrators: Vec<String>,
 }
 
-/// Asks group 0 for the grants, unless they are of this revision.
+/// A query of group 0 (the metadata group) for all grants. The output is `None` if the requester already has the
+/// current revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AccessRead {
-    /// The revision that the asker has.
+    /// The revision of the grants that the requester already has, if any.
     pub known: Option<AccessRevision>,
 }
 
 impl AccessRead {
-    /// The query of one that has this revision.
+    /// Creates the query for a requester that has the revision `known`.
     #[must_use]
     pub const fn new(known: Option<AccessRevision>) -> Self {
         Self { known }

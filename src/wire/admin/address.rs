@@ -1,9 +1,11 @@
-//! Compares the address on which a node listens with the one that its cluster has for it.
+//! Detects that a node listens on a different address than the one that its cluster has recorded for it.
 
 use core::net::{IpAddr, SocketAddr};
 
-/// Whether a node that listens on `listens` cannot be the one at `known`. Host names are not resolved: for them only
-/// the port is compared.
+/// Returns whether a node that listens on the address `listens` cannot be the node at the address `known`.
+///
+/// Host names are not resolved, so only the ports are compared if `known` has a host name. The same holds if `listens`
+/// is a wildcard address. Returns `false` if `listens` is not an IP address with a port, or if `known` has no colon.
 #[must_use]
 pub fn is_elsewhere(listens: &str, known: &str) -> bool {
     let (Ok(listens), Some((host, port))) = (listens.parse::<SocketAddr>(), known.rsplit_once(':'))

@@ -1,4 +1,7 @@
-//! The record of what operators have done. The node that did it sends it to the leader of group 0, which stores it.
+//! Defines the audit log, which records the actions of operators.
+//!
+//! The node that handles an operator's request creates a record, and sends it to the leader of group 0 (the metadata
+//! group). Group 0 stores the records.
 
 use super::encoding::encode;
 use super::system::{SystemCommand, SystemQuery};
@@ -6,42 +9,44 @@ use crate::frame::{AnyKind, FrameWriter};
 use margay_types::{NodeId, OperationId, ProcessLife};
 use serde::{Deserialize, Serialize};
 
-/// The longest text in a record. The rest is cut off.
+/// The maximum length in bytes of each text in an audit record. Longer texts are truncated.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 256;
 
-/// Most records in one command, and in one answer.
+/// The maximum number of records in one `AuditAppend`, and in one `AuditPage`.
 pub const AUDIT_PAGE_RECORDS: usize = 128;
 
-/// One action of an operator.
+/// The record of one action of an operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditRecord {
-    /// The node that got the request.
+    /// The node that received the request.
     pub node: NodeId,
-    /// The process of that node, and its count of records. By these a record is known that was sent twice.
+    /// The boot id of the node's process, and the record's sequence number within that process. This pair serves to
+    /// detect a record that was sent twice.
     pub id: (ProcessLife, u64),
-    /// When it came, by the clock of that node, in milliseconds since 1970.
+    /// The time at which the request arrived, by the node's clock, in milliseconds since 1970.
     pub time_ms: u64,
     /// The name in the operator's certificate; `None` without TLS.
     pub principal: Option<String>,
-    /// The operator's address.
+    /// The network address from which the operator connected.
     pub address: String,
-    /// What was asked.
+    /// A description of the request.
     pub action: String,
-    /// What came of it.
+    /// A description of the request's result.
     pub outcome: String,
 }
 
-/// Records of one process, in order: a command of group 0, and the body of a frame `PeerAudit`.
+/// A batch of audit records from one process, oldest first. It is both a command of group 0 (the metadata group), and
+/// the body of a `PeerAudit` frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditAppend {
-    /// At most [`AUDIT_PAGE_RECORDS`].
+    /// The records, at most [`AUDIT_PAGE_RECORDS`].
     pub records: Vec<AuditRecord>,
 }
 
 impl AuditAppend {
-    /// Whether it is within its bounds.
+    /// Returns whether the number of records and the lengths of their texts are within the limits.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let is_short = |it: &AuditRecord| {
@@ -52,7 +57,8 @@ impl AuditAppend {
         self.records.len() <= AUDIT_PAGE_RECORDS && self.records.iter().all(is_short)
     }
 
-    /// The frame for the leader of group 0. Empty if the records cannot be encoded.
+    /// Returns a `PeerAudit` frame with these records, to be sent to the leader of group 0. The result is empty if the
+    /// records cannot be encoded.
     #[must_use]
     pub fn frame(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -70,15 +76,16 @@ impl SystemCommand for AuditAppend {
     type Output = ();
 }
 
-/// Asks the leader of group 0 for a page of records.
+/// Asks the leader of group 0 (the metadata group) for a page of audit records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditRequest {
-    /// The page ends below this number. `None` for the newest.
+    /// The page has only records whose numbers are below this number. `None` requests the newest records.
     pub below: Option<u64>,
 }
 
-/// Records with their numbers, the newest first. Numbers begin at 1. Empty if no older ones are kept.
+/// A page of audit records, each with its number in the audit log, newest first. Numbers begin at 1. The page is empty
+/// if no older records are retained.
 pub type AuditPage = Vec<(u64, AuditRecord)>;
 
 impl SystemQuery for AuditRequest {
@@ -86,11 +93,12 @@ impl SystemQuery for AuditRequest {
     type Output = AuditPage;
 }
 
-/// Asks group 0 how many records of a process it has stored.
+/// A query of group 0 (the metadata group) for the sequence number of the newest audit record that it has stored from a
+/// process. The output is 0 if no such number is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditStored {
-    /// The process.
+    /// The boot id of the process.
     pub life: ProcessLife,
 }
 

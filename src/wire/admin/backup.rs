@@ -1,15 +1,29 @@
-//! Takes the state of a group out of a cluster, and gives it to a new group.
+//! Defines the requests with which a backup reads the states of Raft groups, and a restore loads them into new groups.
+//!
+//! A backup downloads a *checkpoint* (a snapshot) from each group's leader. The leader *pins* that checkpoint, so that
+//! it is not freed during the download. The download has two parts:
+//!
+//! * The *state* is the part of the checkpoint that the state machine and its runner (`Host`) have serialised. It is
+//!   transferred in numbered chunks.
+//! * The *entries* are the log entries that the machine keeps as part of that state, also called *kept entries*. They
+//!   are transferred as log records, in the order in which the state lists them.
+//!
+//! To save several groups at a single point in time, each leader *holds*: it appends nothing after its checkpoint's
+//! entry until all the groups have committed theirs.
+//!
+//! A restore asks group 0 (the metadata group) to create new groups, and uploads each state to one member. That member
+//! is then elected, and sends the state to the other members.
 //!
 //! ```text
-//!   backup    leader:      Pin ──> Chunk 0, 1, .. ──> Entries, .. ──> Release
-//!             all leaders: Prepare ──> Hold ──> Release ──> each in turn: Look ──> Chunk, Entries, Release as above
-//!   restore   group 0:     KeyspaceRestore: new groups, which wait for their states
-//!             one member:  Begin ──> Chunk 0, 1, .. ──> Entries, .. ──> End        it is elected, and fills the others
-//!             leader:      Look, until all groups are `Ready` ──> Open
+//!   backup of one group         leader       BackupAction:   Pin ──> Chunk 0, 1, .. ──> Entries, .. ──> Release
+//!   backup at a point in time   all leaders  HoldAction:     Prepare ──> Hold ──> Release
+//!                               each leader  HoldAction:     Look, then Chunk, Entries and Release as above
+//!   restore                     group 0      KeyspaceRestore
+//!                               one member   RestoreAction:  Begin ──> Chunk 0, 1, .. ──> Entries, .. ──> End
+//!                               leader       RestoreAction:  Look, until all groups are `Ready` ──> Open
 //! ```
 //!
-//! A *state* is the host's part of a checkpoint. *Entries* are the records of the entries that live at it, in the order
-//! in which the state lists them. Every request is safe to repeat.
+//! Every request is safe to repeat.
 
 use super::encoding::{decode, encode};
 use super::keyspace::{KeyspaceCreate, KeyspaceCreated};
@@ -22,33 +36,35 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
-/// Bytes that are encoded all at once. Serde would take those of a `Vec` one by one.
+/// A byte string that is serialised as a whole. Serde would serialise a `Vec<u8>` one byte at a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Blob(Vec<u8>);
 
-/// One step of the backup of a group.
+/// A request for one step in the backup of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupStep {
-    /// The group.
+    /// The group to back up.
     pub group: GroupId,
-    /// Drawn at random for each attempt. It names the pin.
+    /// The id of the backup attempt, chosen at random. Together with the group, it identifies the pinned checkpoint.
     pub run: u64,
-    /// What to do.
+    /// The step to perform.
     pub action: BackupAction,
 }
 
-/// What a backup asks of a replica.
+/// A step that a backup asks a replica to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum BackupAction {
-    /// The leader takes a checkpoint that has all that was committed before, and keeps it.
+    /// Asks the leader to take a checkpoint that includes all entries committed before this request. The leader *pins*
+    /// the checkpoint, which keeps it from being freed.
     Pin,
-    /// Reads this chunk of the state.
+    /// Reads the chunk of the state with this number.
     Chunk(u32),
-    /// Reads some entries, after the one of this command and index.
+    /// Reads the next batch of kept entries (log entries that are part of the state). The batch starts after the entry
+    /// with this operation id and index.
     Entries(OperationId, Index),
-    /// The checkpoint is needed no more.
+    /// Unpins the checkpoint, because the backup no longer needs it.
     Release,
 }
 
@@ -56,44 +72,48 @@ pub enum BackupAction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum BackupAnswer {
-    /// The checkpoint is being written. Ask again.
+    /// The checkpoint is still being written. Repeat the request.
     Writing {
-        /// How much of it is in the log.
+        /// The number of the checkpoint's bytes that are in the log so far.
         bytes: u64,
     },
-    /// The checkpoint is kept.
+    /// The checkpoint is pinned, and can be read.
     Pinned {
         /// The number of chunks of the state.
         chunks: u32,
-        /// About the size of state and entries together.
+        /// The approximate size of the state and its kept entries together.
         bytes: u64,
     },
-    /// A chunk, or some entries. There are no more entries if it is empty.
+    /// A chunk of the state, or a batch of kept entries. An empty batch means that there are no more entries.
     Piece(Blob),
-    /// Nothing is kept for this run, for this reason. Another run may succeed.
+    /// This backup attempt cannot continue, for the given reason. Another attempt may succeed. `Release` gets this
+    /// answer too, with an empty reason.
     Ended(String),
 }
 
-/// Creates a keyspace whose groups wait for states from a backup.
+/// A request to create a keyspace whose groups wait for their states from a backup.
+///
+/// The request names an *era*. That is the high part of the serial numbers that a group issues, such as fencing tokens
+/// and the versions of keys. A higher era keeps new numbers above those that were issued before the restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyspaceRestore {
-    /// The keyspace, with the version and the options of the backup.
+    /// The keyspace to create, with the machine version and the options from the backup.
     pub asked: KeyspaceCreate,
-    /// How its keys are spread. `None` if all are in the first group.
+    /// How the keys are spread over the groups. `None` if all keys are in the first group.
     pub spread: Option<Spread>,
-    /// The first era of serial numbers that its groups may use.
+    /// The lowest era that the new groups may use.
     pub era: u32,
-    /// The hash of the state of each group. A group without one begins empty.
+    /// For each group, the hash of the state that it waits for. A group without a hash begins empty.
     pub states: Vec<Option<u128>>,
-    /// Whether to create it, or only to look for obstacles.
+    /// Whether to create the keyspace, or only to check whether that is possible.
     pub intent: Intent,
-    /// Another keyspace that the same command has restored. The two may share an era, so that a backup of many
-    /// keyspaces uses up few.
+    /// The name of another keyspace that the same `margay restore` has restored. The two keyspaces may share an era, so
+    /// that restoring many keyspaces uses up few eras.
     pub beside: Option<String>,
 }
 
-/// As a query, it gets the answer if the name is taken.
+/// As a query, the request returns its answer if the keyspace name is taken, and `None` if the name is free.
 impl SystemQuery for KeyspaceRestore {
     const OPERATION: OperationId = OperationId::new(40);
     type Output = Option<KeyspaceRestored>;
@@ -103,29 +123,30 @@ impl SystemQuery for KeyspaceRestore {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum KeyspaceRestored {
-    /// The name is free, and the machine is known.
+    /// A dry run has found that the name is free, and that the state machine is known.
     Possible,
-    /// As for any keyspace. It has `Existed` if it was created for the same states.
+    /// The same answer as for the creation of an ordinary keyspace. It is `Existed` if the keyspace was already created
+    /// for the same states.
     Answered(KeyspaceCreated),
-    /// These rules must be in force first.
+    /// A restore requires these rules (this cluster version) to be in force.
     RulesNeeded(Rules),
-    /// It was created for the same states, in an earlier era than this request needs.
+    /// The keyspace was already created for the same states, but in an earlier era than this request requires.
     EarlierEra,
-    /// It was created for the same states, with its keys elsewhere.
+    /// The keyspace was already created for the same states, but its keys are spread differently.
     OtherKeys,
-    /// It was created for the same states, with this other number of replicas.
+    /// The keyspace was already created for the same states, but with this different number of replicas.
     OtherReplicas(u16),
-    /// The era that it would need has no serial numbers.
+    /// The eras are exhausted: the era that the keyspace would need has no serial numbers.
     NoEraLeft,
 }
 
-/// The command of group 0 for a [`KeyspaceRestore`].
+/// The command that the leader of group 0 (the metadata group) proposes for a [`KeyspaceRestore`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestorePlace {
-    /// The settings and the members that the leader chose.
+    /// The settings and the members that the leader has chosen for the new groups.
     pub place: KeyspacePlace,
-    /// The request.
+    /// The operator's request.
     pub restore: KeyspaceRestore,
 }
 
@@ -134,86 +155,94 @@ impl SystemCommand for RestorePlace {
     type Output = KeyspaceRestored;
 }
 
-/// What a restored group is created with. It takes the place of the options, which its settings have.
+/// The hash of the state that a restored group waits for, and the era in which the group will serve.
+///
+/// The seed is stored in place of the machine's options in the record of the group's creation. The real options are
+/// part of the group's settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Seed {
-    /// The hash of the state that it begins with.
+    /// The hash of the state with which the group begins.
     pub state: u128,
-    /// The era of serial numbers in which it serves. Until then it is closed.
+    /// The era (the high part of serial numbers) in which the group serves. The group serves no clients until it has
+    /// reached this era.
     pub era: u32,
 }
 
-/// One step of the restore of a group.
+/// A request for one step in the restore of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestoreStep {
     /// The new group.
     pub group: GroupId,
-    /// The hash of the state. A group that was created for another one refuses.
+    /// The hash of the state that is being restored. A group that was created for a different state refuses the
+    /// request.
     pub state: u128,
-    /// What to do.
+    /// The step to perform.
     pub action: RestoreAction,
 }
 
-/// What a restore asks of a replica. The answer is its [`RestoreStage`] afterwards.
+/// A step that a restore asks a replica to perform. The answer is the replica's [`RestoreStage`] after the step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RestoreAction {
-    /// Nothing.
+    /// Only asks for the stage, and changes nothing.
     Look,
-    /// The state comes. What has arrived of it before stays.
+    /// Begins the upload of the state. If an upload is already in progress, its chunks are retained.
     Begin {
-        /// The last entry that it has applied.
+        /// The index of the last entry that was applied to the state.
         index: Index,
         /// The term of that entry.
         term: Term,
-        /// The number of its chunks.
+        /// The number of chunks of the state.
         chunks: u32,
-        /// Its size.
+        /// The size of the state.
         bytes: u64,
     },
-    /// The chunk with this number.
+    /// Uploads the chunk of the state with this number.
     Chunk(u32, Blob),
-    /// Some entries, framed for the new group.
+    /// Uploads a batch of kept entries (log entries that are part of the state), encoded as log records of the new
+    /// group.
     Entries(Blob),
-    /// All was sent, and has passed the checks of the sender. This is the XXH3 of all chunks, also of those that had
-    /// arrived before. A replica that has other bytes, or another number of them than `Begin` said, drops them.
+    /// Ends the upload, after all data was sent and has passed the sender's checks.
+    ///
+    /// The value is the XXH3 hash of all chunks, including those that an earlier attempt has sent. The replica discards
+    /// the chunks if their hash differs, or if their size is not the one that `Begin` announced.
     End(u128),
-    /// The leader ends the sessions of before, and begins to serve.
+    /// Asks the leader to end the sessions that the backup contains, and to begin serving clients.
     Open,
 }
 
-/// How far the restore of a replica is.
+/// The progress of a restore on one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RestoreStage {
-    /// It has nothing, and knows of no leader.
+    /// The replica has no part of the state, and knows of no leader.
     Empty,
-    /// It cannot run the state, for this reason.
+    /// The replica's state machine cannot run with the state, for the given reason.
     Failed(String),
-    /// It waits for the chunk with this number.
+    /// The replica waits for the chunk with this number.
     WantsChunk(u32),
-    /// It reads the chunks back.
+    /// The replica has stored all chunks, and is reading them back.
     Reading,
-    /// It takes entries, until the end.
+    /// The replica accepts kept entries until it receives `End`.
     WantsEntries,
-    /// It needs nothing more from the backup.
+    /// The replica needs no more data from the backup.
     Filled,
-    /// It leads, and a quorum has the state.
+    /// The replica is the leader, and a quorum has the state.
     Ready,
-    /// The group serves.
+    /// The group serves clients.
     Open,
 }
 
 impl Blob {
-    /// Wraps bytes.
+    /// Wraps `bytes` without copying them.
     #[must_use]
     pub const fn new(bytes: Vec<u8>) -> Self {
         Self(bytes)
     }
 
-    /// The bytes.
+    /// Returns the wrapped bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.0
@@ -247,15 +276,15 @@ impl<'a> Deserialize<'a> for Blob {
 }
 
 impl BackupAnswer {
-    /// The reason of a leader whose disk has no room for a checkpoint.
+    /// The reason in `Ended` if the leader's disk has too little free space for a checkpoint.
     pub const SHORT_OF_SPACE: &str = "short of space";
 
-    /// The reason of a member that waits for its first state.
+    /// The reason in `Ended` if the replica is still waiting for its own state from a restore.
     pub const BEING_RESTORED: &str = "it is being restored";
 }
 
 impl BackupStep {
-    /// The step with these parts.
+    /// Creates a step from its fields.
     #[must_use]
     pub const fn new(group: GroupId, run: u64, action: BackupAction) -> Self {
         Self { group, run, action }
@@ -263,7 +292,7 @@ impl BackupStep {
 }
 
 impl KeyspaceRestore {
-    /// The request to create a keyspace for these states, with all keys in its first group.
+    /// Returns a request to create a keyspace for `states`, with all keys in its first group.
     #[must_use]
     pub const fn new(asked: KeyspaceCreate, era: u32, states: Vec<Option<u128>>) -> Self {
         Self {
@@ -278,7 +307,7 @@ impl KeyspaceRestore {
 }
 
 impl RestorePlace {
-    /// The command with these parts.
+    /// Creates the command from its fields.
     #[must_use]
     pub const fn new(place: KeyspacePlace, restore: KeyspaceRestore) -> Self {
         Self { place, restore }
@@ -286,25 +315,26 @@ impl RestorePlace {
 }
 
 impl Seed {
-    /// Tells it from the options of groups that older rules created.
+    /// The prefix that distinguishes an encoded seed from machine options, which the creation records of older cluster
+    /// versions contain.
     const MAGIC: &[u8] = b"margay seed 1\0";
 
-    /// The seed with these parts.
+    /// Creates a seed from its fields.
     #[must_use]
     pub const fn new(state: u128, era: u32) -> Self {
         Self { state, era }
     }
 
-    /// The seed in the options of a creation, if there is one.
+    /// Decodes the seed from the `options` of a group's creation record. Returns `None` if they contain no seed.
     #[must_use]
     pub fn of_options(options: &[u8]) -> Option<Self> {
         decode("seed", options.strip_prefix(Self::MAGIC)?).ok()
     }
 
-    /// The options of a creation with this seed.
+    /// Encodes the seed as the `options` of a group's creation record.
     ///
     /// # Panics
-    /// Never: numbers can be encoded.
+    /// Does not panic in practice, because encoding numbers cannot fail.
     #[must_use]
     pub fn to_options(self) -> Vec<u8> {
         let mut options = Self::MAGIC.to_vec();
@@ -314,7 +344,7 @@ impl Seed {
 }
 
 impl RestoreStep {
-    /// The step with these parts.
+    /// Creates a step from its fields.
     #[must_use]
     pub const fn new(group: GroupId, state: u128, action: RestoreAction) -> Self {
         Self {
@@ -325,38 +355,44 @@ impl RestoreStep {
     }
 }
 
-/// One step of a backup of one moment, for some groups of one shard.
+/// A request for one step of a point-in-time backup, for several groups of one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HoldStep {
-    /// Any group of that shard. It decides where the request goes, and the node need not have it.
+    /// Any group that maps to the shard. It is used only to route the request, so the node need not have a replica of
+    /// it.
     pub group: GroupId,
-    /// Drawn at random for each attempt. It names the pins, which a [`BackupStep`] with the same run reads.
+    /// The id of the backup attempt, chosen at random. A [`BackupStep`] with the same `run` reads the checkpoints that
+    /// this attempt has pinned.
     pub run: u64,
-    /// What to do.
+    /// The step to perform.
     pub action: HoldAction,
-    /// The groups that it is done for.
+    /// The groups for which the step is performed.
     pub groups: Vec<GroupId>,
 }
 
-/// What a backup of one moment asks of a shard. Unless it says otherwise, the answer is a [`HoldStage`] for each group.
+/// A step that a point-in-time backup asks a shard to perform. Unless a variant says otherwise, the answer is a
+/// [`HoldStage`] for each group.
+///
+/// A leader that *holds* appends nothing after the entry of the backup's checkpoint. A *pin* keeps that checkpoint from
+/// being freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum HoldAction {
-    /// Leaders begin no checkpoint of their own for some seconds, so that all get `Ready`.
+    /// Makes the leaders postpone their own checkpoints for some seconds, so that all of them can be `Ready` at once.
     Prepare,
-    /// Asks for the [`CheckpointRoom`].
+    /// Asks for the space that checkpoints would need. The answer is a [`CheckpointRoom`].
     Measure,
-    /// Each leader appends the entry of a checkpoint, reserves a pin for it, and holds. Repeat it until all are
-    /// `Committed`. A repeat does not make a hold longer.
+    /// Makes each leader append a checkpoint entry, reserve a pin for that checkpoint, and hold. Repeat the request
+    /// until all groups are `Committed`. A repetition does not extend a hold.
     Hold,
     /// Ends the holds. Send it only when all groups are `Committed`, and repeat it until all are `Unbroken`.
     Release,
-    /// Asks how far the pins are, also those of [`BackupAction::Pin`].
+    /// Asks whether the pinned checkpoints can be read yet. This also works for those of [`BackupAction::Pin`].
     Look,
-    /// All pins of the run on this shard are still needed. The answer has no stages.
+    /// Restarts the timeout of all pins that this backup attempt has on the shard. The answer has no stages.
     Keep,
-    /// Ends the holds and the pins of these groups. The answer has no stages.
+    /// Ends the holds and removes the pins of the named groups. The answer has no stages.
     Drop,
 }
 
@@ -364,83 +400,86 @@ pub enum HoldAction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum HoldAnswer {
-    /// One for each group that was named, in order.
+    /// The stage of each group that the request named, in the same order.
     Stages(Vec<HoldStage>),
     /// The answer to [`HoldAction::Measure`].
     Room(CheckpointRoom),
 }
 
-/// How far one replica is with a backup of one moment.
+/// The progress of a point-in-time backup on one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum HoldStage {
-    /// The node has no replica of the group, or one that does not lead.
+    /// The node has no replica of the group, or its replica is not the leader.
     NotLeader,
-    /// It waits for its first state.
+    /// The replica is still waiting for its own state from a restore.
     BeingRestored,
-    /// It leads, but its machine has stopped.
+    /// The replica is the leader, but its state machine has stopped.
     Stopped,
-    /// Its log is short of space, or its shard has no pin left.
+    /// The log is short of space, or the shard cannot pin another checkpoint.
     NoRoom,
-    /// It leads, and has other work to finish first. Ask again.
+    /// The replica is the leader, but must finish other work first. Repeat the request.
     Busy,
-    /// A checkpoint is not complete yet. Ask again.
+    /// A checkpoint is still being written. Repeat the request.
     Writing {
-        /// Grows while the shard writes checkpoints. It writes the large ones in turn.
+        /// A counter that grows while the shard writes any checkpoint. Large checkpoints are written one after another,
+        /// so the progress may be that of another group.
         progress: u64,
     },
-    /// It could hold now.
+    /// The leader could begin a hold at once.
     Ready,
-    /// It has appended the entry, which is not committed yet.
+    /// The leader has appended the checkpoint entry, which is not committed yet.
     Appended,
-    /// The entry with this index is committed, and is the last of the log.
+    /// The checkpoint entry, which has this index, is committed and is still the last entry of the log.
     Committed(Index),
-    /// The hold has ended. The leader waits for a round to tell whether it still leads.
+    /// The hold has ended. The leader waits for a quorum to confirm that it is still the leader.
     Confirming,
-    /// When the release came, the group had committed nothing behind the entry.
+    /// The hold has succeeded: when `Release` arrived, the group had committed nothing after the checkpoint entry.
     Unbroken,
-    /// The checkpoint can be read.
+    /// The checkpoint is pinned, and can be read.
     Pinned(Box<PinnedState>),
-    /// The hold is broken or the pin is gone, for this reason. Another run may succeed.
+    /// The hold has failed or the pin is gone, for the given reason. Another backup attempt may succeed.
     Lost(String),
 }
 
-/// What a node knows about a pinned state. It has counted and hashed the bytes as they left the encoder.
+/// The description of a state that is pinned for a backup. The node has counted and hashed the bytes while it encoded
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PinnedState {
-    /// The last entry that the state has applied.
+    /// The index of the last entry that was applied to the state.
     pub index: Index,
     /// The term of that entry.
     pub term: Term,
-    /// The history of the group at that entry.
+    /// The history of the group (the list of its forced recoveries) at that entry.
     pub history: History,
     /// The number of chunks of the state.
     pub chunks: u32,
     /// The size of the state.
     pub bytes: u64,
-    /// The XXH3-128 of the state.
+    /// The XXH3-128 hash of the state.
     pub hash: u128,
-    /// About the size of the entries that live at it.
+    /// The approximate size of the state's kept entries (the log entries that the machine keeps as part of the state).
     pub kept_bytes: u64,
 }
 
-/// What new checkpoints would take on one shard, and what it has for them.
+/// The space that new checkpoints would need on one shard, and the capacity that is available for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CheckpointRoom {
-    /// For each group that was named, about the size of its next checkpoint; 0 if it has no replica here.
+    /// For each group that the request named, the approximate size of its next checkpoint. It is 0 for a group that has
+    /// no replica on the shard.
     pub checkpoint_bytes: Vec<u64>,
-    /// The room in the files that the log has already. Commands are still accepted when it is used up.
+    /// The free space in the log's existing files. Using all of it does not yet make the log refuse commands.
     pub log_bytes: u64,
-    /// By how much the log can grow. The shards of a node may share this space.
+    /// The number of bytes by which the log's files can grow. The shards of a node may share this space.
     pub disk_bytes: u64,
-    /// The number of pins that the shard can still take.
+    /// The number of further checkpoints that the shard can pin.
     pub pins_left: u64,
 }
 
 impl HoldStep {
-    /// The step for these groups, which belong to one shard. Without any, it goes to the first shard.
+    /// Creates a step for `groups`, which must all belong to one shard. A step without groups goes to the first shard.
     #[must_use]
     pub fn new(run: u64, action: HoldAction, groups: Vec<GroupId>) -> Self {
         Self {
@@ -453,7 +492,7 @@ impl HoldStep {
 }
 
 impl PinnedState {
-    /// The description of an empty state at this entry.
+    /// Returns the description of an empty state at the given entry.
     #[must_use]
     pub const fn at(index: Index, term: Term, history: History) -> Self {
         Self {

@@ -1,28 +1,34 @@
-//! When each keyspace was last saved. The command that has finished a backup says so, and group 0 stores it.
+//! Defines the requests that record and report when each keyspace was last backed up.
+//!
+//! The backup command reports each finished backup to the cluster. Group 0, the cluster's metadata group, stores the
+//! times.
 
 use super::system::{SystemCommand, SystemQuery};
 use margay_types::{Index, OperationId};
 use serde::{Deserialize, Serialize};
 
-/// A backup is whole and verified. Safe to repeat. A cluster with older rules than `Rules::TRUST` refuses it as a bad
-/// request.
+/// Reports that a backup is complete and verified. The request is safe to repeat.
+///
+/// A cluster whose version is older than `Rules::TRUST` refuses it as a bad request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupFinished {
-    /// When it began, in seconds since 1970. The leader takes its own time if that is earlier.
+    /// The time at which the backup began, in seconds since 1970. If that is in the future by the clock of group 0's
+    /// leader, the leader records its own current time instead.
     pub taken_seconds: u64,
-    /// Its keyspaces, each with the entry of group 0 that created it.
+    /// The keyspaces in the backup. Each has its name, and the index of the entry of group 0 that created it.
     pub keyspaces: Vec<(String, Index)>,
 }
 
 impl SystemCommand for BackupFinished {
     const OPERATION: OperationId = OperationId::new(53);
-    // Backups are taken when the disks fill up, too.
+    // Backups are also taken while the disks are full.
     const IS_UPKEEP: bool = true;
     type Output = ();
 }
 
-/// Asks any node for the [`LastBackup`] of each keyspace. The answer is empty until `Rules::TRUST` are in force.
+/// Asks any node for the [`LastBackup`] of each keyspace. The answer is empty if the cluster's version is older than
+/// `Rules::TRUST`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupTimesRequest {}
@@ -32,18 +38,18 @@ impl SystemQuery for BackupTimesRequest {
     type Output = Vec<LastBackup>;
 }
 
-/// The last backup of a keyspace.
+/// The time of a keyspace's latest backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LastBackup {
     /// The name of the keyspace.
     pub keyspace: String,
-    /// When the backup began, in seconds since 1970. `None` if there was none.
+    /// The time at which the backup began, in seconds since 1970. `None` if no backup is recorded.
     pub taken_seconds: Option<u64>,
 }
 
 impl LastBackup {
-    /// One with these fields.
+    /// Creates a `LastBackup` from its fields.
     #[must_use]
     pub const fn new(keyspace: String, taken_seconds: Option<u64>) -> Self {
         Self {

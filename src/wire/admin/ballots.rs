@@ -1,8 +1,18 @@
-//! A recovery that is decided once: each run has a ballot, and nodes obey only the greatest that they have promised.
+//! Defines the requests of a *forced recovery*, in which an operator lets a Raft group continue without its quorum.
+//!
+//! If two recoveries ran at the same time, each could choose a different replica to continue the group. So each run of
+//! the recovery command has a unique number, its *ballot*. A node promises to obey no run with a lower ballot than the
+//! greatest that it has seen. A run takes these steps:
 //!
 //! ```text
-//!   RecoveryPromise to all nodes ──> RecoveryStep: look at all ──> the others stand aside ──> one takes over
+//!   1  RecoveryPromise            all nodes           promise the ballot
+//!   2  RecoveryStep: Look         all replicas        report what they have, so that the run can choose one
+//!   3  RecoveryStep: StandAside   the other replicas  never vote again
+//!   4  RecoveryStep: TakeOver     the chosen replica  becomes the only voter
 //! ```
+//!
+//! The ballot is then added to the group's *history*, which is the list of its forced recoveries. `recovery.rs` has the
+//! older form of these requests, without a ballot.
 
 use super::recovery::{LogEnd, RecoverStep, Remains, ReplicaRecovered};
 use super::system::{SystemCommand, SystemQuery};
@@ -10,45 +20,46 @@ use margay_raft::Lineage;
 use margay_types::{Ballot, ClusterId, GroupId, History, Index, OperationId, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// One run of a recovery.
+/// Identifies one run of a forced recovery, in which an operator lets a group continue without its quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Run {
-    /// The cluster that it is for.
+    /// The cluster that is being recovered.
     pub cluster: ClusterId,
-    /// Its ballot. The default one only looks.
+    /// The unique number of the run. A run that only inspects replicas uses the default ballot.
     pub ballot: Ballot,
 }
 
 impl Run {
-    /// The run with this ballot in this cluster.
+    /// Creates a run from its fields.
     #[must_use]
     pub const fn new(cluster: ClusterId, ballot: Ballot) -> Self {
         Self { cluster, ballot }
     }
 }
 
-/// Asks a node to obey no run with a lower ballot. The answer is the greatest ballot that the node has promised, and
-/// comes when that is durable.
+/// Asks a node to obey no forced recovery with a lower ballot than that of this run. The node answers with the greatest
+/// ballot that it has promised, once that promise is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPromise(pub Run);
 
-/// Asks a node what its replica of a group has, or tells that replica what to do.
+/// A request for one step of a forced recovery. It inspects or changes a node's replica of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RecoveryStep {
-    /// The run that asks.
+    /// The run that sends the request.
     pub run: Run,
     /// The group of the replica.
     pub group: GroupId,
-    /// The stamp of the group, as the run has seen it. A look does not compare it.
+    /// The group's stamp, as the run has seen it. A stamp distinguishes different groups that were given the same id.
+    /// `Look` does not compare it.
     pub stamp: Stamp,
-    /// What it is told.
+    /// The step to perform.
     pub action: RecoveryAction,
 }
 
 impl RecoveryStep {
-    /// Tells the replica of this group something.
+    /// Creates a request that the replica of `group` perform `action`.
     #[must_use]
     pub const fn new(run: Run, (group, stamp): (GroupId, Stamp), action: RecoveryAction) -> Self {
         Self {
@@ -60,16 +71,19 @@ impl RecoveryStep {
     }
 }
 
-/// What a replica is told.
+/// A step that a forced recovery asks a replica to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RecoveryAction {
-    /// A step that needs no ballot in older versions.
+    /// A step that also exists in the older protocol, which has no ballots.
     Step(RecoverStep),
-    /// It is deleted, if it is set aside.
+    /// Deletes the replica if it is set aside, which means that it only retains its data.
     Drop,
-    /// A step of a recovery that gives up kept entries, of which this is the first. It is taken although the group has
-    /// a leader, unless the replica knows who still has that entry or its effect. Since protocol 8.
+    /// A step of a recovery that gives up lost *kept entries* (log entries that are part of the machine's state). The
+    /// index is that of the first lost entry. Exists since protocol 8.
+    ///
+    /// The step is performed even if the group has a leader. It is refused if the replica knows of a member that still
+    /// has that entry or its effect.
     StepWithout(Index, RecoverStep),
 }
 
@@ -77,60 +91,62 @@ pub enum RecoveryAction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RecoveryAnswer {
-    /// What the node has of the group.
+    /// The description of the node's replica.
     Found(Box<Survivor>),
-    /// An answer that older versions have, too.
+    /// An answer that also exists in the older protocol, which has no ballots.
     Step(ReplicaRecovered),
-    /// The node has promised this greater ballot. Nothing was changed.
+    /// The node has promised this greater ballot to another run. Nothing was changed.
     Outvoted(Ballot),
-    /// The node has another group by this number. Nothing was changed.
+    /// The node's replica belongs to a different group with the same id. Nothing was changed.
     OtherGroup,
-    /// The node has a replica that is not set aside. Nothing was changed.
+    /// The replica cannot be dropped, because it is not set aside. Nothing was changed.
     InUse,
-    /// The group has had as many recoveries as a history holds. Nothing was changed.
+    /// The group has reached the maximum number of forced recoveries. Nothing was changed.
     HistoryFull,
     /// The entry that was to be given up is not known to be lost. Nothing was changed.
     NotLost,
 }
 
-/// What a node has of a group.
+/// The description of a node's replica of a group. A forced recovery uses it to choose the replica to keep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Survivor {
-    /// What older versions tell, too.
+    /// The part of the description that the older protocol also reports.
     pub remains: Remains,
-    /// The stamp of its group, if it is known.
+    /// The group's stamp, which distinguishes groups with the same id. `None` if it is not known.
     pub stamp: Option<Stamp>,
-    /// The history that it belongs to, as far as it knows it.
+    /// The replica's history (the list of the group's forced recoveries), as far as the replica knows it.
     pub history: History,
     /// The last entry that is known to be committed.
     pub committed: LogEnd,
-    /// The encoded [`Lineage`] of its log.
+    /// The encoded [`Lineage`] of the replica's log, which lists the terms of its entries.
     pub lineage: Vec<u8>,
-    /// The same up to the last committed entry.
+    /// The encoded lineage of the log up to the last committed entry.
     pub committed_lineage: Vec<u8>,
-    /// It has the entry that made it a member, and so all that was committed before.
+    /// Whether the replica has the entry that made it a member. It then also has all entries that were committed
+    /// earlier.
     pub is_filled: bool,
-    /// It has accepted to continue the group alone, and that is not committed yet.
+    /// Whether the replica has agreed to continue the group alone, and that change is not committed yet.
     pub is_taking_over: bool,
-    /// Group 0 knows no such group.
+    /// Whether group 0 (the metadata group) does not know this group.
     pub is_unknown: bool,
-    /// It only keeps its data, and may be dropped.
+    /// Whether the replica is set aside: it only retains its data, and the operator may drop it.
     pub is_aside: bool,
 }
 
 impl Survivor {
-    /// The reason in [`Remains`] of a member of a restored group that has no state yet. The form of the answer is
-    /// released, so there is no field for it.
+    /// The `reason` in the [`Remains`] of a replica that still waits for its state from a backup. This fact has no
+    /// field of its own, because the format of the answer is released and cannot change.
     pub const NO_FIRST_STATE: &str = "waits for `margay restore`";
 
-    /// Does it wait for the state that its group begins with? Then it cannot lead.
+    /// Returns whether the replica still waits for its initial state from a backup. Such a replica cannot become the
+    /// leader.
     #[must_use]
     pub fn lacks_first_state(&self) -> bool {
         self.remains.reason.as_deref() == Some(Self::NO_FIRST_STATE)
     }
 
-    /// Has the other replica committed an entry that this one lacks?
+    /// Returns whether `other` has committed an entry that this replica lacks.
     #[must_use]
     pub fn lacks_committed_of(&self, other: &Self) -> bool {
         let lineage = |bytes: &[u8]| Lineage::decode(bytes).unwrap_or_default();
@@ -144,7 +160,7 @@ impl Survivor {
 }
 
 impl From<Remains> for Survivor {
-    /// With nothing but what older versions tell.
+    /// Converts an answer of the older protocol. The fields that it does not report get default values.
     fn from(remains: Remains) -> Self {
         Self {
             stamp: None,
@@ -164,11 +180,15 @@ impl From<Remains> for Survivor {
     }
 }
 
-/// Gives up a group of which no replica is left: it starts again on this node, empty, in a new history. Safe to repeat.
+/// A request to give up the data of a group that has no replica left. The group restarts empty on the node that
+/// receives the request, and the restart is added to the group's history. The request is safe to repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryRestart(pub Run, pub GroupId);
 
-/// Group 0 was recovered, and may have forgotten groups up to this one. New ones get greater numbers.
+/// A request that group 0 (the metadata group) give new groups only ids above this id.
+///
+/// It is sent after a forced recovery of group 0, which may have lost the entries that created the groups up to this
+/// id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupsCountOn(pub ClusterId, pub GroupId);
 
@@ -178,7 +198,7 @@ impl SystemCommand for GroupsCountOn {
     type Output = ();
 }
 
-/// Asks for the greatest number that group 0 has given to a group, or must not give again.
+/// A query of group 0 (the metadata group) for the greatest group id that it has assigned, or must not assign again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastGroup;
 

@@ -1,68 +1,74 @@
-//! All groups that exist, and those that were deleted: what a node compares its replicas with.
+//! Defines the *census*: the list of the groups that group 0 (the metadata group) has created and deleted.
+//!
+//! A node compares its replicas with the census, to find those whose groups were deleted or are unknown to the cluster.
+//! The group id alone is not enough for that. If group 0 loses entries, for example in a forced recovery, it may assign
+//! an id again. So each group also has a *stamp*, which distinguishes groups with the same id.
 
 use margay_types::{GroupId, Index, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// Groups that one entry of group 0 created. Their numbers follow each other.
+/// A range of groups with consecutive ids, all created by one entry of group 0 (the metadata group).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The first of the groups.
+    /// The id of the first group in the range.
     pub first: GroupId,
-    /// The last of the groups.
+    /// The id of the last group in the range, inclusive.
     pub last: GroupId,
-    /// The entry that created them.
+    /// The index of the entry that created the groups.
     pub created: Index,
-    /// Their stamp. Another history of group 0 may have given the same numbers with another one.
+    /// The stamp of the groups. If group 0 has lost entries, it may have given the same ids to other groups, which have
+    /// a different stamp.
     pub stamp: Stamp,
 }
 
-/// Asks for the census, unless nothing was created or deleted since.
+/// A query of group 0 (the metadata group) for the census. The output is `None` if no keyspace was created or deleted
+/// since the requester's last census.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CensusRequest {
-    /// [`Census::changed`] of the last answer.
+    /// The [`Census::changed`] of the last answer, if the requester has one.
     pub known: Option<Index>,
 }
 
-/// All groups that exist or existed.
+/// The list of all groups that exist or were deleted, according to group 0 (the metadata group).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Census {
-    /// The last entry of group 0 that created or deleted a keyspace.
+    /// The index of the last entry of group 0 that created or deleted a keyspace.
     pub changed: Index,
-    /// The index of group 0 at which the census was taken. It does not know later groups.
+    /// The index of group 0 at which the census was taken. Groups that were created later are not listed.
     pub taken: Index,
-    /// The groups that exist, by number.
+    /// The groups that exist, sorted by id.
     pub living: Vec<Origin>,
-    /// The groups that were deleted, by number. The oldest may be missing.
+    /// The groups that were deleted, sorted by id. The oldest ones may have been dropped from the list.
     pub deleted: Vec<Origin>,
-    /// Deleted groups that are missing were created by this entry or an earlier one.
+    /// The deleted groups that were dropped from `deleted` were all created at this index or earlier.
     pub forgotten: Index,
 }
 
-/// What group 0 knows about a group.
+/// The status of a group according to the census.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It exists.
+    /// The group exists.
     Living,
-    /// It was deleted.
+    /// The group was deleted.
     Deleted,
     /// Group 0 never created this group, or has forgotten that it was deleted.
     Unknown,
 }
 
 impl Census {
-    /// The stamp of a group that exists.
+    /// Returns the stamp of `group`, or `None` if no group with this id exists.
     #[must_use]
     pub fn stamp_of(&self, group: GroupId) -> Option<Stamp> {
         find(&self.living, group).map(|origin| origin.stamp)
     }
 
-    /// Whether a group of this number was deleted.
+    /// Returns whether a group with this id is listed as deleted, whatever its stamp.
     #[must_use]
     pub fn is_deleted(&self, group: GroupId) -> bool {
         find(&self.deleted, group).is_some()
     }
 
-    /// What became of a group with this stamp.
+    /// Returns the status of the group that has both this id and this stamp.
     #[must_use]
     pub fn standing_of(&self, group: GroupId, stamp: Stamp) -> Standing {
         let is_in = |origins| find(origins, group).is_some_and(|origin| origin.stamp == stamp);
@@ -75,7 +81,7 @@ impl Census {
         }
     }
 
-    /// The stamp of the groups that this entry created. 0 if it is not known.
+    /// Returns the stamp of the groups that the entry at index `created` has created, or 0 if the census lists none.
     #[must_use]
     pub fn stamp_at(&self, created: Index) -> Stamp {
         let mut origins = self.living.iter().chain(&self.deleted);
@@ -83,7 +89,8 @@ impl Census {
         found.map_or(Stamp::new(0), |origin| origin.stamp)
     }
 
-    /// Whether the entry at this index may have created groups with this stamp. A stamp of 0 fits any entry.
+    /// Returns whether the entry at index `created` may have created groups with `stamp`. That is assumed if the stamp
+    /// is 0, or if the entry is so old that its groups may have been dropped from the census.
     #[must_use]
     pub fn fits(&self, created: Index, stamp: Stamp) -> bool {
         let mut origins = self.living.iter().chain(&self.deleted);
@@ -92,7 +99,7 @@ impl Census {
     }
 }
 
-/// The groups among which this one was created.
+/// Returns the range that contains `group`.
 fn find(origins: &[Origin], group: GroupId) -> Option<&Origin> {
     let at = origins.partition_point(|origin| origin.last < group);
     origins.get(at).filter(|origin| origin.first <= group)

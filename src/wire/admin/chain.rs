@@ -1,22 +1,27 @@
-//! The effect chain of a replica. Replicas compare their chains to check that their machines agree.
+//! Defines the request for a replica's *effect chain*: a running hash of everything that its state machine has
+//! produced.
+//!
+//! Replicas of a group must have the same hash at the same index. Comparing the chains therefore reveals state machines
+//! that have diverged.
 
 use margay_types::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
-/// Samples are taken at multiples of this index, so that replicas with different applied indexes have some in common.
+/// The distance between the indexes at which the effect chain is sampled. All replicas sample at multiples of it, so
+/// that replicas with different applied indexes still have samples to compare.
 pub const CHAIN_SAMPLE_STEP: u64 = 4_096;
 
-/// Number of samples in an answer. They are the newest ones.
+/// The maximum number of samples in a `Chain`. It contains the newest samples.
 pub const CHAIN_SAMPLES_MAX: usize = 16;
 
-/// Asks a node for the chain of its replica of a group.
+/// Asks a node for the effect chain of its replica of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainRequest {
     /// The group whose chain is wanted.
     pub group: GroupId,
 }
 
-/// The value of the chain after an entry.
+/// The value of the effect chain after an entry was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainLink {
     /// Index of the entry.
@@ -25,7 +30,8 @@ pub struct ChainLink {
     pub hash: [u8; 16],
 }
 
-/// The chain of a replica, up to its applied index.
+/// The effect chain of a replica: a running hash of its state machine's outputs, at the applied index and at some
+/// earlier indexes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chain {
     /// The link at the applied index.
@@ -35,7 +41,7 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// The hash at `index`; `None` if this answer does not contain it.
+    /// Returns the hash at `index`, or `None` if this answer does not contain it.
     #[must_use]
     pub fn at(&self, index: Index) -> Option<[u8; 16]> {
         core::iter::once(&self.applied)

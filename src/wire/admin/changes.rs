@@ -1,7 +1,8 @@
-//! Operators begin, list and cancel changes of the members of groups, and set the settings of the cluster.
+//! Defines the requests with which operators begin, list and cancel membership changes of Raft groups.
 //!
-//! The leader of group 0 answers. It refuses a request that changes something as `NotReady` until that is in force, so
-//! who asks repeats it.
+//! The leader of group 0 (the metadata group) answers these requests. Group 0 stores the *wanted* members of each
+//! group, and its leader moves replicas until the groups have those members. A request that changes something is
+//! refused as `NotReady` until group 0 has applied it, so the requester must repeat it.
 
 use super::members::Intent;
 use core::fmt;
@@ -9,18 +10,18 @@ use core::str::FromStr;
 use margay_types::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The nodes of the members of a group. Both lists are sorted.
+/// The nodes on which a group has its replicas. Both lists are sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Members {
-    /// Those that vote.
+    /// The nodes that have a voting replica.
     pub voters: Vec<NodeId>,
-    /// Those that have a replica without a vote.
+    /// The nodes that have a non-voting replica.
     pub passive: Vec<NodeId>,
 }
 
 impl Members {
-    /// These nodes, each once. One that is in both lists votes.
+    /// Sorts both lists and removes duplicates. A node that is in both lists becomes a voter.
     #[must_use]
     pub fn new(mut voters: Vec<NodeId>, mut passive: Vec<NodeId>) -> Self {
         voters.sort_unstable();
@@ -31,41 +32,41 @@ impl Members {
         Self { voters, passive }
     }
 
-    /// The voters, and then the others.
+    /// Returns the nodes of the voters, followed by those of the passive members.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.voters.iter().chain(&self.passive).copied()
     }
 
-    /// Is this node one of them?
+    /// Returns whether `node` is in either list.
     #[must_use]
     pub fn has(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.passive.contains(&node)
     }
 }
 
-/// Why the members of groups change. Its text, such as `leave-4`, is the name of the change.
+/// The reason for a membership change. Its text form, such as `leave-4`, is the name of the change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Cause {
-    /// A node gets its replica of group 0.
+    /// A joining node gets its replica of group 0 (the metadata group).
     Join(NodeId),
-    /// A node hands over its replicas.
+    /// A leaving node hands its replicas over to other nodes.
     Leave(NodeId),
-    /// A node is gone, and its replicas are made elsewhere.
+    /// A node is gone from the cluster, and its replicas are recreated on other nodes.
     Remove(NodeId),
-    /// A node has another data directory, which gets its replicas.
+    /// A node's data directory was replaced, and the new directory gets new replicas of the node's groups.
     Replace(NodeId),
-    /// A node has been silent for `dead_after`.
+    /// A node has been silent for the time in the setting `dead_after`.
     Dead(NodeId),
     /// An operator moves a replica of this group.
     Move(GroupId),
     /// An operator changes the number of replicas of this keyspace.
     Alter(String),
-    /// An operator evens out the replicas.
+    /// An operator has asked to spread the replicas evenly.
     Rebalance,
-    /// Groups get members that they lack, or return to those from before a cancelled change.
+    /// Groups get members that they lack, or return to the members that they had before a cancelled change.
     Refill,
-    /// Groups are asked for their members, after an upgrade or a recovery.
+    /// Group 0 asks the groups for their current members, after an upgrade or a forced recovery.
     Survey,
 }
 
@@ -108,75 +109,79 @@ impl FromStr for Cause {
     }
 }
 
-/// What an operator wants done.
+/// A membership change that an operator requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Order {
-    /// Moves one replica.
+    /// Moves one replica to another node.
     Move {
-        /// Its group.
+        /// The group of the replica.
         group: GroupId,
-        /// The node that has it.
+        /// The node that has the replica.
         from: NodeId,
-        /// The node that gets it.
+        /// The node that gets the replica.
         to: NodeId,
     },
-    /// Gives all groups of a keyspace other numbers of members. One that is `None` stays.
+    /// Changes the number of members of all groups of a keyspace.
     Alter {
         /// The name of the keyspace.
         keyspace: String,
-        /// The number of voters.
+        /// The new number of voters, or `None` to leave it unchanged.
         replicas: Option<u16>,
-        /// The number of passive members.
+        /// The new number of passive (non-voting) members, or `None` to leave it unchanged.
         passive: Option<u16>,
     },
-    /// Spreads replicas over zones, and evens them out over shards. Since rules 13 it also evens out the preferred
-    /// leaders. A group that only gets another leader is reported as a [`Move`] between equal members.
+    /// Spreads the replicas over zones, and evenly over shards. Since rules (cluster version) 13, it also spreads the
+    /// preferred leaders evenly. A group that only gets a different preferred leader is reported as a [`Move`] with the
+    /// same members before and after.
     Rebalance,
-    /// The groups that have not finished this change return to their earlier members.
+    /// Cancels a change. The groups that have not finished it return to their earlier members.
     Cancel(Cause),
-    /// Raises the number of voters to which the groups of a keyspace grow as nodes join. It leaves a keyspace alone
-    /// whose number an operator has chosen. It needs rules 13.
+    /// Raises the number of voters to which the groups of a keyspace grow as nodes join. It has no effect on a keyspace
+    /// whose number of voters an operator has chosen. Requires rules (cluster version) 13.
     Grow {
         /// The name of the keyspace.
         keyspace: String,
-        /// The number of voters.
+        /// The number of voters to grow to.
         replicas: u16,
     },
 }
 
-/// Plans or begins a change. The answer lists the moves that are not wanted yet, so it is empty once that has begun.
+/// A request to plan or begin a membership change.
+///
+/// The answer lists the moves that group 0 (the metadata group) has not recorded yet. So a dry run returns all moves,
+/// and the list is empty once the change has begun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ChangeRequest {
-    /// The change.
+    /// The requested change.
     pub order: Order,
-    /// Whether to begin.
+    /// Whether to begin the change, or only to plan it.
     pub intent: Intent,
 }
 
 impl ChangeRequest {
-    /// A request for this change.
+    /// Creates a request from its fields.
     #[must_use]
     pub const fn new(order: Order, intent: Intent) -> Self {
         Self { order, intent }
     }
 }
 
-/// How the members of one group change.
+/// The planned change of one group's members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Move {
-    /// The group.
+    /// The group whose members change.
     pub group: GroupId,
-    /// The members that are wanted now.
+    /// The members that the group should have without the change.
     pub before: Members,
-    /// Those that the change wants.
+    /// The members that the group should have after the change.
     pub after: Members,
 }
 
 impl Move {
-    /// A group goes from some members to others.
+    /// Creates a move from its fields.
     #[must_use]
     pub const fn new(group: GroupId, before: Members, after: Members) -> Self {
         Self {
@@ -187,13 +192,13 @@ impl Move {
     }
 }
 
-/// Why a change does not begin. Nothing was changed.
+/// The reason why a request was refused. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ChangeRefusal {
-    /// The rules in force are too old. Raise them first.
+    /// The cluster's rules (its version) are too old. Finalize the upgrade first.
     RulesNeeded,
-    /// This change must end first.
+    /// The given change must end first.
     Busy(Cause),
     /// The cluster has no such group.
     NoSuchGroup(GroupId),
@@ -201,7 +206,7 @@ pub enum ChangeRefusal {
     NoSuchKeyspace(String),
     /// The cluster has no such node.
     NoSuchNode(NodeId),
-    /// The members of group 0 follow from the nodes.
+    /// The members of group 0 (the metadata group) cannot be chosen, because they follow from the cluster's nodes.
     SystemGroup,
     /// The group has no replica on this node.
     NoReplica(GroupId, NodeId),
@@ -209,40 +214,40 @@ pub enum ChangeRefusal {
     HasReplica(GroupId, NodeId),
     /// This node is draining or leaving, and gets no replicas.
     NotActive(NodeId),
-    /// This node has no room for a replica.
+    /// This node has no capacity for another replica.
     Full(NodeId),
     /// This node does not answer.
     Down(NodeId),
-    /// Too few voters of this group answer, now or after the change.
+    /// The voters of this group that answer are not a quorum, either now or after the change.
     NoQuorum(GroupId),
     /// No node can take a replica of this group.
     NoNode(GroupId),
     /// No other node would remain.
     LastNode,
-    /// The cluster began this change by itself.
+    /// The change cannot be cancelled, because the cluster began it automatically.
     NotCancellable(Cause),
     /// A name or a number is not valid. The text says which.
     Invalid(String),
-    /// The binary of this node lacks this machine, in this version.
+    /// The binary of this node lacks the state machine with this name in this version.
     LacksMachine(NodeId, String, u32),
 }
 
-/// Asks for the changes that are under way.
+/// Asks for the membership changes that are in progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ChangeListRequest;
 
-/// Why a change of one group cannot go on.
+/// The reason why the membership change of one group cannot make progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// Too few of its voters answer.
+    /// Too few of the group's voters answer.
     NoQuorum,
     /// This node does not answer.
     Down(NodeId),
     /// No leader of the group answers.
     NoLeader,
-    /// Its leader gave this reason.
+    /// The group's leader has given this reason.
     Held(String),
     /// No node can take a replica.
     NoNode,
@@ -260,28 +265,29 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// A change that is under way.
+/// The progress of a membership change, which may involve many groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Change {
-    /// Its cause, which is also its name.
+    /// The cause of the change, which is also its name.
     pub cause: Cause,
-    /// The number of groups that have not finished.
+    /// The number of groups that have not finished the change.
     pub left_count: u32,
-    /// The number of those that cannot go on.
+    /// The number of unfinished groups that cannot make progress.
     pub stuck_count: u32,
-    /// One of them, and why. It is [`Obstacle::NoNode`] only if that holds for all.
+    /// One of the stuck groups, and its obstacle. The obstacle is [`Obstacle::NoNode`] only if all stuck groups have
+    /// that obstacle.
     pub stuck: Option<(GroupId, Obstacle)>,
-    /// The number of groups that fill a replica now.
+    /// The number of groups in which a new replica is catching up.
     pub filling_count: u32,
-    /// What those replicas have received.
+    /// The number of bytes that those new replicas have received.
     pub done_bytes: u64,
-    /// What they still lack, as an estimate.
+    /// An estimate of the bytes that those new replicas still lack.
     pub left_bytes: u64,
 }
 
 impl Change {
-    /// A change without groups.
+    /// Creates a change that involves no groups yet.
     #[must_use]
     pub const fn new(cause: Cause) -> Self {
         Self {
@@ -295,7 +301,7 @@ impl Change {
         }
     }
 
-    /// Why some of its groups cannot go on, in words.
+    /// Returns a text that says why groups are stuck, or `None` if no group is stuck.
     #[must_use]
     pub fn stuck_text(&self) -> Option<String> {
         let (group, obstacle) = self.stuck.as_ref()?;

@@ -1,4 +1,8 @@
-//! Claims reserve blank nodes for one bootstrap, so that of two concurrent attempts one fails completely.
+//! Defines *claims*, which reserve nodes for one attempt to bootstrap a cluster.
+//!
+//! A bootstrap sends the *genesis* (the cluster's name and its first nodes) to *blank* nodes, which belong to no
+//! cluster yet. Two concurrent attempts could each get some of the nodes. So an attempt first claims all its nodes, and
+//! the attempt that loses changes nothing.
 //!
 //! ```text
 //!   blank ──claim──> reserved for this attempt ──genesis──> member
@@ -6,27 +10,30 @@
 //!     └── expired, released, or restarted: the claim is not on disk
 //! ```
 //!
-//! A claim is sent in the frame of a bootstrap, with an additional field after the genesis. A node of an older version
-//! without claims refuses the request because of the extra bytes, and changes nothing.
+//! A claim is sent in the same kind of frame as a bootstrap, with an additional field after the genesis. A node of an
+//! older version without claims refuses the request because of the extra bytes, and changes nothing.
 
 use margay_types::{ClusterId, Incarnation};
 use serde::{Deserialize, Serialize};
 
-/// Asks a blank node to reserve itself for an attempt. Repeating the request restarts the time.
+/// Asks a node that belongs to no cluster to reserve itself for one bootstrap attempt. Repeating the request restarts
+/// the claim's timeout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// The canonical bytes of a [`crate::genesis::Genesis`].
+    /// The canonical encoding of the [`crate::genesis::Genesis`] (the initial configuration) of the cluster to be
+    /// formed.
     pub genesis: Vec<u8>,
-    /// Duration of the claim from now on, in milliseconds. 0 releases the node.
+    /// The duration of the claim in milliseconds, counted from the arrival of the request. 0 ends the claim.
     pub hold_ms: u32,
 }
 
 /// The answer to a claim. The node stores nothing on disk for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claimed {
-    /// The node is reserved, and accepts no other genesis until the time is over. Or it already has this genesis.
+    /// The node is reserved, and accepts no other genesis until the claim ends. This is also the answer if the node
+    /// already has this genesis.
     Yours,
-    /// The node is reserved for another attempt at the moment. Ask again.
+    /// The node is currently reserved for another attempt. Repeat the request later.
     Busy {
         /// The cluster that the other attempt would form.
         cluster: ClusterId,
@@ -40,12 +47,12 @@ pub enum Claimed {
         /// That cluster's name.
         name: String,
     },
-    /// The genesis does not name its data directory.
+    /// The genesis does not list the node's data directory.
     NotMe {
-        /// The data directory that answers at this address.
+        /// The id of the data directory that the node really has.
         incarnation: Incarnation,
     },
-    /// The bytes are not a genesis.
+    /// The bytes in the request are not a valid genesis.
     NotAGenesis {
         /// Why the bytes are not a genesis.
         reason: String,

@@ -1,12 +1,16 @@
-//! The map with the fields that were added to it.
+//! Extends the cluster map, from which clients learn where nodes and groups are, with the fields that later protocol
+//! versions have added.
+//!
+//! A decoder rejects trailing bytes, so a server cannot simply append new fields: older clients would fail. Instead,
+//! the client says how many additional fields it wants. It asks for the fields of the protocol version that both sides
+//! speak.
 //!
 //! ```text
-//!   request   │ nothing, or the number of fields minus 1 │
-//!   answer    │ Map │ first field │ second field │ ...          as many as were asked for
+//!   request   │ empty for no additional fields, or else their number minus 1 │
+//!   answer    │ Map │ first field │ second field │ ...          as many fields as were requested
 //! ```
 //!
-//! No reader accepts bytes that it does not know, so a client says how many fields it wants: those of the protocol that
-//! both sides speak. A new field is a row at the end of the table, which the shard fills when it answers.
+//! To add a field, append a row to the `fields!` table below, and fill the field where the shard answers the request.
 
 use super::encoding::{decode, encode, take};
 use super::map::Map;
@@ -20,23 +24,24 @@ const ANSWER: &str = "operator answer";
 
 macro_rules! fields {
     ($($(#[doc = $text:literal])* $name:ident: $field:ty = $since:expr;)*) => {
-        /// The map with all that was added to it. A field that was not asked for has its default.
+        /// The cluster map, with all fields that later protocol versions have added. A field that was not requested has
+        /// its default value.
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub struct ClusterMap {
-            /// What every version sends.
+            /// The part of the map that every protocol version has.
             pub map: Map,
             $($(#[doc = $text])* pub $name: $field,)*
         }
 
-        /// For each field, the first protocol that has it.
+        /// For each additional field, the first protocol version that has it.
         const SINCE: &[Rules] = &[$($since),*];
 
         impl ClusterMap {
-            /// Appends the output of the answer to a request for these fields.
+            /// Appends the encoded map to `out`, with only the additional fields that `fields` requests.
             ///
             /// # Errors
-            /// `BadBody` when serde refuses a value, which does not happen for these types.
+            /// Returns `BadBody` if serde refuses a value, which does not happen for these types.
             pub fn encode(&self, out: &mut Vec<u8>, fields: MapFields) -> Result<(), WireError> {
                 encode(out, &self.map)?;
                 let mut wanted = 0..fields.0;
@@ -46,10 +51,10 @@ macro_rules! fields {
                 Ok(())
             }
 
-            /// Reads that output.
+            /// Decodes the output of an answer to a request for `fields`.
             ///
             /// # Errors
-            /// When the bytes do not decode, or have other fields than these.
+            /// Fails if the bytes do not decode, or if they have more or fewer fields than were requested.
             pub fn decode(output: &[u8], fields: MapFields) -> Result<Self, WireError> {
                 let (map, mut rest) = take::<Map>(ANSWER, output)?;
                 let (mut whole, mut wanted) = (Self::from(map), 0..fields.0);
@@ -70,29 +75,33 @@ macro_rules! fields {
 }
 
 fields! {
-    /// The slots of the keyspaces whose keys are spread, by name.
+    /// The assignment of key slots to groups, for each keyspace whose keys are spread. Sorted by keyspace name.
     slots: Vec<KeyspaceSlots> = Rules::SLOTS;
-    /// Whether the node has answered without word from a quorum of group 0. Then the map may be of any age.
+    /// Whether the node has answered without confirmation from a quorum of group 0 (the metadata group). The map may
+    /// then be arbitrarily old.
     is_unconfirmed: bool = Rules::MEMBERS;
-    /// The recoveries of group 0 that the map has passed. A later history outranks a greater version.
+    /// The forced recoveries of group 0 that the map reflects. A map with a later history is newer, even if the other
+    /// map has a greater version.
     history: Option<History> = Rules::TRUST;
-    /// Whether the node lacks a connection to another one. Then a recovery may have given it up without its knowledge.
+    /// Whether the node lacks a connection to another node. A forced recovery may then have excluded this node from the
+    /// cluster without its knowledge.
     misses_nodes: bool = Rules::TRUST;
 }
 
-/// A request for the map: how many fields of [`ClusterMap`] shall follow the [`Map`].
+/// A request for the cluster map. It holds the number of additional fields of [`ClusterMap`] that are to follow the
+/// [`Map`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MapFields(u8);
 
 impl MapFields {
-    /// The fields that a server of this protocol has.
+    /// Returns a request for all fields that a server with the given protocol version has.
     #[must_use]
     pub fn of_protocol(protocol: u16) -> Self {
         let known = SINCE.iter().take_while(|since| since.number() <= protocol);
         Self(u8::try_from(known.count()).expect("the table is short"))
     }
 
-    /// Appends the frame of the request.
+    /// Appends the request to `out`, as a frame with the request number `number`.
     pub fn write_request(self, out: &mut Vec<u8>, number: u64) {
         let mut frame = FrameWriter::begin(out, FrameKind::Map, number);
         if let Some(last) = self.0.checked_sub(1) {
@@ -101,7 +110,7 @@ impl MapFields {
         frame.finish();
     }
 
-    /// Reads the body of that frame. A field that this version does not have is an error.
+    /// Decodes the body of a `Map` frame. Fails if it requests a field that this version does not have.
     pub(super) fn read_request(body: &[u8]) -> Result<Self, WireError> {
         if body.is_empty() {
             return Ok(Self(0));

@@ -1,4 +1,4 @@
-//! What a node knows about its process and its host.
+//! Defines the request for diagnostic information about a node's process and the computer that it runs on.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,5 +7,6 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct DiagnosisRequest {}
 
-/// Texts for people, each after its name: the newest lines of the log, the settings, the threads, and more.
+/// Human-readable diagnostic texts, as pairs of a name and a text. They include the newest lines of the node's text
+/// log, its settings and its threads.
 pub type Diagnosis = Vec<(String, String)>;

@@ -1,14 +1,15 @@
-//! The encoding of requests and their answers: postcard.
+//! Encodes and decodes operators' requests and their answers with postcard, a binary format for serde.
 
 use crate::error::WireError;
 use crate::layout;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Appends the encoding of a value of this module. The operations of group 0's machine use it.
+/// Appends the postcard encoding of `value` to `out`. The operations of group 0 (the metadata group) use this encoding
+/// too.
 ///
 /// # Errors
-/// `BadBody` when serde refuses the value, which does not happen for these types.
+/// Returns `BadBody` if serde refuses the value, which does not happen for the types of this module.
 pub fn encode<T: Serialize>(out: &mut Vec<u8>, value: &T) -> Result<(), WireError> {
     postcard::to_extend(value, Appender(out))
         .map(|_| ())
@@ -17,17 +18,17 @@ pub fn encode<T: Serialize>(out: &mut Vec<u8>, value: &T) -> Result<(), WireErro
         })
 }
 
-/// Decodes a value of this module. No other bytes may follow.
+/// Decodes a postcard value that must fill `bytes` exactly. `what` names the value in errors.
 ///
 /// # Errors
-/// `BadBody` when the bytes do not decode, `Trailing` when other bytes follow.
+/// Returns `BadBody` if the bytes do not decode, and `Trailing` if other bytes follow the value.
 pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, WireError> {
     let (value, remainder) = take(what, bytes)?;
     layout::end(what, remainder)?;
     Ok(value)
 }
 
-/// Decodes a value from the front of `bytes`, and gives what follows it.
+/// Decodes a value from the front of `bytes`, and returns it together with the remaining bytes.
 pub(super) fn take<'a, T: DeserializeOwned>(
     what: &'static str,
     bytes: &'a [u8],

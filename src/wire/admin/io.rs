@@ -1,29 +1,31 @@
-//! How a node reaches its sockets and its disk.
+//! Defines the request that reports how a node does its network and disk I/O. A node normally uses io_uring and direct
+//! I/O, but can fall back to epoll and to the page cache.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Asks a node for its [`IoReport`]. Nodes before 0.1.2 refuse it; they always use io_uring and direct I/O.
+/// Asks a node for its [`IoReport`]. Nodes before version 0.1.2 refuse the request, and always use io_uring and direct
+/// I/O.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IoRequest {
-    /// Tells it from the empty `TimingRequest`, whose kind of frame it shares.
+    /// Distinguishes this request from the empty `TimingRequest`, which uses the same kind of frame.
     mark: u8,
 }
 
-/// Where a node departs from io_uring with direct I/O.
+/// Reports whether a node uses io_uring and direct I/O, and the reasons if it does not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct IoReport {
-    /// Why it uses epoll and threads; `None` if it uses io_uring.
+    /// The reason why the node uses epoll and threads, or `None` if it uses io_uring.
     pub epoll_because: Option<String>,
-    /// Why its files go through the page cache; `None` if it uses direct I/O.
+    /// The reason why the node's files go through the page cache, or `None` if it uses direct I/O.
     pub buffered_because: Option<String>,
-    /// The risks of its file system, each with the number of its code.
+    /// Warnings about the node's file system. Each has the number of its message code, and a text.
     pub warnings: Vec<(u16, String)>,
 }
 
 impl IoReport {
-    /// The driver, as the setting `io.driver` names it.
+    /// Returns the name of the I/O driver, as the setting `io.driver` spells it: `epoll` or `uring`.
     #[must_use]
     pub const fn driver(&self) -> &'static str {
         if self.epoll_because.is_some() {
@@ -33,7 +35,7 @@ impl IoReport {
         }
     }
 
-    /// `direct` or `buffered`.
+    /// Returns how the node accesses its files: `direct` or `buffered`.
     #[must_use]
     pub const fn files(&self) -> &'static str {
         if self.buffered_because.is_some() {
@@ -44,7 +46,7 @@ impl IoReport {
     }
 }
 
-/// `io_uring, direct I/O`, or what takes their place and why.
+/// Writes `io_uring, direct I/O`, or else the fallbacks that the node uses, with their reasons.
 impl fmt::Display for IoReport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.epoll_because {

@@ -1,63 +1,69 @@
-//! The entries that machines keep, and what a node's logs have to do for them.
+//! Defines the requests that report on kept entries, and on the logs of a node.
+//!
+//! A *kept entry*, also called a *live* entry, is a log entry that a state machine retains as part of its state,
+//! instead of copying its data into each snapshot. After a restart, the machine is *rebuilt*: it is given these entries
+//! again. To free disk space, the log copies kept entries out of its old segment files.
 
 use margay_types::{GroupId, Index, ShardId};
 use serde::{Deserialize, Serialize};
 
-/// Asks a node what its replica of a group keeps.
+/// Asks a node about the log entries that its replica of a group keeps as part of the state machine's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeptRequest {
     /// The group of the replica.
     pub group: GroupId,
-    /// Entries that another replica has lost.
+    /// The indexes of entries that another replica has lost. `KeptReport::held` says which of them this replica has.
     pub sought: Vec<Index>,
 }
 
 impl KeptRequest {
-    /// The request for this group.
+    /// Creates a request from its fields.
     #[must_use]
     pub const fn new(group: GroupId, sought: Vec<Index>) -> Self {
         Self { group, sought }
     }
 }
 
-/// What a replica keeps.
+/// A report on the kept (live) entries of one replica: the log entries that are part of its state machine's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeptReport {
-    /// The live entries by command type; `None` if the machine has no command that keeps its entry.
+    /// The kept entries, summarised by command type. `None` if the machine has no command that keeps its entry.
     pub live: Option<Vec<LiveCommands>>,
-    /// The entry that the machine gets back next, while it is rebuilt.
+    /// While the machine is being rebuilt from its kept entries, the index of the next entry that it is given.
     pub rebuilding_at: Option<Index>,
     /// Whether the machine has stopped, for any reason.
     pub is_stopped: bool,
-    /// The last entry that it has applied.
+    /// The index of the last entry that the machine has applied.
     pub applied: Index,
-    /// The first live entries that it cannot read, and that no member has sent.
+    /// The indexes of kept entries that the replica cannot read, and that no other member has sent to it. Only the
+    /// first such entries are listed.
     pub lost: Vec<Index>,
-    /// Whether more entries may be lost than a replica lists.
+    /// Whether `lost` has reached its maximum length, so that more entries may be lost.
     pub may_lack_more: bool,
-    /// The sought entries that its log has, or whose effect its machine has.
+    /// The entries from `KeptRequest::sought` that are in the replica's log, or whose effect is in its machine's state.
     pub held: Vec<Index>,
-    /// Bytes that the log of its shard has written for all groups, since the start of the process.
+    /// The number of bytes that the shard's log has written for all groups, since the process started.
     pub written_bytes: u64,
-    /// Those of them that are kept entries, copied to free segments.
+    /// The part of `written_bytes` that consists of kept entries, which were copied in order to free their old
+    /// segments.
     pub copied_bytes: u64,
 }
 
-/// The live entries of one command type.
+/// A summary of the kept entries of one command type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LiveCommands {
-    /// The number of the command.
+    /// The operation id of the command.
     pub operation: u16,
-    /// The number of its entries.
+    /// The number of kept entries of this command.
     pub count: u64,
-    /// The size of their records.
+    /// The total size of their log records.
     pub bytes: u64,
-    /// The index of the oldest one.
+    /// The index of the oldest of these entries.
     pub oldest: Index,
-    /// The version of the machine that applied it.
+    /// The version of the machine that applied the oldest entry.
     pub oldest_version: u32,
 }
 
@@ -65,16 +71,17 @@ pub struct LiveCommands {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsRequest;
 
-/// The logs of a node.
+/// A report on the logs of a node: whether they were full, and which state machine versions their kept entries need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogsReport {
-    /// The shards whose logs refuse commands, or did so a moment ago.
+    /// The shards whose logs refuse commands for lack of space, or did so recently.
     pub lately_full: Vec<ShardId>,
-    /// The machines of its binary whose newest version keeps entries.
+    /// The names of the machines in the node's binary whose newest version keeps entries.
     pub keeping_machines: Vec<String>,
-    /// For each machine with live entries on this node: the oldest version that applied one, and its group.
+    /// For each machine with kept entries on this node: its name, the oldest version that applied such an entry, and
+    /// the group of that entry.
     pub oldest_versions: Vec<(String, u32, GroupId)>,
-    /// Whether a shard has not answered.
+    /// Whether the report is incomplete, because a shard has not answered.
     pub is_partial: bool,
 }

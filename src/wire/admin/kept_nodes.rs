@@ -1,33 +1,41 @@
-//! What a node keeps about the nodes of its cluster, in the files `nodes.a` and `nodes.b`.
+//! Defines the content of the files `nodes.a` and `nodes.b`, in which a node stores its copy of the cluster's node
+//! table.
 //!
-//! The files exist once the nodes differ from those of the genesis. They are a copy: a node that has lost both gets the
-//! table back from group 0 or from a peer.
+//! The table has a row for each data directory that has belonged to the cluster. A directory is identified by its
+//! *incarnation*. Group 0 (the metadata group) owns the table. A *forced recovery* of group 0, in which it continues
+//! without its quorum, can lose recent rows, so the files also retain the rows from before a recovery.
+//!
+//! The files exist once the nodes differ from those with which the cluster was formed. A node that has lost both files
+//! gets the table back from group 0 or from another node.
 
 use super::moves::MoveCounts;
 use super::node_table::{NodeAddress, NodeEnd, NodeRow, NodeTable};
 use margay_types::{Ballot, Incarnation};
 use serde::{Deserialize, Serialize};
 
-/// Most rows that are remembered from before a recovery. The oldest ones make room.
+/// The maximum number of rows in `KeptNodes::former`. Beyond it, the oldest rows are dropped.
 const FORMER_ROWS_MAX: usize = 256;
 
-/// The content of the files.
+/// A node's stored knowledge of the cluster's nodes, which is the content of each of the files `nodes.a` and `nodes.b`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeptNodes {
-    /// The newest table that the node has seen. It has no rows while the genesis and the places say everything.
+    /// The newest node table that the node has seen. It has no rows as long as the nodes follow from the cluster's
+    /// initial configuration and the recorded replacements (`system::Places`).
     pub table: NodeTable,
-    /// Rows that a recovery of group 0 has dropped, and may merge. Only the end of the own one is obeyed.
+    /// The rows that a forced recovery of group 0 has dropped from the table, and may still merge back. Of these rows,
+    /// the node acts only on its own, if that says that the node is gone.
     pub former: Vec<NodeRow>,
-    /// Addresses from an operator that the table does not have yet.
+    /// New addresses from an operator that the table does not have yet.
     pub addresses: Vec<NodeAddress>,
-    /// The moves that data directories have confirmed. They follow the other fields, if there are any.
+    /// The counts of the moves to new addresses that data directories have confirmed. They are encoded after the other
+    /// fields, and only if there are any.
     #[serde(skip)]
     pub moves: MoveCounts,
 }
 
 impl KeptNodes {
-    /// Reads the body of a copy. `None` if it does not decode.
+    /// Decodes the body of one of the two files. Returns `None` if it does not decode.
     #[must_use]
     pub fn decode(body: &[u8]) -> Option<Self> {
         let (kept, remainder): (Self, _) = postcard::take_from_bytes(body).ok()?;
@@ -35,10 +43,10 @@ impl KeptNodes {
         Some(Self { moves, ..kept })
     }
 
-    /// The body of a copy.
+    /// Encodes the body of one of the two files.
     ///
     /// # Panics
-    /// Never: the fields are plain data.
+    /// Does not panic in practice, because the fields are plain data.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let body = match self.moves.is_empty() {
@@ -48,18 +56,22 @@ impl KeptNodes {
         body.expect("plain data is encoded")
     }
 
-    /// Why a data directory is gone, if it is.
+    /// Returns the reason why a data directory is gone from the cluster, or `None` if it is not known to be gone.
     #[must_use]
     pub fn end_of(&self, incarnation: Incarnation) -> Option<NodeEnd> {
         let former = || self.former.iter().find(|it| it.incarnation == incarnation);
         self.table.row_of(incarnation).or_else(former)?.end
     }
 
-    /// Writes down the end of the node that keeps these files, if a recovery has dropped its row and gone on without
-    /// it. `promised` is the greatest ballot that the node has promised.
+    /// Marks this node's own former row as `Forgotten` if a forced recovery has dropped that row, and the cluster has
+    /// continued without the node. `own` is the node's data directory, and `promised` is the greatest ballot (the id of
+    /// a recovery) that the node has promised to obey.
     ///
-    /// A node that has just joined may get an older table, but has no row from an earlier history. And a recovery
-    /// merges the rows of its survivors only after it has begun the new history, so these wait.
+    /// A missing row is not enough evidence, for two reasons:
+    ///
+    /// * A node that has just joined may receive an older table without its row. Such a node has no row in `former`.
+    /// * A recovery merges the rows of the surviving nodes only after it has begun. A node that has promised the
+    ///   recovery's ballot therefore waits for its row, unless its node number has been given to another directory.
     pub fn end_if_forgotten(&mut self, own: Incarnation, promised: Ballot) {
         let table = &self.table;
         let row = self.former.iter_mut().find(|it| it.incarnation == own);
@@ -73,14 +85,17 @@ impl KeptNodes {
         }
     }
 
-    /// Has the cluster another member than this one? `None` if the table has no rows.
+    /// Returns whether the cluster has a current node other than `own`, or `None` if the table has no rows.
     #[must_use]
     pub fn has_peers(&self, own: Incarnation) -> Option<bool> {
         let has_peers = self.table.members().any(|row| row.incarnation != own);
         (!self.table.rows.is_empty()).then_some(has_peers)
     }
 
-    /// Takes another table in the place of its own.
+    /// Replaces the stored table with `table`.
+    ///
+    /// If `table` reflects a later forced recovery, the old rows move to `former`. Former rows and operators' addresses
+    /// that add nothing to the new table are dropped.
     pub fn adopt(&mut self, table: NodeTable) {
         let before = std::mem::replace(&mut self.table, table);
         let table = &self.table;

@@ -1,14 +1,18 @@
-//! Keyspaces, which are named sets of groups.
+//! Defines the requests that create, delete and list keyspaces.
+//!
+//! A *keyspace* is a named set of Raft groups that run the same state machine. Group 0, the cluster's metadata group,
+//! stores the list of keyspaces.
 
 use margay_types::{GroupId, Index, Rules};
 use serde::{Deserialize, Serialize};
 
-/// Creates a keyspace. This is one command on group 0, which also assigns the ids of the new groups.
+/// A request to create a keyspace. The creation is a single command of group 0 (the metadata group), which also assigns
+/// the ids of the new groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceCreate {
     /// The name, which must follow the rules of [`crate::genesis::check_name`].
     pub name: String,
-    /// Name of the groups' machine, as registered in the servers.
+    /// The name of the groups' state machine, as it is registered in the servers.
     pub machine: String,
     /// The version of the machine with which the groups start.
     pub machine_version: u32,
@@ -16,7 +20,7 @@ pub struct KeyspaceCreate {
     pub options: Vec<u8>,
     /// The number of groups.
     pub groups: u32,
-    /// The number of members of each group; 0 for the default.
+    /// The number of replicas of each group, or 0 for the default.
     pub replicas: u16,
 }
 
@@ -27,67 +31,68 @@ pub enum KeyspaceRefusal {
     Exists,
     /// The name is empty, too long, or has invalid characters.
     BadName,
-    /// No server has this machine.
+    /// The server lacks this state machine or this version of it, or cannot use the machine.
     UnknownMachine,
-    /// The machine does not decode its options.
+    /// The options are not valid. For example, the machine cannot decode them.
     BadOptions,
-    /// The number is 0, or larger than the cluster allows.
+    /// The number of groups is 0, or larger than the cluster allows.
     BadGroupCount {
         /// The largest number that is allowed.
         max: u32,
     },
-    /// There are fewer nodes than members, or a group cannot have this many.
+    /// The cluster has fewer nodes than the requested number of replicas, or a group cannot have that many.
     BadReplicaCount {
         /// The largest number that is allowed.
         max: u16,
     },
 }
 
-/// The answer to a creation.
+/// The answer to a `KeyspaceCreate`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyspaceCreated {
     /// The keyspace was created. Its nodes create the groups at once.
     Created(Keyspace),
-    /// The keyspace already existed, created by the same request.
+    /// The keyspace already existed, and was created by an identical request.
     Existed(Keyspace),
-    /// It was not created.
+    /// The keyspace was not created, for the given reason.
     Refused(KeyspaceRefusal),
 }
 
-/// A keyspace, as group 0 knows it.
+/// The description of a keyspace, which is a named set of Raft groups that run the same state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keyspace {
-    /// Its name, which is unique in the cluster.
+    /// The name of the keyspace, which is unique in the cluster.
     pub name: String,
-    /// The machine of its groups.
+    /// The name of the state machine that the groups run.
     pub machine: String,
-    /// The version of the machine. In a list, this is the version that the groups should have. Elsewhere, it is the
-    /// version with which they started.
+    /// The version of the machine. In a `KeyspaceList`, this is the version that the groups should have. Elsewhere, it
+    /// is the version with which they started.
     pub machine_version: u32,
-    /// Index of the entry of group 0 that created it.
+    /// The index of the entry of group 0 (the metadata group) that created the keyspace.
     pub created: Index,
-    /// Its groups, in the order to which keys are mapped.
+    /// The groups of the keyspace, in the order in which keys are mapped to them.
     pub groups: Vec<GroupId>,
 }
 
-/// Deletes a keyspace with its groups and everything in them. This is one command on group 0.
+/// A request to delete a keyspace, with its groups and all their data. The deletion is a single command of group 0 (the
+/// metadata group).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceDelete {
-    /// The name.
+    /// The name of the keyspace.
     pub name: String,
-    /// The entry of group 0 that created it: see [`Keyspace::created`]. A later keyspace of the same name is another
-    /// one, and is not deleted if the request is repeated.
+    /// The [`Keyspace::created`] of the keyspace. It keeps a repeated request from deleting a later keyspace with the
+    /// same name.
     pub created: Index,
 }
 
-/// The answer to a deletion.
+/// The answer to a `KeyspaceDelete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyspaceDeleted {
-    /// It was deleted. Its nodes remove the groups at once.
+    /// The keyspace was deleted. Its nodes remove the groups at once.
     Deleted(Keyspace),
-    /// It does not exist, perhaps because an earlier request has deleted it.
+    /// The keyspace does not exist, perhaps because an earlier request has deleted it.
     Gone,
-    /// Nothing was deleted, because this needs newer rules than those in force.
+    /// Nothing was deleted, because deletion requires these rules (this cluster version) to be in force.
     RulesNeeded(Rules),
 }
 
@@ -98,13 +103,15 @@ pub struct KeyspaceListRequest;
 /// The answer to a [`KeyspaceListRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceList {
-    /// Index of group 0 at which the list was read.
+    /// The index of group 0 (the metadata group) at which the list was read.
     pub index: Index,
     /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
 }
 
-/// Asks for the details of one keyspace. It uses the frame of a [`KeyspaceListRequest`], whose body is empty. A server
+/// Asks for the details of one keyspace.
+///
+/// The request uses the same kind of frame as a [`KeyspaceListRequest`], and differs from it by having a body. A server
 /// of an older version refuses it as a bad request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceDetailsRequest {
@@ -112,10 +119,10 @@ pub struct KeyspaceDetailsRequest {
     pub name: String,
 }
 
-/// A keyspace and its options.
+/// A keyspace, and the options with which it was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceDetails {
-    /// The keyspace, as in a list.
+    /// The keyspace, as a `KeyspaceList` would show it.
     pub keyspace: Keyspace,
     /// The machine's options, encoded by its own codec. If empty, the defaults apply.
     pub options: Vec<u8>,

@@ -1,28 +1,32 @@
-//! The map, which says where nodes, keyspaces and groups are. Any node answers from its replica of group 0. The leaders
-//! in it are hints.
+//! Defines the cluster map, from which a client learns the nodes, the keyspaces, and the nodes of each Raft group.
+//!
+//! Any node answers a request for the map from its own replica of group 0, the cluster's metadata group. The leaders in
+//! the map are only hints, and may be out of date.
 
 use super::keyspace::Keyspace;
 use crate::genesis::{Genesis, GenesisMember};
 use margay_types::{ClusterId, GroupId, Incarnation, Index, NodeId, ShardId, Term};
 use serde::{Deserialize, Serialize};
 
-/// Asks for the map.
+/// Asks a node for the cluster map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapRequest;
 
-/// Everything that a client needs to reach the right shard of the right node. No field is added here or to its parts:
-/// see [`ClusterMap`](super::ClusterMap).
+/// The cluster map: everything that a client needs to reach the right shard of the right node.
+///
+/// The encoding of this struct and its parts is fixed. New fields go into [`ClusterMap`](super::ClusterMap).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Map {
     /// The id of the cluster.
     pub cluster: ClusterId,
-    /// Index of group 0 at which the map was read. A higher index is newer.
+    /// The version of the map. A greater version is newer. The highest byte is the number of forced recoveries of group
+    /// 0 (the metadata group), and the other bytes are the index of group 0 at which the map was read.
     pub version: Index,
-    /// The nodes, by id.
+    /// The nodes, sorted by id.
     pub nodes: Vec<MapNode>,
-    /// The keyspaces, by name.
+    /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
-    /// The groups, by id, including group 0.
+    /// The groups, sorted by id. Group 0 is included.
     pub groups: Vec<MapGroup>,
 }
 
@@ -31,18 +35,18 @@ pub struct Map {
 pub struct MapNode {
     /// The node's id in the cluster.
     pub node: NodeId,
-    /// The incarnation of its data directory.
+    /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// Its well-known address, as `host:port`.
+    /// The node's main address, as `host:port`.
     pub address: String,
-    /// The number of its shards; 0 if the node has not reported it yet.
+    /// The number of the node's shards, or 0 if it is not known.
     pub shards: u16,
-    /// The port of each shard, in order. Empty when only the well-known port is open.
+    /// The port of each shard, in order. Empty if only the port of `address` is open.
     pub shard_ports: Vec<u16>,
 }
 
 impl MapNode {
-    /// The nodes that a genesis names, in the order of their ids.
+    /// Returns the nodes that `genesis` (the cluster's initial configuration) lists, in the order of their ids.
     #[must_use]
     pub fn all_of(genesis: &Genesis) -> Vec<Self> {
         let node = |member: GenesisMember<'_>| Self {
@@ -61,9 +65,9 @@ impl MapNode {
 pub struct MapGroup {
     /// The id of the group.
     pub group: GroupId,
-    /// The recovery number of the group.
+    /// The number of forced recoveries of the group, in which an operator let it continue without its quorum.
     pub incarnation: u32,
-    /// The nodes of its members, in ascending order.
+    /// The nodes that have a replica of the group, in ascending order.
     pub members: Vec<NodeId>,
     /// The leader, as far as the answering node knows.
     pub leader: Option<LeaderHint>,
@@ -79,7 +83,7 @@ pub struct LeaderHint {
 }
 
 impl MapNode {
-    /// The shard of a group on this node: the group's id modulo the number of shards.
+    /// Returns the shard of this node to which `group` belongs: the group's id modulo the number of shards.
     #[must_use]
     pub fn shard_of(&self, group: GroupId) -> ShardId {
         group.shard(self.shards)
@@ -87,7 +91,7 @@ impl MapNode {
 }
 
 impl Map {
-    /// The node with this id; `None` if the map does not contain it.
+    /// Returns the node with this id, or `None` if the map does not contain it.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<&MapNode> {
         let at = self
@@ -97,7 +101,7 @@ impl Map {
         self.nodes.get(at)
     }
 
-    /// The group with this id; `None` if the map does not contain it.
+    /// Returns the group with this id, or `None` if the map does not contain it.
     #[must_use]
     pub fn group(&self, group: GroupId) -> Option<&MapGroup> {
         let at = self
@@ -107,7 +111,7 @@ impl Map {
         self.groups.get(at)
     }
 
-    /// The keyspace with this name; `None` if the map does not contain it.
+    /// Returns the keyspace with this name, or `None` if the map does not contain it.
     #[must_use]
     pub fn keyspace(&self, name: &str) -> Option<&Keyspace> {
         self.keyspaces.iter().find(|known| known.name == name)

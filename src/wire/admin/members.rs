@@ -1,56 +1,59 @@
-//! Replaces a replica of a group by a new one on the same node.
+//! Defines the request that replaces a replica of a Raft group by a new replica on the same node, for example because
+//! the old one is lost or damaged. The new replica catches up with the leader, and then gets the old replica's vote.
 
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use serde::{Deserialize, Serialize};
 
-/// Asks the leader of a group to replace the replica on a node. Safe to repeat: the answer says how far it is.
+/// Asks the leader of a group to replace the replica on a node by a new one. The request is safe to repeat, and each
+/// answer reports the progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReplace {
     /// The group of the replica.
     pub group: GroupId,
-    /// The node that has it.
+    /// The node that has the replica.
     pub node: NodeId,
-    /// The replica to replace. If the node has a later one, the request is done. `None` means the one that it has now.
+    /// The number of the replica to replace, or `None` for the node's current replica. If the node already has a later
+    /// replica, the replacement counts as done.
     pub replica: Option<ReplicaNumber>,
-    /// Whether to begin.
+    /// Whether to begin the replacement, or only to check whether it is possible.
     pub intent: Intent,
 }
 
-/// Whether a request changes anything.
+/// Whether a request is a dry run, or is to be carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Intent {
-    /// It only asks what would be done.
+    /// A dry run: the request only reports what would be done.
     Plan,
-    /// It asks to do it.
+    /// The request is to be carried out.
     Begin,
 }
 
-/// How far the replacement of a replica is.
+/// The progress of the replacement of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Replacement {
-    /// Nothing has begun, and nothing prevents it.
+    /// The replacement has not begun, and nothing prevents it.
     Possible {
         /// The replica that would be replaced.
         old: ReplicaNumber,
-        /// The number of the one that would take its place.
+        /// The number that the new replica would get.
         new: ReplicaNumber,
     },
-    /// The new replica exists in the group, and has not taken the place of the old one.
+    /// The new replica is a member of the group, but has not replaced the old replica yet.
     UnderWay {
         /// The replica that is being replaced.
         old: ReplicaNumber,
-        /// The one that takes its place.
+        /// The new replica.
         new: ReplicaNumber,
-        /// The step that the group is at.
+        /// The current step of the replacement.
         step: ReplaceStep,
-        /// The highest index that is known to be on the disk of the new one.
+        /// The highest index that is known to be on the disk of the new replica.
         match_index: Index,
         /// The commit index of the group.
         commit: Index,
     },
-    /// The node has this replica, which votes.
+    /// The replacement is complete: the node has a voting replica.
     Done {
-        /// Its number.
+        /// The number of that replica.
         replica: ReplicaNumber,
     },
     /// The replica cannot be replaced now, and nothing was changed.
@@ -60,30 +63,30 @@ pub enum Replacement {
 /// The steps of a replacement, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplaceStep {
-    /// The node does not answer as the new replica yet.
+    /// The new replica is being created: it does not answer the leader yet.
     Birth,
     /// The new replica receives the log of the group.
     Filling,
-    /// The voters change.
+    /// The new replica has caught up, and the group is changing its voters.
     Voters,
 }
 
-/// Why a replica cannot be replaced now.
+/// The reason why a replica cannot be replaced now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplaceRefusal {
     /// The node has no replica of the group.
     NoReplica,
-    /// Without this replica, too few voters answer and are up to date.
+    /// Without this replica, the voters that answer and are up to date would not be a quorum.
     QuorumLost {
-        /// The number of other voters that are.
+        /// The number of other voters that answer and are up to date.
         others: u16,
         /// The number of voters that the group needs.
         needed: u16,
     },
-    /// Other members of the group are changing.
+    /// Another membership change of the group is in progress.
     ChangeUnderWay,
-    /// The rules in force are too old. Raise them first.
+    /// The replacement requires these rules (this cluster version) to be in force. Finalize the upgrade first.
     RulesNeeded(Rules),
-    /// All numbers for replicas of this group are used up, or it has too many members.
+    /// The group has used up all replica numbers, or has too many members.
     TooManyMembers,
 }

@@ -1,12 +1,15 @@
-//! The requests of operators, and the map for clients. They are rare, so serde may encode them.
+//! Defines the requests that operators send to nodes, and the cluster map that clients use to find nodes and groups.
+//! These messages are rare, so they are encoded with serde instead of by hand.
 //!
-//! [`OperatorRequest`] lists the requests. The answer is a `Response` frame whose output is the encoded
+//! [`OperatorRequest`] lists the requests. Each is answered by a `Response` frame, whose output is the encoded
 //! [`Request::Answer`].
 //!
-//! The `system` module lists the operations of group 0's machine, which share some of these types.
+//! The `system` module lists the commands and queries of group 0, the Raft group that stores the cluster's metadata.
+//! They share some types with the requests.
 //!
-//! The encoding is postcard, whose structs have no field names and may not be followed by other bytes. So no field is
-//! added to a request or an answer: a new request takes its place. Only [`ClusterMap`] grows.
+//! The encoding is postcard. It stores no field names, and the decoder rejects trailing bytes, so an older version
+//! could not read a struct with an additional field. Therefore, never add a field to a request or an answer: define a
+//! new request instead. Only [`ClusterMap`] can grow.
 
 pub mod access;
 mod address;
@@ -112,10 +115,10 @@ use crate::client::{ResponseHead, ResponseWriter};
 use crate::error::WireError;
 use crate::frame::{FRAME_BYTES_MAX, FrameWriter, HEADER_BYTES};
 
-/// Appends the frame of a request.
+/// Appends `request` to `out`, as a frame with the request number `number`.
 ///
 /// # Errors
-/// `TooLong` when it does not fit in a frame. Nothing is appended then.
+/// Returns `TooLong` if the request does not fit in a frame. Nothing is appended in that case.
 pub fn write_request<R: Request>(
     out: &mut Vec<u8>,
     number: u64,
@@ -132,18 +135,18 @@ pub fn write_request<R: Request>(
     Ok(())
 }
 
-/// Reads the body of a request's frame.
+/// Decodes a request from the body of its frame.
 ///
 /// # Errors
-/// When the bytes do not decode, or other bytes follow.
+/// Fails if the bytes do not decode, or if other bytes follow the request.
 pub fn read_request<R: Request>(body: &[u8]) -> Result<R, WireError> {
     decode("operator request", body)
 }
 
-/// Appends the frame of an answer.
+/// Appends `answer` to `out`, as the response frame for the request with the number `number`.
 ///
 /// # Errors
-/// `TooLong` when it does not fit in a frame. Nothing is appended then.
+/// Returns `TooLong` if the answer does not fit in a frame. Nothing is appended in that case.
 pub fn write_answer<R: Request>(
     out: &mut Vec<u8>,
     number: u64,
@@ -161,15 +164,16 @@ pub fn write_answer<R: Request>(
     Ok(())
 }
 
-/// Reads the output of an answer.
+/// Decodes an answer from the output of a response frame.
 ///
 /// # Errors
-/// When the bytes do not decode, or other bytes follow.
+/// Fails if the bytes do not decode, or if other bytes follow the answer.
 pub fn read_answer<R: Request>(output: &[u8]) -> Result<R::Answer, WireError> {
     decode("operator answer", output)
 }
 
-/// Checks that a body of this module fits in a frame. The limit leaves room for the head of a response.
+/// Checks that an encoded request or answer of `have` bytes fits in a frame. The limit leaves space for the head of a
+/// response.
 fn bounded(have: usize) -> Result<(), WireError> {
     let max = FRAME_BYTES_MAX - 2 * HEADER_BYTES;
     if have <= max {

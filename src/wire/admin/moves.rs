@@ -1,27 +1,30 @@
-//! The counts by which nodes tell a moved data directory from the one that it was copied from.
+//! Defines the move counts by which nodes distinguish a moved data directory from the original that it was copied from.
 //!
-//! ```text
-//!   node move ── row: count + 1 ──> MovesConfirm ──> the directory at the new address keeps the count as its own
-//!                                               └──> the other nodes refuse hellos with a lower one
-//! ```
+//! An operator moves a node by copying its data directory to a new address. Both copies then have the same id (their
+//! *incarnation*), and both could claim to be the node. So the moves of each directory are counted:
+//!
+//! 1. `margay node move` increments the count in the node's row of the cluster's node table.
+//! 2. It sends `MovesConfirm` to the nodes. The process at the new address stores the count in its directory.
+//! 3. The other nodes store the count too, and refuse connections from a copy that states a lower count.
 
 use margay_types::{Incarnation, ProcessLife};
 use serde::{Deserialize, Serialize};
 
-/// A process answered at the new address of its node.
+/// Records that a process has answered at the new address of a moved node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ConfirmedMove {
-    /// The data directory, and all its copies.
+    /// The id of the moved data directory, which all copies of the directory share.
     pub incarnation: Incarnation,
-    /// The process that answered. No other copy takes the count as its own.
+    /// The boot id of the process that answered. Only that process adopts the count as its own, so other copies of the
+    /// directory keep their lower count.
     pub life: ProcessLife,
-    /// The count of moves in its row.
+    /// The number of moves in the node's row of the node table.
     pub count: u32,
 }
 
 impl ConfirmedMove {
-    /// This process of this data directory answered after the move with this count.
+    /// Creates a confirmed move from its fields.
     #[must_use]
     pub const fn new(incarnation: Incarnation, life: ProcessLife, count: u32) -> Self {
         Self {
@@ -32,25 +35,28 @@ impl ConfirmedMove {
     }
 }
 
-/// Tells a node of moves; without any, it only asks. The node answers with its counts when they are on its disk, and
-/// with `None` if the rules in force do not count moves.
+/// Notifies a node of confirmed moves of data directories. With an empty list, the request only asks for the node's
+/// counts.
+///
+/// The node answers with its counts once the moves are on its disk. It answers `None` if the cluster's version is too
+/// old to count moves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovesConfirm(pub Vec<ConfirmedMove>);
 
-/// The greatest count that each moved data directory has confirmed, as far as one node knows. The entry of the node's
-/// own incarnation is the count of its own directory.
+/// The greatest move count that each moved data directory has confirmed, as far as one node knows. The entry for the
+/// node's own incarnation is the count of the node's own copy of that directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveCounts(Vec<(Incarnation, u32)>);
 
 impl MoveCounts {
-    /// The count of a data directory; 0 if it has confirmed no move.
+    /// Returns the count of a data directory, or 0 if it has confirmed no move.
     #[must_use]
     pub fn of(&self, incarnation: Incarnation) -> u32 {
         let known = self.0.iter().find(|(it, _)| *it == incarnation);
         known.map_or(0, |(_, count)| *count)
     }
 
-    /// Takes a count if it is greater than the known one. Returns whether it is.
+    /// Stores `count` if it is greater than the known count of the data directory. Returns whether it was stored.
     pub fn raise(&mut self, incarnation: Incarnation, count: u32) -> bool {
         let is_greater = count > self.of(incarnation);
         if is_greater {
@@ -60,7 +66,7 @@ impl MoveCounts {
         is_greater
     }
 
-    /// Has no move been confirmed?
+    /// Returns whether no move has been confirmed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

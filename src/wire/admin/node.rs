@@ -1,18 +1,21 @@
-//! Requests to a single node: its identity, and the bootstrap of a cluster.
+//! Defines the requests that ask a node for its identity, and that bootstrap a cluster.
+//!
+//! A *blank* node belongs to no cluster yet. A bootstrap sends each blank node the same *genesis*: the initial
+//! configuration, with the cluster's name and its first nodes.
 
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife};
 use serde::{Deserialize, Serialize};
 
-/// Asks a node for its identity. Any node answers, blank or not.
+/// Asks a node for its identity. Any node answers, even if it belongs to no cluster yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInfoRequest;
 
 /// Whether a node belongs to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Formation {
-    /// It belongs to no cluster yet, and waits for a genesis.
+    /// The node belongs to no cluster yet.
     Blank,
-    /// It belongs to this cluster.
+    /// The node belongs to this cluster.
     Member {
         /// The cluster's id.
         cluster: ClusterId,
@@ -28,49 +31,49 @@ pub enum Formation {
 pub struct NodeInfo {
     /// Version of the node's binary.
     pub version: String,
-    /// The incarnation of its data directory.
+    /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// The id of the node's process, which is new after each start.
+    /// The boot id of the node's process, which is new after each start.
     pub life: ProcessLife,
-    /// The cluster that it belongs to.
+    /// Whether the node belongs to a cluster, and to which.
     pub formation: Formation,
-    /// The `host:port` on which it listens, or its address in the cluster.
+    /// The `host:port` on which the node listens.
     pub address: String,
-    /// The number of its shards.
+    /// The number of the node's shards.
     pub shards: u16,
-    /// The port of each shard, in order. Empty when only the well-known port is open.
+    /// The port of each shard, in order. Empty if only the port of `address` is open.
     pub shard_ports: Vec<u16>,
 }
 
-/// Forms a cluster. Every node in the list receives the same genesis. Safe to repeat.
+/// A request to form a cluster. The same request is sent to every node that the genesis lists. It is safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bootstrap {
-    /// The canonical bytes of a [`crate::genesis::Genesis`].
+    /// The canonical encoding of the [`crate::genesis::Genesis`], which is the cluster's initial configuration.
     pub genesis: Vec<u8>,
 }
 
-/// The answer of a node to a genesis.
+/// A node's answer to a `Bootstrap`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BootstrapAnswer {
-    /// The node was blank, and the genesis is now on its disk.
+    /// The node belonged to no cluster, and has stored the genesis on its disk.
     Formed,
     /// The node already has this genesis.
     SameAttempt,
-    /// The node belongs to another cluster.
+    /// The node belongs to another cluster, or is reserved for another bootstrap attempt.
     OtherCluster {
         /// That cluster's id.
         cluster: ClusterId,
         /// That cluster's name.
         name: String,
     },
-    /// The node belongs to no cluster, but is not blank: its data directory has unknown files.
+    /// The node belongs to no cluster, but its data directory has unknown files. This version never sends this answer.
     NotBlank,
-    /// The genesis does not name its data directory.
+    /// The genesis does not list the node's data directory.
     NotMe {
-        /// The data directory that answers at this address.
+        /// The id of the data directory that the node really has.
         incarnation: Incarnation,
     },
-    /// The bytes are not a genesis.
+    /// The bytes in the request are not a valid genesis.
     NotAGenesis {
         /// Why the bytes are not a genesis.
         reason: String,

@@ -1,65 +1,70 @@
-//! Puts a blank node in the place of one whose data is lost.
+//! Defines the requests that replace a node whose data directory is lost by a *blank* node, which belongs to no cluster
+//! yet. The new node keeps the number of the lost one.
+//!
+//! The operator's command sends two requests:
 //!
 //! ```text
-//!   operator ── Replace ──> leader of group 0: from now on, the new data directory is this node ──> Welcome
-//!            ── Join ─────> the blank node: it writes down who it is, and lets the others in
+//!   Replace ──> leader of group 0   records that the node number has a new data directory; answers with a Welcome
+//!   Join ─────> blank node          stores its identity from the Welcome, and admits the other nodes
 //! ```
 //!
-//! Afterwards the node has no replica yet. It gets one of each group by `ReplicaReplace`, beginning with group 0.
+//! Group 0 is the cluster's metadata group. After these requests, the new node has no replicas yet. Each lost replica
+//! is then replaced, as by `ReplicaReplace`, beginning with that of group 0.
 
 use super::map::MapNode;
 use margay_types::{ClusterId, Incarnation, Index, NodeId, Rules};
 use serde::{Deserialize, Serialize};
 
-/// A request about the place of a node. Safe to repeat.
+/// One of the two requests that replace a lost node. Both are safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeReplace {
-    /// To the leader of group 0: this data directory takes the place of the one that the cluster knows.
+    /// Asks the leader of group 0 (the metadata group) to give the number of a lost node to a new data directory.
     Replace {
-        /// The data directory that is lost.
+        /// The id of the data directory that is lost.
         lost: Incarnation,
-        /// The node as it shall be: its number stays.
+        /// The new node. It has the same node number as the lost node.
         new: MapNode,
     },
-    /// To the blank node.
+    /// Asks the new node, which belongs to no cluster yet, to join the cluster.
     Join(Welcome),
 }
 
-/// Everything that a blank node must know to take the place of another one.
+/// The information that a new node needs in order to join a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
     /// The id of the cluster.
     pub cluster: ClusterId,
     /// The name of the cluster.
     pub name: String,
-    /// Number of nodes when the cluster was formed.
+    /// The number of nodes with which the cluster was formed.
     pub founders: u16,
-    /// The number of the node.
+    /// The number of the new node.
     pub node: NodeId,
-    /// The entry of group 0 that gave it the place. Group 0 creates its replicas only for later entries.
+    /// The index of the entry of group 0 (the metadata group) that admitted the node. The node creates its own replicas
+    /// only for groups that later entries create.
     pub since: Index,
-    /// All nodes of the cluster, by id.
+    /// All nodes of the cluster, sorted by id.
     pub nodes: Vec<MapNode>,
 }
 
 /// The answer to a [`NodeReplace`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeReplaced {
-    /// The data directory has the place. Pass this on to the blank node.
+    /// The new data directory has the node's number. Send this `Welcome` to the new node, in a `Join`.
     InForce(Welcome),
-    /// The blank node belongs to the cluster, and its disk says so.
+    /// The new node belongs to the cluster, and has stored that on its disk.
     Joined,
-    /// The node is not blank. It belongs to this cluster.
+    /// The new node is not blank: it already belongs to the given cluster.
     OtherCluster {
         /// That cluster's id.
         cluster: ClusterId,
         /// That cluster's name.
         name: String,
     },
-    /// The cluster has no such node, or knows it by another data directory.
+    /// The cluster has no such node, or has recorded a different data directory for it.
     NoSuchNode,
-    /// The rules in force are too old. Raise them first.
+    /// The replacement requires these rules (this cluster version) to be in force. Finalize the upgrade first.
     RulesNeeded(Rules),
-    /// The node is not lost: the leader of group 0 is connected to it, or is it.
+    /// The old node is not lost: it is connected to the leader of group 0, or is that leader itself.
     Connected,
 }

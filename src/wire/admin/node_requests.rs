@@ -1,9 +1,12 @@
-//! What operators ask about the table of nodes. All of it is safe to repeat.
+//! Defines the requests with which operators read and change the cluster's node table. All of them are safe to repeat.
+//!
+//! Group 0 (the metadata group) owns the table, and each node has a copy. Two of the requests need no quorum, so they
+//! work even if the addresses of all nodes have changed:
 //!
 //! ```text
-//!   any node, without a quorum   KnownNodesRequest ──> its copy of the table
-//!                                AddressesSet      ──> addresses that outrank that copy, until group 0 has them
-//!   leader of group 0            NodeChangeRequest ──> the table after the change
+//!   any node, without a quorum   KnownNodesRequest   returns the node's copy of the table
+//!                                AddressesSet        overrides addresses in that copy, until group 0 has them
+//!   leader of group 0            NodeChangeRequest   changes the table, and returns the result
 //! ```
 
 use super::changes::Move;
@@ -13,32 +16,33 @@ use super::upgrade::MachineOffer;
 use margay_types::{ClusterId, Incarnation, Rules};
 use serde::{Deserialize, Serialize};
 
-/// Asks a node, blank or not, what it knows of the nodes.
+/// Asks a node for its view of the cluster's nodes. A node that belongs to no cluster answers too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownNodesRequest;
 
-/// What one node knows of the nodes, itself included.
+/// One node's view of the cluster's nodes, including itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KnownNodes {
-    /// Its cluster; zero while it is blank.
+    /// The id of the node's cluster, or zero if it belongs to none.
     pub cluster: ClusterId,
-    /// Its data directory.
+    /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// Its copy of the table, with the addresses that it dials.
+    /// The node's copy of the node table, with the addresses to which it really connects.
     pub table: NodeTable,
-    /// Rows that its copy had before a recovery of group 0, and that the recovered table lacks.
+    /// The rows that the node's copy had before a forced recovery of group 0, and that the recovered table lacks.
     pub former: Vec<NodeRow>,
-    /// The newest rules that its binary knows.
+    /// The newest rules (cluster version) that the node's binary supports.
     pub rules_newest: Rules,
-    /// The machines of its binary.
+    /// The state machines in the node's binary.
     pub machines: Vec<MachineOffer>,
-    /// How many replicas it still holds, without that of group 0. `None` unless it is leaving.
+    /// The number of replicas that the node still holds, not counting that of group 0. `None` unless the node is
+    /// leaving.
     pub held_count: Option<u32>,
 }
 
 impl KnownNodes {
-    /// The answer of a node of this binary, without former rows and machines.
+    /// Creates an answer with the newest rules of this binary, and with no former rows and no machines.
     #[must_use]
     pub const fn new(cluster: ClusterId, incarnation: Incarnation, table: NodeTable) -> Self {
         Self {
@@ -53,34 +57,35 @@ impl KnownNodes {
     }
 }
 
-/// Gives a node new addresses of the nodes of its cluster. It answers when they are on its disk.
+/// Gives a node new addresses for nodes of its cluster. The node answers once the addresses are on its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressesSet(pub Vec<NodeAddress>);
 
-/// Asks the leader of group 0 for a change of the table.
+/// Asks the leader of group 0 (the metadata group) to change the node table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeChangeRequest {
-    /// Only says what the change would do.
+    /// A dry run, which only reports what the change would do.
     Plan(NodeChange),
-    /// Makes the change. The leader is not ready until it is in force.
+    /// Makes the change. The leader refuses the request as `NotReady` until the change is applied, so the requester
+    /// must repeat it.
     Make(NodeChange),
 }
 
-/// A change that is in force, or would be possible.
+/// The result of a change of the node table that was applied, or that a dry run has found possible.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeChanged {
-    /// The table with the change.
+    /// The table after the change.
     pub table: NodeTable,
-    /// For a join that is in force: what to pass on to the new node.
+    /// For a `Join` that was applied: the information to send to the new node.
     pub welcome: Option<Welcome>,
-    /// For a leave that is only planned: how the groups would change.
+    /// For a dry run of a `Leave`: how the members of the groups would change.
     pub moves: Vec<Move>,
 }
 
 impl NodeChanged {
-    /// The answer with this table.
+    /// Creates a result with `table`, and with no welcome and no moves.
     #[must_use]
     pub const fn new(table: NodeTable) -> Self {
         Self {

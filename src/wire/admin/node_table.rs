@@ -1,9 +1,16 @@
-//! The table of nodes: a row for each data directory that ever belonged to the cluster.
+//! Defines the cluster's node table, which group 0 (the metadata group) stores, and the changes that can be made to it.
+//!
+//! The table has a row for each data directory that has belonged to the cluster. A directory is identified by its
+//! *incarnation*. When a node leaves the cluster, its row stays as a *tombstone* in the state `Gone`, so that the
+//! directory cannot return. A replacement inherits the node number, so several rows can have the same number.
 //!
 //! ```text
 //!   Joining ──> Active <──> Draining
 //!      └──────────┴────────────┴──> Leaving ──> Gone      a dead node goes from any state to Gone
 //! ```
+//!
+//! In a *forced recovery*, an operator lets groups continue without their quorums, and *gives up* the nodes that are
+//! lost.
 
 use super::changes::ChangeRefusal;
 use super::map::MapNode;
@@ -12,23 +19,23 @@ use margay_types::{Incarnation, Index, NodeId, Revision};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Most nodes of a cluster. One more is refused.
+/// The maximum number of nodes in a cluster. A further node is refused.
 /// Test: `a_cluster_has_at_most_64_nodes`.
 pub const CLUSTER_NODES_MAX: usize = 64;
 
-/// Where a node is in its life.
+/// The membership state of a node in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeState {
-    /// It is admitted, and has no replica of group 0 yet.
+    /// The node is admitted, but has no replica of group 0 (the metadata group) yet.
     Joining,
-    /// It gets replicas, and leads groups.
+    /// The node gets replicas, and leads groups.
     Active,
-    /// It keeps its replicas, but leads no group that another node can lead, and gets no new ones.
+    /// The node keeps its replicas, but gets no new ones. It leads no group that another node can lead.
     Draining,
-    /// Its replicas move to other nodes. Then it is gone.
+    /// The node's replicas are moving to other nodes. Afterwards the node is `Gone`.
     Leaving,
-    /// It left, or was removed, replaced or given up. It never returns with this data directory.
+    /// The node has left, or was removed, replaced or given up. It can never return with this data directory.
     Gone,
 }
 
@@ -44,19 +51,20 @@ impl fmt::Display for NodeState {
     }
 }
 
-/// Why a node is gone.
+/// The reason why a node is gone from its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeEnd {
-    /// It handed over all its replicas.
+    /// The node has left, after handing over all its replicas.
     Left,
-    /// An operator removed it as dead.
+    /// An operator has removed the node because it was dead.
     Removed,
-    /// Another data directory has its number.
+    /// Another data directory has taken over the node's number.
     Replaced,
-    /// A recovery counted it as lost. It can still be replaced or removed.
+    /// A forced recovery has declared the node lost. The node can still be replaced or removed.
     GivenUp,
-    /// Group 0 was recovered by nodes that did not know it. Only its own files say so, and its number may be another's.
+    /// Group 0 (the metadata group) was recovered by nodes that did not know this node. This reason is recorded only in
+    /// the node's own files. The cluster may have given the node's number to another node.
     Forgotten,
 }
 
@@ -72,44 +80,46 @@ impl fmt::Display for NodeEnd {
     }
 }
 
-/// One data directory of one node.
+/// A row of the node table, which describes one data directory of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeRow {
     /// The number of the node.
     pub node: NodeId,
-    /// Its data directory.
+    /// The id of the data directory.
     pub incarnation: Incarnation,
-    /// Its well-known address, as `host:port`.
+    /// The node's main address, as `host:port`.
     pub address: String,
-    /// How often it was given another address. Of two addresses, the one with the greater count is right.
+    /// The number of times that the node was given a new address. If two copies of the row differ, the one with the
+    /// greater count has the right address.
     pub move_count: u32,
-    /// Nodes of one zone may fail together. Empty if the operator has named none.
+    /// The node's failure zone: nodes in the same zone may fail together. Empty if the operator has named no zone.
     pub zone: String,
-    /// The number of its shards.
+    /// The number of the node's shards.
     pub shards: u16,
-    /// Where it is in its life.
+    /// The membership state of the node.
     pub state: NodeState,
-    /// Why it is gone, if it is.
+    /// The reason why the node is gone, or `None` if it is not gone.
     pub end: Option<NodeEnd>,
-    /// The entry of group 0 that admitted it. Zero for a founder.
+    /// The index of the entry of group 0 that admitted the node. Zero for the nodes with which the cluster was formed.
     pub since: Index,
 }
 
 impl NodeRow {
-    /// Is this row a tombstone?
+    /// Returns whether the node is gone, which makes this row a tombstone.
     #[must_use]
     pub fn is_gone(&self) -> bool {
         self.state == NodeState::Gone
     }
 
-    /// Does the row stand for its number? One that was given up does, until it is replaced or removed.
+    /// Returns whether this row still owns its node number. That holds for a node that is not gone, and for a node that
+    /// was given up but has not been replaced or removed yet.
     #[must_use]
     pub fn has_number(&self) -> bool {
         matches!(self.end, None | Some(NodeEnd::GivenUp))
     }
 
-    /// Makes this row a tombstone.
+    /// Marks the node as gone, for the reason `end`.
     pub fn end_as(&mut self, end: NodeEnd) {
         (self.state, self.end) = (NodeState::Gone, Some(end));
     }
@@ -143,29 +153,34 @@ impl From<&NodeRow> for MapNode {
     }
 }
 
-/// All rows, as of one entry of group 0.
+/// The node table, as of one entry of group 0 (the metadata group).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeTable {
-    /// The entry that changed it last, with the history of group 0.
+    /// The index of the entry that last changed the table, together with the list of group 0's forced recoveries.
     pub revision: Revision,
-    /// The rows by number, tombstones included. The rows of one number are oldest first.
+    /// The rows, including those of nodes that are gone, sorted by node number. Rows with the same number are ordered
+    /// oldest first.
     pub rows: Vec<NodeRow>,
 }
 
 impl NodeTable {
-    /// These rows, as of this entry.
+    /// Creates a table from its fields.
     #[must_use]
     pub const fn new(revision: Revision, rows: Vec<NodeRow>) -> Self {
         Self { revision, rows }
     }
 
-    /// The rows that are not gone.
+    /// Returns the rows of the nodes that are not gone.
     pub fn members(&self) -> impl Iterator<Item = &NodeRow> {
         self.rows.iter().filter(|row| !row.is_gone())
     }
 
-    /// Are the rows by number, with a member among them, and no number twice among the members?
+    /// Returns whether the table is consistent:
+    ///
+    /// * The rows are sorted by node number.
+    /// * A row has an `end` exactly if it is gone, and no row has too many shards.
+    /// * There are 1 to `CLUSTER_NODES_MAX` nodes that are not gone, and no two of them have the same number.
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
         let is_valid_row =
@@ -176,13 +191,13 @@ impl NodeTable {
             && (1..=CLUSTER_NODES_MAX).contains(&self.members().count())
     }
 
-    /// The row of a data directory.
+    /// Returns the row of a data directory, or `None` if it has none.
     #[must_use]
     pub fn row_of(&self, incarnation: Incarnation) -> Option<&NodeRow> {
         self.rows.iter().find(|row| row.incarnation == incarnation)
     }
 
-    /// The row that stands for a number, or else the last one that did.
+    /// Returns the row that owns the node number `node`, or else the last row that did.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<&NodeRow> {
         let rows = self.rows.iter().filter(|row| row.node == node);
@@ -190,20 +205,20 @@ impl NodeTable {
     }
 }
 
-/// Another address of a data directory.
+/// A new address for a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeAddress {
-    /// The data directory.
+    /// The id of the data directory.
     pub incarnation: Incarnation,
-    /// Its address, as `host:port`.
+    /// The new address, as `host:port`.
     pub address: String,
-    /// It counts only for a row whose [`NodeRow::move_count`] is less.
+    /// The move count of the new address. The address applies only to a row whose [`NodeRow::move_count`] is lower.
     pub move_count: u32,
 }
 
 impl NodeAddress {
-    /// The address that a row has.
+    /// Returns the current address of `row`, with its move count.
     #[must_use]
     pub fn of(row: &NodeRow) -> Self {
         Self {
@@ -213,7 +228,7 @@ impl NodeAddress {
         }
     }
 
-    /// The next address of a row.
+    /// Returns `address` as the next address of `row`, with a move count that is higher by one.
     #[must_use]
     pub fn next(row: &NodeRow, address: String) -> Self {
         Self {
@@ -223,13 +238,13 @@ impl NodeAddress {
         }
     }
 
-    /// Is this address newer than that of the row?
+    /// Returns whether this address is for the data directory of `row`, and is newer than the row's address.
     #[must_use]
     pub fn outranks(&self, row: &NodeRow) -> bool {
         row.incarnation == self.incarnation && row.move_count < self.move_count
     }
 
-    /// Gives the address to its row, unless that has a newer one.
+    /// Stores this address in its row among `rows`, if it is newer than the row's address.
     pub fn apply_to(&self, rows: &mut [NodeRow]) {
         if let Some(row) = rows.iter_mut().find(|row| self.outranks(row)) {
             (row.address, row.move_count) = (self.address.clone(), self.move_count);
@@ -237,68 +252,70 @@ impl NodeAddress {
     }
 }
 
-/// A change of the table. It names nodes by their data directories, so a late repeat cannot hit a successor.
+/// A change of the node table. Nodes are named by their data directories instead of their numbers, so that a delayed
+/// repetition cannot affect a replacement with the same number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeChange {
-    /// Admits a blank node under the next number.
+    /// Admits a node that belongs to no cluster, under the next node number.
     Join {
-        /// Its data directory.
+        /// The id of the node's data directory.
         incarnation: Incarnation,
-        /// Its address, as `host:port`.
+        /// The node's address, as `host:port`.
         address: String,
-        /// The number of its shards.
+        /// The number of the node's shards.
         shards: u16,
-        /// Its zone, or nothing.
+        /// The node's failure zone, or an empty string for none.
         zone: String,
     },
-    /// A joining node has its replica of group 0.
+    /// Makes a joining node `Active`, once it has its replica of group 0.
     Activate(Incarnation),
-    /// Puts a node in a zone, or in none.
+    /// Sets the failure zone of a node. An empty string means no zone.
     Zone(Incarnation, String),
-    /// Gives nodes other addresses, all at once.
+    /// Changes the addresses of several nodes atomically.
     Move(Vec<NodeAddress>),
-    /// An active node shall lead nothing.
+    /// Makes an active node `Draining`, so that it hands over the groups that it leads.
     Drain(Incarnation),
-    /// A draining or leaving node is active again.
+    /// Makes a draining or leaving node `Active` again.
     Undrain(Incarnation),
-    /// A node shall hand over its replicas.
+    /// Makes a node `Leaving`, so that it hands over its replicas.
     Leave(Incarnation),
-    /// A leaving node holds nothing any more, and is gone.
+    /// Makes a leaving node `Gone`, once it has handed over its replicas.
     Release(Incarnation),
-    /// A dead node is gone.
+    /// Makes a dead node `Gone`.
     Remove(Incarnation),
-    /// After a recovery: takes over what the survivors know, and gives up the lost nodes.
+    /// Merges the rows that the surviving nodes know into the table after a forced recovery, and gives up the lost
+    /// nodes.
     Merge {
-        /// The rows of the survivors' tables.
+        /// The rows from the surviving nodes' copies of the table.
         rows: Vec<NodeRow>,
         /// The data directories that are given up.
         lost: Vec<Incarnation>,
     },
 }
 
-/// Why the table was not changed.
+/// The reason why a change of the node table was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeRefusal {
-    /// The table has no row of this data directory.
+    /// The table has no row for the data directory.
     NoSuchNode,
     /// The state of this row does not allow the change.
     State(NodeRow),
-    /// This node has the address.
+    /// The node in this row already has the address.
     AddressTaken(NodeRow),
-    /// This node was given another address meanwhile.
+    /// The node in this row was given a different address in the meantime.
     MovedMeanwhile(NodeRow),
-    /// The cluster has [`CLUSTER_NODES_MAX`] nodes, or has used up all numbers.
+    /// The cluster already has [`CLUSTER_NODES_MAX`] nodes, or has used up all node numbers.
     Full,
     /// No other node would remain.
     LastNode,
-    /// The groups of the node cannot do without it.
+    /// The node's replicas cannot be moved to other nodes, for the given reason.
     Groups(ChangeRefusal),
     /// An address, a zone or a number of shards is not valid. The text says which.
     Invalid(String),
-    /// The node is not dead: the leader of group 0 hears it, or is it.
+    /// The node is not dead: the leader of group 0 has recently heard from it, or runs on it.
     Connected,
-    /// The rules in force are too old. Raise them first.
+    /// The cluster's rules (its version) are too old. Finalize the upgrade first.
     RulesNeeded,
 }

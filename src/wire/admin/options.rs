@@ -1,63 +1,65 @@
-//! The options that are in force in a group, and how an operator changes them.
+//! Defines the request with which an operator reads or changes the options of a group's state machine.
 
 use margay_types::GroupId;
 use serde::{Deserialize, Serialize};
 
-/// Asks the leader of a group for its options, or for other ones. Repeat it until the answer has the wanted ones.
+/// Asks the leader of a group for the options of its state machine, and optionally changes them.
+///
+/// A change shows in the answer only once it is applied. So repeat the request until the answer has the new options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OptionsRequest {
-    /// The group.
+    /// The group whose options are read or changed.
     pub group: GroupId,
-    /// The change, if one is wanted.
+    /// The change to make, or `None` to only read the options.
     pub change: Option<OptionsChange>,
 }
 
 impl OptionsRequest {
-    /// A request for this group.
+    /// Creates a request from its fields.
     #[must_use]
     pub const fn new(group: GroupId, change: Option<OptionsChange>) -> Self {
         Self { group, change }
     }
 }
 
-/// Other options for a group. Nothing is changed unless the group still has `from`.
+/// A compare-and-set of a group's options. Nothing is changed unless the group still has the options in `from`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OptionsChange {
-    /// What the operator has seen.
+    /// The options that the operator has last read.
     pub from: GroupOptions,
-    /// The new options, as that version encodes them.
+    /// The new options, in the encoding of the machine version in `from`.
     pub to: Vec<u8>,
-    /// Only asks whether the machine would take them.
+    /// Whether this is a dry run, which only checks whether the machine would accept the new options.
     pub is_plan: bool,
 }
 
 impl OptionsChange {
-    /// The change from these options to those.
+    /// Creates a change from its fields.
     #[must_use]
     pub const fn new(from: GroupOptions, to: Vec<u8>, is_plan: bool) -> Self {
         Self { from, to, is_plan }
     }
 }
 
-/// The options of a group.
+/// The options of a group's state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct GroupOptions {
-    /// The version of the machine that is in force.
+    /// The version of the machine that the group runs.
     pub version: u32,
-    /// The options, as it encodes them.
+    /// The options, in the encoding of that version.
     pub bytes: Vec<u8>,
 }
 
 impl GroupOptions {
-    /// The options of this version.
+    /// Creates the options from their fields.
     #[must_use]
     pub const fn new(version: u32, bytes: Vec<u8>) -> Self {
         Self { version, bytes }
     }
 }
 
-/// The options in force, or why they cannot change.
+/// The answer to an `OptionsRequest`: the current options, or the reason why the change was refused.
 pub type OptionsAnswer = Result<GroupOptions, String>;

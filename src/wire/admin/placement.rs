@@ -1,7 +1,13 @@
-//! What group 0 keeps about the members of each group: those that it wants, and those that the group last reported.
+//! Defines the commands and queries with which group 0 (the metadata group) stores where each group has its replicas.
 //!
-//! The leader of group 0 makes all choices and writes them into these commands. Apply only stores them, so the choices
-//! can improve without new rules.
+//! A group's *placement* has two parts. The *wanted* members are the nodes on which the group should have replicas. The
+//! *actual* members are those that the group's leader last reported.
+//!
+//! The leader of group 0 makes all decisions, and writes their results into these commands. Applying a command only
+//! stores them. So the placement algorithm can be improved without a new cluster version (new *rules*).
+//!
+//! A *forced recovery* lets a group continue without its quorum, and changes its members. Each recovery has a unique
+//! number, its *ballot*, and a group's *history* lists its recoveries.
 
 use super::changes::{Cause, Members};
 use super::keyspace::KeyspaceCreated;
@@ -14,7 +20,8 @@ use margay_types::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The last ballot of a history. A descendant has a greater one than its prefixes.
+/// Returns the ballot of the last forced recovery in `history`, or the default ballot if there was none. A history has
+/// a greater last ballot than each of its prefixes.
 #[must_use]
 pub fn last_ballot(history: &History) -> Ballot {
     let last = history.recoveries().last();
@@ -25,25 +32,31 @@ pub fn last_ballot(history: &History) -> Ballot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wanted {
-    /// The entry of group 0 that last changed this. In an edit: the one that the leader saw.
+    /// The index of the entry of group 0 that last changed the wanted members. In an `Edit::Want`, it is the index that
+    /// the leader saw when it made the edit.
     pub at: Index,
-    /// The last ballots of group 0 and of the group when this was chosen. With other ones, or without, it may be out
-    /// of date, and the group is asked first.
+    /// The last ballots of group 0 and of the group at the time when the members were chosen.
+    ///
+    /// If this is `None`, or if either group has been recovered since, the choice may be out of date. The group is then
+    /// asked for its actual members before any replica moves.
     pub made_for: Option<(Ballot, Ballot)>,
-    /// The nodes.
+    /// The nodes that should have replicas.
     pub members: Members,
-    /// The number of voters and of passive members. `members` has fewer while no node can take them.
+    /// The wanted numbers of voters and of passive (non-voting) members. `members` has fewer as long as no node can
+    /// take the missing replicas.
     pub counts: (u16, u16),
-    /// The nodes that have another data directory now, so that their replicas are lost.
+    /// The nodes whose data directory was replaced, so that their old replicas are lost.
     pub renew: Vec<NodeId>,
-    /// The group has not said yet that it has these members.
+    /// Whether the group has yet to report that it has these members.
     pub is_open: bool,
-    /// The change that an operator can cancel, with the members and counts that were wanted before.
+    /// The data for cancelling the current change: its cause, and the `members` and `counts` that were wanted before
+    /// it.
     pub undo: Option<(Cause, Members, (u16, u16))>,
 }
 
 impl Wanted {
-    /// The members that need a new replica. The rest of [`Self::renew`] matters only if it is wanted again.
+    /// Returns the nodes in [`Self::renew`] that are wanted members, and therefore need a new replica. The other nodes
+    /// in that list matter only if they become wanted members again.
     pub fn renewed(&self) -> impl Iterator<Item = NodeId> {
         self.renew
             .iter()
@@ -56,31 +69,31 @@ impl Wanted {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Actual {
-    /// The history of the group, and the index of the configuration.
+    /// The history of the group, and the log index of the configuration.
     pub revision: Revision,
-    /// The voters, by number.
+    /// The voters, sorted by replica number.
     pub voters: Vec<(ReplicaNumber, NodeId)>,
-    /// The members that never vote.
+    /// The passive members, which never vote.
     pub passive: Vec<(ReplicaNumber, NodeId)>,
-    /// The nodes whose replicas shall vote once they are filled.
+    /// The nodes whose replicas will become voters once they have caught up.
     pub learners: Vec<NodeId>,
 }
 
 impl Actual {
-    /// Of two configurations of a group, the later one has the greater rank.
+    /// Returns a key that orders the configurations of a group. A later configuration has a greater rank.
     #[must_use]
     pub fn rank(&self) -> (Ballot, Index) {
         (last_ballot(&self.revision.history), self.revision.index)
     }
 
-    /// The nodes of the voters and of the passive members.
+    /// Returns the nodes of the voters and of the passive members.
     #[must_use]
     pub fn members(&self) -> Members {
         let nodes = |all: &[(ReplicaNumber, NodeId)]| all.iter().map(|(_, node)| *node).collect();
         Members::new(nodes(&self.voters), nodes(&self.passive))
     }
 
-    /// The nodes of all members, learners included. A node may come twice.
+    /// Returns the nodes of all members, including learners. A node may appear twice.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         let whole = self.voters.iter().chain(&self.passive);
         let whole = whole.map(|(_, node)| *node);
@@ -92,25 +105,25 @@ impl Actual {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Placement {
-    /// The group.
+    /// The id of the group.
     pub group: GroupId,
-    /// Its stamp.
+    /// The group's stamp, which distinguishes it from other groups that were given the same id.
     pub stamp: Stamp,
-    /// Its machine, with the version that it was created with. Group 0 has none.
+    /// The name of the group's state machine, and the version with which the group was created. `None` for group 0.
     pub machine: Option<(String, u32)>,
-    /// What group 0 wants.
+    /// The members that the group should have.
     pub wanted: Wanted,
-    /// What the group has.
+    /// The members that the group has last reported.
     pub actual: Actual,
 }
 
-/// Creates a keyspace on the nodes that the leader chose.
+/// A command that creates a keyspace, with its replicas on the nodes that the leader of group 0 has chosen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyspacePlace {
-    /// The request and the settings.
+    /// The operator's request, and the settings with which the groups start.
     pub found: KeyspaceFound,
-    /// The last ballot of group 0.
+    /// The ballot of the last forced recovery of group 0.
     pub ballot: Ballot,
     /// The number of voters that each group should have.
     pub replicas: u16,
@@ -119,7 +132,7 @@ pub struct KeyspacePlace {
 }
 
 impl KeyspacePlace {
-    /// A command without members, which only finds a keyspace that exists.
+    /// Creates a command without members. Such a command can only return a keyspace that already exists.
     #[must_use]
     pub const fn new(found: KeyspaceFound, ballot: Ballot) -> Self {
         Self {
@@ -149,21 +162,24 @@ impl SystemCommand for KeyspacePlaceSpread {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Edit {
-    /// This is wanted from now on, unless [`Wanted::at`] is another one by now.
+    /// Sets the wanted members. The edit is ignored if its [`Wanted::at`] differs from the stored one, which means that
+    /// the wanted members have changed in the meantime.
     Want(Wanted),
-    /// The group has reported this. It is ignored if a later one is known.
+    /// Stores the configuration that the group has reported. The edit is ignored unless it is later than the stored
+    /// one.
     Note(Actual),
-    /// The group has the members that were wanted by this entry.
+    /// Records that the group has reached its wanted members. The edit is ignored unless the index equals `Wanted::at`.
     Close(Index),
-    /// The group has reported this from a fork of lower rank, and the known one has ended.
+    /// Stores the configuration that the group has reported, even if it has a lower rank than the stored one. Used when
+    /// forced recoveries have forked the group's history, and the fork of the stored configuration has ended.
     Reset(Actual),
-    /// Sets or removes the group's entry in [`Policies::replica_targets`]. It needs rules 13.
+    /// Sets or removes the group's entry in [`Policies::replica_targets`]. Requires rules (cluster version) 13.
     ReplicaTarget(Option<u16>),
-    /// Sets the group's entry in [`Policies::preferred_leaders`]. It needs rules 13.
+    /// Sets the group's entry in [`Policies::preferred_leaders`]. Requires rules (cluster version) 13.
     PreferredLeader(NodeId),
 }
 
-/// Changes placements, in this order. Edits of groups that do not exist are ignored.
+/// A command that applies these edits in order. Edits of groups that do not exist are ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementsEdit(pub Vec<(GroupId, Edit)>);
 
@@ -173,7 +189,7 @@ impl SystemCommand for PlacementsEdit {
     type Output = ();
 }
 
-/// Gives a setting of the cluster a value, or its default.
+/// A command that sets the cluster-wide setting with this name. `None` restores the default value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingPut(pub String, pub Option<u64>);
 
@@ -183,18 +199,19 @@ impl SystemCommand for SettingPut {
     type Output = ();
 }
 
-/// Asks for the placements of some groups, or of all.
+/// A query for the placements of some groups, or of all groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PlacementsRead {
-    /// The groups.
+    /// The groups whose placements are requested.
     pub groups: Vec<GroupId>,
-    /// If this is given, and is not [`PlacementList::reshaped`], all groups are meant.
+    /// `None` requests only `groups`. Otherwise, this is the last [`PlacementList::reshaped`] that the requester has
+    /// seen, if any. Unless that is still current, the answer has the placements of all groups.
     pub reshaped: Option<Option<Index>>,
 }
 
 impl PlacementsRead {
-    /// Asks for these groups only.
+    /// Creates a query for `groups` only.
     #[must_use]
     pub const fn of(groups: Vec<GroupId>) -> Self {
         Self {
@@ -209,25 +226,28 @@ impl SystemQuery for PlacementsRead {
     type Output = PlacementList;
 }
 
-/// Placements, with all else that the leader of group 0 needs to choose members.
+/// The placements of groups, and the other data that the leader of group 0 needs to choose members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PlacementList {
-    /// The last entry that changed placements other than by a [`PlacementsEdit`].
+    /// The index of the last entry that changed placements without a [`PlacementsEdit`]: by creating or deleting a
+    /// keyspace, or by replacing a node's data directory.
     pub reshaped: Index,
-    /// The id of the next group.
+    /// The id that the next new group will get.
     pub next_group: u32,
-    /// The number of nodes of the genesis.
+    /// The number of nodes with which the cluster was formed.
     pub founder_count: u16,
-    /// The table of nodes, tombstones included.
+    /// The rows of the node table, including those of nodes that are gone.
     pub rows: Vec<NodeRow>,
-    /// The settings of the cluster that do not have their defaults, by name.
+    /// The cluster-wide settings that have been set, sorted by name.
     pub settings: Vec<(String, u64)>,
-    /// The placements. That of group 0 has no actual members: its replicas know them.
+    /// The requested placements. The placement of group 0 lists no actual members, because its replicas know those
+    /// themselves.
     pub placements: Vec<Placement>,
 }
 
-/// Asks for the groups that have a replica on a node and shall keep it, each with the entry that created it.
+/// A query for the groups of which a node is both an actual and a wanted member. Each group is returned with the index
+/// of the entry that created it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupsOn(pub NodeId);
 
@@ -236,20 +256,22 @@ impl SystemQuery for GroupsOn {
     type Output = Vec<(GroupId, Index)>;
 }
 
-/// The placement policies of groups, which group 0 stores since rules 13. They outlast changes of the members.
+/// The placement policies of groups, which group 0 stores since rules (cluster version) 13. They persist when the
+/// members of a group change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Policies {
     /// The index of the last entry that changed the policies.
     pub changed: Index,
-    /// The number of voters to which a group grows as nodes join. A group has no entry if an operator chose its
-    /// number, or if it was created under older rules.
+    /// The number of voters to which a group grows as nodes join. A group has no entry if an operator chose its number
+    /// of voters, or if it was created under older rules.
     pub replica_targets: BTreeMap<GroupId, u16>,
-    /// The node that a rebalancing chose to lead a group. The entry counts only while that node has a voter.
+    /// The node that a rebalancing chose to lead a group. The entry counts only while that node has a voting replica of
+    /// the group.
     pub preferred_leaders: BTreeMap<GroupId, NodeId>,
 }
 
-/// Asks for the [`Policies`], unless their [`Policies::changed`] is this index.
+/// A query for the [`Policies`]. The output is `None` if their [`Policies::changed`] equals this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoliciesRead(pub Index);
 

@@ -1,4 +1,7 @@
-//! What a status lacks to say what a failure would do: whom a node hears, and the halves of joint configurations.
+//! Defines the request for the data that is needed to predict whether groups would keep their quorums if a node failed.
+//!
+//! A node's `Status` lacks two facts for that: which nodes it hears from, and the old and new voters of its groups that
+//! are in a joint configuration.
 
 use margay_types::{GroupId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -7,32 +10,34 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumsRequest;
 
-/// The links and the open changes of voters on one node.
+/// The state of one node's connections to other nodes, and the changes of voters that are in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct QuorumsReport {
-    /// The nodes that any of its shards has heard lately.
+    /// The nodes from which any shard of this node has heard recently.
     pub heard: Vec<NodeId>,
-    /// The links that should be up, and have been silent for a while: the shard here, and the other node.
+    /// The connections that should be up, but have been silent for a while. Each is given as the local shard and the
+    /// remote node.
     pub silent: Vec<(ShardId, NodeId)>,
-    /// Its replicas that are between two sets of voters.
+    /// The groups whose replicas on this node are in a joint configuration.
     pub joint: Vec<JointVoters>,
-    /// Only from the leader of group 0: the groups that are to get other voters, with these.
+    /// The groups whose voters are being changed, each with the voters that it should get. Only the leader of group 0
+    /// (the metadata group) fills this list.
     pub wanted: Vec<(GroupId, Vec<NodeId>)>,
 }
 
-/// A group that needs a majority of each of two sets.
+/// A group in a joint configuration, which needs a majority of both its old and its new voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct JointVoters {
-    /// The group.
+    /// The id of the group.
     pub group: GroupId,
-    /// The nodes of the voters before the change, and after it.
+    /// The nodes of the old voters, and the nodes of the new voters.
     pub halves: [Vec<NodeId>; 2],
 }
 
 impl JointVoters {
-    /// A group with these two sets.
+    /// Creates a `JointVoters` from its fields.
     #[must_use]
     pub const fn new(group: GroupId, halves: [Vec<NodeId>; 2]) -> Self {
         Self { group, halves }

@@ -1,35 +1,46 @@
-//! Lets a group that cannot get its quorum back continue with the log of one replica.
+//! Defines the basic steps of a *forced recovery*, which lets a Raft group that cannot regain its quorum continue with
+//! the log of one replica.
 //!
-//! These requests go to one node each, because the group has no leader who could answer for the others.
+//! The operator's command inspects all replicas, and chooses one to keep. It makes the other replicas stop voting, and
+//! then makes the chosen replica the only voter. It sends these requests to each node separately, because the group has
+//! no leader that could coordinate them.
+//!
+//! `ReplicaRecover` is the older form of the request. `ballots.rs` has the newer form, which guards against concurrent
+//! recoveries.
 
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules, Term};
 use serde::{Deserialize, Serialize};
 
-/// Asks a node what its replica of a group has, or tells that replica what to do.
+/// A request for one step of a forced recovery, in the older form that has no ballot. It inspects or changes a node's
+/// replica of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRecover {
     /// The group of the replica.
     pub group: GroupId,
-    /// What it is told.
+    /// The step to perform.
     pub step: RecoverStep,
 }
 
-/// What a replica is told. No step is added here, and no answer to [`ReplicaRecovered`]. A new step is a request of its
-/// own in [`OperatorRequest`](super::OperatorRequest), with its own fields and its own answer.
+/// A step that a forced recovery asks a replica to perform.
+///
+/// Do not add variants to this enum or to [`ReplicaRecovered`]. Add a new step to
+/// [`OperatorRequest`](super::OperatorRequest) as a separate request, with its own fields and its own answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecoverStep {
-    /// Nothing: it only says what it has.
+    /// Only asks for a description of the replica, and changes nothing.
     Look,
-    /// The group continues with the log of this other replica. It must not vote again.
+    /// Makes the replica stop voting for good, because the group continues with the log of another replica.
     StandAside {
-        /// The replica that is kept.
+        /// The replica whose log is kept.
         kept: ReplicaNumber,
     },
-    /// The group continues with its log. Safe to repeat until it leads.
+    /// Makes the group continue with the log of this replica. The step is safe to repeat until the replica is the
+    /// leader.
     TakeOver {
-        /// Its last entry, as the operator has seen it.
+        /// The last entry of the replica's log, as the operator has seen it. The step is refused if the log ends
+        /// elsewhere.
         last: LogEnd,
-        /// The greatest number of a replica that any node knows. New ones get greater numbers.
+        /// The greatest replica number that any node knows for this group. New replicas get greater numbers.
         greatest: ReplicaNumber,
     },
 }
@@ -37,67 +48,69 @@ pub enum RecoverStep {
 /// The last entry of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogEnd {
-    /// Its term.
+    /// The term of the entry.
     pub term: Term,
-    /// Its index.
+    /// The index of the entry.
     pub index: Index,
 }
 
 /// The answer to [`ReplicaRecover`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaRecovered {
-    /// What the node has of the group.
+    /// The description of the node's replica.
     Found(Remains),
-    /// It has no replica of the group.
+    /// The node has no replica of the group.
     NoReplica,
-    /// The replica does what it was told.
+    /// The replica has performed the step.
     Done,
     /// The group has a leader. Nothing was changed.
     Led,
-    /// The log ends elsewhere by now. Nothing was changed.
+    /// The replica's log no longer ends at the entry that the operator has seen. Nothing was changed.
     Changed(Remains),
-    /// Too much of the replica is lost: the group cannot continue with it.
+    /// The replica has lost too much data for the group to continue with it.
     TooDamaged,
-    /// The replica has no vote: it may lack anything.
+    /// The group cannot continue with this replica, because it has no vote and may lack any part of the log.
     NoVote,
-    /// The rules in force are too old.
+    /// A forced recovery requires these rules (this cluster version) to be in force.
     RulesNeeded(Rules),
 }
 
-/// What a node has of a group.
+/// The description of a node's replica of a group, for a forced recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remains {
-    /// The node.
+    /// The node that has the replica.
     pub node: NodeId,
-    /// The number of its replica, if it is known.
+    /// The number of the replica, if it is known.
     pub replica: Option<ReplicaNumber>,
-    /// Whether the others may count on it.
+    /// Whether the replica is intact.
     pub state: RemainsState,
     /// The end of the log, as far as it can be read without a gap.
     pub last: LogEnd,
-    /// The last entry that is known to be committed.
+    /// The index of the last entry that is known to be committed.
     pub committed: Index,
-    /// The replica that leads the group, if there is one.
+    /// The leader of the group, if the replica knows of one.
     pub leader: Option<ReplicaNumber>,
-    /// The replicas that vote, and their nodes, as this one knows them.
+    /// The voters with their nodes, according to this replica.
     pub voters: Vec<(ReplicaNumber, NodeId)>,
-    /// The voters of before, while the group changes its members. It needs a majority of these, too.
+    /// The old voters, while the group is in a joint configuration. The group then needs a majority of these voters
+    /// too.
     pub outgoing: Vec<(ReplicaNumber, NodeId)>,
-    /// The greatest number of a replica that it knows.
+    /// The greatest replica number that this replica knows.
     pub greatest: ReplicaNumber,
-    /// What is wrong with it.
+    /// A description of the replica's problem, if it has one.
     pub reason: Option<String>,
 }
 
-/// May a group count on a replica?
+/// The condition of a replica, which determines whether its group can rely on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RemainsState {
-    /// It has everything that it ever promised.
+    /// The replica is intact: it has all votes and entries that it has acknowledged.
     Whole,
-    /// It forgot something.
+    /// The replica is fenced: it may have lost a vote or an acknowledged entry, and counts towards no quorum.
     Forgot,
-    /// It has other committed entries than another replica, or an operator let the group continue without it.
+    /// The replica's committed entries differ from those of another replica, or an operator has let the group continue
+    /// without it.
     Split,
-    /// Something of it cannot be read.
+    /// Some of the replica's data cannot be read.
     Damaged,
 }

@@ -1,7 +1,8 @@
-//! The table of operators' requests: for each its kind of frame, its answer, and whom it is for.
+//! Lists all requests of operators in one table. Each row gives a request's kind of frame, the type of its answer, and
+//! whether it is addressed to the cluster or to one group.
 //!
-//! A new request is a row here and an arm in the shard's dispatch. Requests may share a kind if no body decodes as two
-//! of them.
+//! To add a request, add a row here, and an arm where the shard dispatches `OperatorRequest`. Several requests may
+//! share a kind of frame, provided that no body decodes as more than one of them.
 
 use super::access::{
     AccessChange, AccessChanged, AccessListRequest, AccessTable, Callers, CallersRequest,
@@ -58,22 +59,23 @@ use margay_types::{Ballot, GroupId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A request of this module, with the kind of its frame and the type of its answer.
+/// An operator's request, with the kind of its frame and the type of its answer.
 pub trait Request: Serialize + DeserializeOwned {
-    /// The kind of frame that carries the request. For an added kind, a use of it does not build.
+    /// The kind of frame that carries the request. `FrameKind` lacks the kinds that later protocol versions have added.
+    /// For a request of such a kind, using this constant is a compile error, so use `ANY_KIND`.
     const KIND: FrameKind;
-    /// The same, for all requests.
+    /// The kind of frame that carries the request. Unlike `KIND`, this constant works for all requests.
     const ANY_KIND: AnyKind = Self::KIND.any();
     /// The type of the answer.
     type Answer: Serialize + DeserializeOwned;
 }
 
-/// Whom a request is for.
+/// The addressee of a request.
 #[derive(PartialEq, Eq)]
 enum Scope {
-    /// The node or the cluster.
+    /// The node that receives the request, or the cluster as a whole.
     Cluster,
-    /// The group in its field `group`.
+    /// The group that the request names in its field `group`.
     Group,
 }
 
@@ -98,11 +100,11 @@ macro_rules! requests {
             type Answer = $answer;
         })*
 
-        /// A decoded frame of an operator.
+        /// An operator's request, decoded from its frame.
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum OperatorRequest {
-            /// Asks for a [`ClusterMap`](super::ClusterMap) with these fields, in a frame `Map`.
+            /// Asks for a [`ClusterMap`](super::ClusterMap) with these fields. The request is sent in a `Map` frame.
             Map(MapFields),
             $(
                 #[doc = concat!("In a frame `", stringify!($kind), "`.")]
@@ -113,10 +115,10 @@ macro_rules! requests {
         }
 
         impl OperatorRequest {
-            /// Decodes a frame.
+            /// Decodes the request in `frame`.
             ///
             /// # Errors
-            /// If the body is none of the requests of its kind, or operators do not send the kind.
+            /// Fails if operators do not send this kind of frame, or if the body is not a valid request of that kind.
             pub fn decode(frame: &AnyFrame<'_>) -> Result<Self, WireError> {
                 if frame.kind == AnyKind::Map {
                     return MapFields::read_request(frame.body).map(Self::Map);
@@ -128,7 +130,8 @@ macro_rules! requests {
                 decoded
             }
 
-            /// The group that it is for. Group 0 stands for the node and the cluster.
+            /// Returns the group to which the request is addressed. That is group 0 (the metadata group) for requests
+            /// to the node or to the cluster.
             #[must_use]
             pub const fn group(&self) -> GroupId {
                 match self {
@@ -137,7 +140,8 @@ macro_rules! requests {
                 }
             }
 
-            /// Whether the kind alone says that a frame is for group 0, whatever its body is.
+            /// Returns whether all requests with this kind of frame are addressed to group 0, so that the frame can be
+            /// routed without decoding its body.
             #[must_use]
             pub fn is_for_cluster(kind: AnyKind) -> bool {
                 let rows = [
@@ -208,19 +212,20 @@ requests! {
     Example(Example) = Example -> bool, for Group;
 }
 
-/// A server reads it as [`OperatorRequest::Map`] without fields.
+/// A server decodes this request as an [`OperatorRequest::Map`] without additional fields.
 impl Request for MapRequest {
     const KIND: FrameKind = FrameKind::Map;
     type Answer = Map;
 }
 
-/// A server reads it as [`OperatorRequest::Map`] with the first field.
+/// A server decodes this request as an [`OperatorRequest::Map`] with the first additional field, which has the slots.
 impl Request for SlotMapRequest {
     const KIND: FrameKind = FrameKind::Map;
     type Answer = SlotMap;
 }
 
-/// Lets the tests of this crate take the way of an added request: it is shaped like a new step of a recovery.
+/// A request with which this crate's tests exercise adding a request to the protocol. It resembles a new step of a
+/// forced recovery.
 #[cfg(test)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct Example {

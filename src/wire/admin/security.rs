@@ -1,4 +1,4 @@
-//! How a node protects its connections, and who does without.
+//! Defines the request that reports a node's TLS settings, and the hosts that still connect without TLS.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,30 +7,30 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct SecurityRequest {}
 
-/// The security of one node.
+/// The security settings of one node, and its connections without TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SecurityReport {
-    /// Its setting `security.mode`.
+    /// The value of the node's setting `security.mode`.
     pub mode: String,
-    /// When the first of its certificates expires, in seconds since 1970. `None` without TLS.
+    /// The earliest expiry time among the node's certificates, in seconds since 1970. `None` without TLS.
     pub expiry_seconds: Option<u64>,
-    /// The principals of its setting `security.admin`.
+    /// The principals (names in certificates) that the node's setting `security.admin` lists.
     pub administrators: Vec<String>,
-    /// Who has spoken plain text lately, in the mode `mixed`.
+    /// The hosts that have or recently had connections without TLS, which the mode `mixed` allows.
     pub plain: Vec<PlainSpeaker>,
 }
 
-/// The connections without TLS of one kind, from or to one host.
+/// The connections without TLS between a node and one remote host, for one kind of connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PlainSpeaker {
-    /// `client`, `operator` or `peer`.
+    /// The kind of connection: `client`, `operator` or `peer`.
     pub kind: String,
-    /// Its host; of a peer, its address.
+    /// The remote host. For a peer (another node), this is its address.
     pub host: String,
-    /// How many are open.
+    /// The number of these connections that are open.
     pub connections: u32,
-    /// If none is: how long ago the last one was closed.
+    /// The time since the last connection was closed, in milliseconds. It is 0 while a connection is open.
     pub closed_ms: u64,
 }

@@ -1,34 +1,43 @@
-//! The requests by which nodes and operators learn how a node takes part in a founding, and what its door is doing.
+//! Defines the requests with which nodes and operators ask a node about its founding settings and its proxies.
+//!
+//! In a *founding*, blank nodes (which belong to no cluster yet) form a cluster without an operator. They use these
+//! requests to compare their settings, and to learn whether a cluster exists already.
+//!
+//! A node can also run two proxies as child processes: a JSON *gateway*, and a *door*, which serves etcd's API. The
+//! door's data is in a keyspace, called its *store*. During a migration, a real etcd may still use the door's port on
+//! some hosts, and clients could then write to two different databases. So before a store opens for the first time, the
+//! nodes ask each other whether they have seen that port in use. A node that has seen it *objects* to the store.
 
 use margay_types::{ClusterId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Asks a node for its [`Services`]. Nodes before 0.1.2 refuse it.
+/// Asks a node for its [`Services`]. Nodes before version 0.1.2 refuse the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicesRequest {
-    /// Tells it from the empty `DiagnosisRequest`, whose kind of frame it shares.
+    /// Distinguishes this request from the empty `DiagnosisRequest`, which uses the same kind of frame.
     mark: u8,
 }
 
-/// What a node does besides running its replicas.
+/// A node's settings for forming a cluster automatically, and for its etcd proxy (the *door*).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Services {
-    /// `cluster.name`; empty if it is not set.
+    /// The setting `cluster.name`, or an empty string if it is not set.
     pub cluster_name: String,
-    /// `cluster.nodes`, each as `host:port`.
+    /// The setting `cluster.nodes`: the nodes that form the cluster, each as `host:port`.
     pub founders: Vec<String>,
-    /// `cluster.found_until`, in seconds since 1970.
+    /// The setting `cluster.found_until`: the deadline for forming the cluster, in seconds since 1970.
     pub found_until_seconds: Option<u64>,
-    /// The URL of its door for the clients of etcd. An empty host, as in `https://:2379`, is that of the node.
+    /// The URL at which the node's door serves etcd clients. An empty host, as in `https://:2379`, stands for the
+    /// node's own host.
     pub door_url: Option<String>,
-    /// Whether it knows that its cluster has never deleted a keyspace.
+    /// Whether the node knows that its cluster has never deleted a keyspace.
     pub has_all_keyspaces: bool,
-    /// Whether the data of an etcd may be to come, so that no node may create an empty store.
+    /// Whether data from an etcd may still be imported. No node may create an empty store for the door in that case.
     pub awaits_import: bool,
 }
 
-/// Asks a node for its [`ServiceState`]. Nodes before 0.1.3 refuse it.
+/// Asks a node for its [`ServiceState`]. Nodes before version 0.1.3 refuse the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceStateRequest {
     /// Distinguishes this request from the shorter ones that share its kind of frame.
@@ -37,7 +46,8 @@ pub struct ServiceStateRequest {
 }
 
 impl ServiceStateRequest {
-    /// Returns a request that also announces that `cluster` exists. A blank node that receives it founds no cluster.
+    /// Returns a request that also announces that `cluster` exists. A node that receives it while it belongs to no
+    /// cluster will not form a cluster automatically.
     #[must_use]
     pub const fn from_member(cluster: ClusterId) -> Self {
         let member_of = Some(cluster);
@@ -51,7 +61,8 @@ impl ServiceStateRequest {
     }
 }
 
-/// The progress of a node's founding, and the state of its door and its gateway.
+/// A node's progress in forming a cluster, and the state of its etcd proxy (the *door*) and its JSON gateway. The
+/// *store* is the keyspace that the door serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ServiceState {
@@ -60,20 +71,22 @@ pub struct ServiceState {
     /// Whether the node has accepted connections for long enough that a member of an existing cluster would have
     /// contacted it.
     pub has_listened: bool,
-    /// The cluster of the first member that contacted the node while it was blank, in words.
+    /// A description of the cluster of the first member that contacted the node while the node belonged to no cluster.
     pub contacted_by: Option<String>,
     /// The keyspace that the node's door is configured to serve.
     pub door_keyspace: Option<String>,
-    /// The group of the store for which the node has last started its door.
+    /// The group of the store for which the node last started its door.
     pub opened_store: Option<GroupId>,
-    /// An address of the door on which another program listens, or did a moment ago.
+    /// An address of the door on which another program listens, or recently listened.
     pub taken_address: Option<String>,
-    /// The group of the newest store that existed while another program listened on an address of the door.
+    /// The group of the newest store that existed while another program listened on an address of the door. That store
+    /// may lack the other program's data, so the door does not serve it.
     pub refused_store: Option<GroupId>,
-    /// The group of a store that has not opened yet, and the nodes whose objection to it this node has recorded.
+    /// The group of a store that has not opened yet, and the nodes that have objected to opening it, as this node has
+    /// recorded them.
     pub recorded_objections: Option<(GroupId, Vec<NodeId>)>,
-    /// The verbs of the child processes that serve their clients: `etcd` and `gateway`.
+    /// The subcommands of the node's child processes that are serving clients: `etcd` or `gateway`.
     pub serving_children: Vec<String>,
-    /// When the first certificate of a child process expires, in seconds since 1970.
+    /// The earliest expiry time among the certificates of the child processes, in seconds since 1970.
     pub child_expiry_seconds: Option<u64>,
 }

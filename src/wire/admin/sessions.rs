@@ -1,4 +1,5 @@
-//! The sessions of a group, and how an operator ends one. The leader of the group answers.
+//! Defines the requests with which an operator lists the client sessions of a group, and ends a session. The leader of
+//! the group answers them.
 
 use margay_types::{ClientId, GroupId, Rules, SessionId};
 use serde::{Deserialize, Serialize};
@@ -9,14 +10,14 @@ use serde::{Deserialize, Serialize};
 pub struct SessionListRequest {
     /// The group of the sessions.
     pub group: GroupId,
-    /// The lowest id that is wanted.
+    /// The lowest session id to include.
     pub from: SessionId,
-    /// Most sessions that are wanted. The leader may send fewer, and sends at least one if there is one.
+    /// The maximum number of sessions in the page. The leader may send fewer, but sends at least one if there is any.
     pub count_max: u32,
 }
 
 impl SessionListRequest {
-    /// The request for at most so many sessions from this id on.
+    /// Creates a request for at most `count_max` sessions, starting at the id `from`.
     #[must_use]
     pub const fn new(group: GroupId, from: SessionId, count_max: u32) -> Self {
         Self {
@@ -31,16 +32,16 @@ impl SessionListRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionPage {
-    /// The rules in force in the group.
+    /// The rules (the cluster version) that are in force in the group.
     pub rules: Rules,
     /// The sessions, by ascending id.
     pub sessions: Vec<SessionRow>,
-    /// Where the next page begins; `None` if this is the last.
+    /// The `from` of the next page, or `None` if this is the last page.
     pub next: Option<SessionId>,
 }
 
 impl SessionPage {
-    /// A page with these fields.
+    /// Creates a page from its fields.
     #[must_use]
     pub const fn new(rules: Rules, sessions: Vec<SessionRow>, next: Option<SessionId>) -> Self {
         Self {
@@ -51,43 +52,47 @@ impl SessionPage {
     }
 }
 
-/// An open session.
+/// The description of an open session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionRow {
-    /// Its id in the group.
+    /// The id of the session in its group.
     pub session: SessionId,
-    /// The client that opened it.
+    /// The client that opened the session.
     pub client: ClientId,
-    /// The address of its connection to the leader, if it has one.
+    /// The address from which the client is connected to the leader, or `None` if it is not connected.
     pub address: Option<String>,
-    /// How long it lives without a sign of its client.
+    /// The session timeout: how long the session stays open without hearing from its client.
     pub timeout_ms: u64,
-    /// The time since that sign, or since an operator expired it. Time without a leader does not count.
+    /// The time since the client was last heard, or since an operator expired the session. Time during which the group
+    /// has no leader does not count.
     pub silent_ms: u64,
-    /// Events that its client has not acknowledged in the log.
+    /// The number of events whose acknowledgement by the client is not in the log yet.
     pub pending_events: u64,
-    /// Outputs that are kept, because its client may ask for them again.
+    /// The number of command outputs that are retained, because the client may request them again.
     pub pending_outputs: u64,
-    /// If an operator has expired it: the time until the machine sees its end.
+    /// If an operator has expired the session, the time until the state machine is notified of its end.
     pub ends_in_ms: Option<u64>,
 }
 
-/// Ends a session: it takes no more commands, and the machine sees its end one timeout later. Safe to repeat until
-/// then. A group with older rules than [`Rules::RESTORING`] refuses it as a bad request.
+/// A request to end a session. The session accepts no more commands, and the state machine is notified of its end one
+/// session timeout later. Until then, the request is safe to repeat.
+///
+/// A group whose rules (cluster version) are older than [`Rules::RESTORING`] refuses it as a bad request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionExpire {
     /// The group of the session.
     pub group: GroupId,
-    /// Its id.
+    /// The id of the session.
     pub session: SessionId,
-    /// Its client, because a recovered group may give an id again.
+    /// The client of the session. The id alone is ambiguous, because a group may reuse session ids after a forced
+    /// recovery.
     pub client: ClientId,
 }
 
 impl SessionExpire {
-    /// The request for this session.
+    /// Creates a request from its fields.
     #[must_use]
     pub const fn new(group: GroupId, session: SessionId, client: ClientId) -> Self {
         Self {

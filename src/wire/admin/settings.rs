@@ -1,34 +1,38 @@
-//! The settings of the cluster, which group 0 keeps, and what a node has made of them.
+//! Defines the cluster-wide settings, which group 0 (the metadata group) stores. Also defines the requests that read
+//! and change them, and that report the timeouts which a node has derived from them.
 
 use super::changes::ChangeRefusal;
 use margay_types::Rules;
 use serde::{Deserialize, Serialize};
 
-/// The values of the setting `leases`. Each is stored as its place in this list.
+/// The choices of the setting `leases`. A choice is stored as its index in this list.
 const LEASE_LABELS: &[&str] = &["auto", "on", "off"];
 
-/// A setting of the cluster. Its value is a time in milliseconds, [`Self::NEVER`], or the place of one of its words.
+/// The definition of a cluster-wide setting.
+///
+/// A setting is either a duration or a choice. The value of a duration is in milliseconds, or is [`Self::NEVER`]. The
+/// value of a choice is an index into `words`, even in the fields whose names end in `_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterSetting {
-    /// Its name.
+    /// The name of the setting.
     pub name: &'static str,
-    /// Its value if none is set.
+    /// The value that applies if none is set.
     pub default_ms: u64,
-    /// Its least value.
+    /// The minimum value.
     pub least_ms: u64,
-    /// Its greatest value. For a setting with words, that is the place of the last word, and no time.
+    /// The maximum value. For a choice, this is the index of the last word.
     pub greatest_ms: u64,
-    /// The names of its values, from 0. Empty for a time.
+    /// The names of the choices, in the order of their values from 0. Empty for a duration.
     pub words: &'static [&'static str],
-    /// The first rules under which it can be set.
+    /// The first rules (cluster version) under which the setting can be set.
     pub since: Rules,
-    /// What it means.
+    /// A one-line description for users.
     pub meaning: &'static str,
 }
 
 impl ClusterSetting {
-    /// The time that never passes.
+    /// The value for an infinite duration.
     pub const NEVER: u64 = u64::MAX;
     /// How long a node may be silent before its replicas move to other nodes.
     pub const DEAD_AFTER: Self = Self {
@@ -40,7 +44,7 @@ impl ClusterSetting {
         since: Rules::MEMBERS,
         meaning: "a node that is silent for this long loses its replicas to other nodes",
     };
-    /// How long a follower waits for its leader at least.
+    /// The minimum time that a follower waits for its leader before it starts an election.
     pub const ELECTION_TIMEOUT: Self = Self {
         name: "election_timeout",
         default_ms: 300,
@@ -50,7 +54,7 @@ impl ClusterSetting {
         since: Rules::READERS,
         meaning: "a leader that is silent for one to two times this long is replaced",
     };
-    /// Whether leaders answer bounded linearizable reads without a round trip.
+    /// Whether leaders use leases, which let them answer `BoundedLinearizable` reads without a round trip to a quorum.
     pub const LEASES: Self = Self {
         name: "leases",
         default_ms: 0,
@@ -60,19 +64,19 @@ impl ClusterSetting {
         since: Rules::READERS,
         meaning: "bounded reads rely on the leader's clock; auto: not on virtual machines",
     };
-    /// All settings.
+    /// The definitions of all settings.
     pub const ALL: &'static [Self] = &[Self::DEAD_AFTER, Self::ELECTION_TIMEOUT, Self::LEASES];
 
-    /// The setting with this name.
+    /// Returns the setting with this name, or `None` if there is none.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|it| it.name == name).copied()
     }
 
-    /// Checks a value for it. `None` stands for the default.
+    /// Checks that `value` is valid for this setting. `None` stands for the default, and is always valid.
     ///
     /// # Errors
-    /// If the value is out of its range.
+    /// Returns `ChangeRefusal::Invalid` if the value is out of range.
     pub fn check(&self, value: Option<u64>) -> Result<(), ChangeRefusal> {
         match value.is_none_or(|it| (self.least_ms..=self.greatest_ms).contains(&it)) {
             true => Ok(()),
@@ -80,7 +84,7 @@ impl ClusterSetting {
         }
     }
 
-    /// The refusal that names its values.
+    /// Returns the refusal for an invalid value. Its text lists the valid values.
     #[must_use]
     pub fn out_of_range(&self) -> ChangeRefusal {
         let (name, least_ms) = (self.name, self.least_ms);
@@ -91,20 +95,20 @@ impl ClusterSetting {
         })
     }
 
-    /// The word for a value, if it has one.
+    /// Returns the name of the choice `value`, or `None` if there is no such choice.
     #[must_use]
     pub fn word(&self, value: u64) -> Option<&'static str> {
         self.words.get(usize::try_from(value).ok()?).copied()
     }
 
-    /// The value for one of its words.
+    /// Returns the value of the choice named `word`, or `None` if there is no such choice.
     #[must_use]
     pub fn value_of(&self, word: &str) -> Option<u64> {
         let position = self.words.iter().position(|it| *it == word)?;
         u64::try_from(position).ok()
     }
 
-    /// Its value among those that are set, if it is one of them.
+    /// Returns the value of this setting in `set`, a list of names and values. Returns `None` if it is not listed.
     #[must_use]
     pub fn among(&self, set: &[(String, u64)]) -> Option<u64> {
         let found = set.iter().find(|(name, _)| name == self.name);
@@ -112,42 +116,43 @@ impl ClusterSetting {
     }
 }
 
-/// Asks for the settings of the cluster that are set, by name.
+/// Asks for the cluster-wide settings that have been set, and optionally changes one. The answer lists their names and
+/// values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SettingsRequest {
-    /// A setting to change first. Without a value, it gets its default.
+    /// The name and the new value of a setting to change first. A value of `None` restores the default.
     pub put: Option<(String, Option<u64>)>,
 }
 
-/// Asks a node for the timeouts that it goes by.
+/// Asks a node for the timeouts that it currently uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TimingRequest;
 
-/// The timeouts that a node goes by.
+/// The timeouts that a node currently uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeTiming {
-    /// Its shortest election timeout. After the setting was lowered, it is the old one for a while.
+    /// The node's minimum election timeout. After the setting was lowered, the node keeps the old value for a while.
     pub election_timeout_ms: u64,
-    /// The time between two heartbeats of its leaders.
+    /// The interval between the heartbeats of the node's leaders.
     pub heartbeat_ms: u64,
-    /// Whether its leaders use leases.
+    /// Whether the node's leaders use leases for reads.
     pub leases: Leases,
 }
 
-/// Whether the leaders of a node use leases, or why not.
+/// Whether the leaders on a node use leases for reads, or the reason why they do not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Leases {
-    /// The node has not learned the setting since its start, or older rules are in force.
+    /// The node has not learned the setting `leases` since it started, or the cluster's version is too old for leases.
     #[default]
     NotYet,
-    /// They do.
+    /// The leaders use leases.
     On,
     /// The setting is `off`.
     Off,
-    /// The setting is `auto`, and the node runs on a virtual machine, or cannot tell.
+    /// The setting is `auto`, and the node runs on a virtual machine or cannot determine whether it does.
     Virtual,
 }

@@ -1,38 +1,44 @@
-//! Skips the callback that has stopped the machine of a group.
+//! Defines the request with which an operator skips a callback that has panicked in a group's state machine.
+//!
+//! Applying a log entry runs one or more callbacks, such as a command or a timer. State machines are deterministic, so
+//! a bug usually stops all replicas at the same callback. Skipping that callback lets the group continue.
 
 use crate::admin::members::Intent;
 use margay_types::{GroupId, Index, NodeId, Rules};
 use serde::{Deserialize, Serialize};
 
-/// Asks the leader of a group to skip a callback. Safe to repeat.
+/// Asks the leader of a group to skip the callback that has made its state machine panic. The request is safe to
+/// repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSkip {
     /// The group whose machine has stopped.
     pub group: GroupId,
-    /// The entry and the number of the callback, from an earlier answer. No other callback is skipped.
+    /// The index of the entry and the number of the callback within it, as an earlier `SkipState::Panicked` has
+    /// reported them. No other callback is skipped.
     pub callback: (Index, u64),
-    /// Whether to skip it, or only to look.
+    /// Whether to skip the callback, or only to report the state of the machine.
     pub intent: Intent,
 }
 
-/// The state of the leader's machine.
+/// The state of the leader's state machine, which is the answer to a `GroupSkip`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SkipState {
-    /// It runs, and has applied the entries up to this one.
+    /// The machine is running, and has applied the entries up to this index.
     Runs(Index),
     /// A callback has panicked.
     Panicked {
-        /// Its entry, and its number there.
+        /// The index of the entry, and the number of the callback within that entry.
         callback: (Index, u64),
-        /// Its operation, if it is a command.
+        /// The operation id, if the callback is a command.
         operation: Option<u16>,
         /// The message of the panic.
         message: String,
-        /// Nodes whose replicas have not said that they have stopped. They may have answered later commands.
+        /// The nodes whose replicas have not reported that they have stopped too. Those replicas may have answered
+        /// later commands.
         unsure: Vec<NodeId>,
     },
-    /// It has stopped for another reason, which a skip does not remove.
+    /// The machine has stopped for the given reason, which a skip cannot fix.
     Stopped(String),
-    /// The group needs these rules for a skip.
+    /// A skip requires these rules (this cluster version) to be in force in the group.
     RulesNeeded(Rules),
 }

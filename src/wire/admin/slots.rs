@@ -1,11 +1,12 @@
-//! Slots determine how the keys of a keyspace are spread over its groups.
+//! Maps the keys of a keyspace (a named set of Raft groups) to its groups. Each key hashes to one of a fixed number of
+//! *slots*, and each slot belongs to one group.
 //!
 //! ```text
 //!   key ── xxh3-64 of its bytes, mod 16,384 ──> slot ── Slots ──> group
 //! ```
 //!
-//! Group 0 stores the slots of each group. If a keyspace is not spread, its first group has all slots, and group 0
-//! stores none for it.
+//! Group 0, the cluster's metadata group, stores the assignment of slots to groups. A keyspace that is not *spread* has
+//! all slots in its first group, and group 0 stores no assignment for it.
 
 use super::keyspace::{KeyspaceCreate, KeyspaceCreated};
 use super::map::Map;
@@ -18,46 +19,46 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The number of slots of every keyspace, however many groups it has.
 pub const SLOT_COUNT: u16 = 16_384;
 
-/// A slot of a keyspace. The slot of a key never changes.
+/// A hash bucket of keys, which belongs to one group of a keyspace. The slot of a key never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(u16);
 
 impl Slot {
-    /// The slot of a key.
+    /// Returns the slot of `key`.
     #[must_use]
     pub fn of(key: &[u8]) -> Self {
         let slot = xxh3_64(key) % u64::from(SLOT_COUNT);
         Self(u16::try_from(slot).expect("less than 16,384"))
     }
 
-    /// The number of the slot, below [`SLOT_COUNT`].
+    /// Returns the number of the slot, which is below [`SLOT_COUNT`].
     #[must_use]
     pub const fn number(self) -> u16 {
         self.0
     }
 }
 
-/// The slots of a group from `first` on, up to the next range.
+/// A range of slots that belong to one group. It extends from `first` to the start of the next range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SlotRange {
     first: u16,
     group: GroupId,
 }
 
-/// The slots of each group of a keyspace. Every slot belongs to a group.
+/// The assignment of a keyspace's slots to its groups. Every slot belongs to a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<SlotRange>", into = "Vec<SlotRange>")]
 pub struct Slots(Vec<SlotRange>);
 
 impl Slots {
-    /// Gives all slots to one group.
+    /// Returns the assignment that gives all slots to `group`.
     #[must_use]
     pub fn all_in(group: GroupId) -> Self {
         Self(vec![SlotRange { first: 0, group }])
     }
 
-    /// Gives each group the same number of slots, plus or minus one. `None` when there is no group, or there are more
-    /// groups than slots.
+    /// Returns the assignment that gives each group the same number of slots, plus or minus one. Returns `None` if
+    /// `groups` is empty, or if there are more groups than slots.
     #[must_use]
     pub fn even(groups: &[GroupId]) -> Option<Self> {
         let count = u32::try_from(groups.len()).ok()?;
@@ -71,7 +72,7 @@ impl Slots {
         Some(Self((0..count).zip(groups).map(range).collect()))
     }
 
-    /// The group that has a slot.
+    /// Returns the group to which `slot` belongs.
     #[must_use]
     pub fn group(&self, slot: Slot) -> GroupId {
         let after = self.0.partition_point(|range| range.first <= slot.0);
@@ -79,20 +80,20 @@ impl Slots {
         range.expect("the first range begins with slot 0").group
     }
 
-    /// The group that has a key.
+    /// Returns the group to which `key` belongs.
     #[must_use]
     pub fn group_of(&self, key: &[u8]) -> GroupId {
         self.group(Slot::of(key))
     }
 
-    /// The groups that have slots, each once, by id.
+    /// Returns the groups that have slots, sorted by id and without duplicates.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {
         let groups: BTreeSet<GroupId> = self.0.iter().map(|range| range.group).collect();
         groups.into_iter().collect()
     }
 
-    /// The ranges of slots, in order, each with its group.
+    /// Returns the ranges of slots in ascending order, each with its group.
     pub fn ranges(&self) -> impl Iterator<Item = (RangeInclusive<u16>, GroupId)> + '_ {
         let ends = self.0.iter().skip(1).map(|next| next.first);
         let ends = ends.chain([SLOT_COUNT]);
@@ -121,8 +122,10 @@ impl TryFrom<Vec<SlotRange>> for Slots {
     }
 }
 
-/// Creates a keyspace whose keys are spread over its groups. It uses the frame of a [`KeyspaceCreate`], with one more
-/// field at the end. A server that does not support slots refuses it as a bad request.
+/// A request to create a keyspace whose keys are spread over its groups.
+///
+/// The request is encoded like a [`KeyspaceCreate`], with one more field at the end, and uses the same kind of frame. A
+/// server that does not support slots refuses it as a bad request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceCreateSpread {
     /// The keyspace to create.
@@ -131,36 +134,38 @@ pub struct KeyspaceCreateSpread {
     pub spread: Spread,
 }
 
-/// How the slots are divided between the groups at first.
+/// How the slots are initially divided between the groups of a keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Spread {
-    /// In equal parts, see [`Slots::even`].
+    /// The slots are divided into equal parts: see [`Slots::even`].
     Even,
 }
 
 /// The answer to the creation of a spread keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SpreadCreated {
-    /// The answer, as for any keyspace.
+    /// The same answer as for the creation of a keyspace that is not spread.
     Answered(KeyspaceCreated),
-    /// The cluster supports slots only after these rules are in force. `margay upgrade finalize` raises them.
+    /// Slots require these rules (this cluster version) to be in force. `margay upgrade finalize` raises the rules.
     RulesNeeded(Rules),
 }
 
-/// Asks for the map with slots. It uses the frame of a [`super::MapRequest`], whose body is empty. Servers whose newest
-/// protocol is below [`Rules::SLOTS`] do not support it.
+/// Asks for the cluster map together with the slots.
+///
+/// The request uses the same kind of frame as a [`super::MapRequest`], and differs from it by having a body. Servers
+/// whose newest protocol version is below [`Rules::SLOTS`] do not support it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SlotMapRequest {
-    /// The slots of all keyspaces.
+    /// Requests the slots of all keyspaces.
     All,
 }
 
-/// The map, with the slots of keyspaces.
+/// The cluster map, together with the slots of the keyspaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotMap {
     /// The map without slots.
     pub map: Map,
-    /// The slots of the keyspaces whose keys are spread, by name.
+    /// The slots of the keyspaces whose keys are spread, sorted by keyspace name.
     pub slots: Vec<KeyspaceSlots>,
 }
 
@@ -169,12 +174,12 @@ pub struct SlotMap {
 pub struct KeyspaceSlots {
     /// The name of the keyspace.
     pub keyspace: String,
-    /// The slots of each of its groups.
+    /// The assignment of slots to the keyspace's groups.
     pub slots: Slots,
 }
 
 impl SlotMap {
-    /// The slots of a keyspace; `None` when there is no keyspace with this name.
+    /// Returns the assignment of a keyspace's slots to its groups, or `None` if there is no keyspace with this name.
     #[must_use]
     pub fn slots_of(&self, keyspace: &str) -> Option<Slots> {
         let mut spread = self.slots.iter();

@@ -1,4 +1,6 @@
-//! The state of a node: its shards, its replicas, its log, and its problems.
+//! Defines the request for a node's status, which `margay status` and `margay health` show. The status covers the
+//! node's replicas, its problems, and its *shards*. A shard is the part of a node that runs on one core, with its own
+//! log, connections and replicas.
 
 use super::node::Formation;
 use margay_types::{
@@ -6,33 +8,33 @@ use margay_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Asks a node for its state. The replicas come in pages, because a node may have many.
+/// Asks a node for its status. The replicas are reported in pages, because a node may have many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusRequest {
-    /// First group of the page.
+    /// The lowest group id to include in the page.
     pub from_group: GroupId,
-    /// Most groups in the answer.
+    /// The maximum number of groups in the page.
     pub groups_max: u32,
 }
 
-/// The state of a node.
+/// The status of a node, with one page of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// Version of the node's binary.
     pub version: String,
-    /// The incarnation of its data directory.
+    /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// The id of the node's process.
+    /// The boot id of the node's process, which is new after each start.
     pub life: ProcessLife,
     /// Whether the node belongs to a cluster, and to which.
     pub formation: Formation,
-    /// Its address in the cluster, as `host:port`.
+    /// The `host:port` on which the node listens.
     pub address: String,
-    /// Time since its process started, in milliseconds.
+    /// The time since the node's process started, in milliseconds.
     pub up_ms: u64,
-    /// Its shards, in their order.
+    /// The node's shards, in the order of their numbers.
     pub shards: Vec<ShardStatus>,
-    /// Its replicas, by group, starting with the requested one.
+    /// The node's replicas, sorted by group id, starting at `StatusRequest::from_group`.
     pub groups: Vec<GroupStatus>,
     /// The first group of the next page; `None` on the last page.
     pub more_from: Option<GroupId>,
@@ -40,7 +42,7 @@ pub struct Status {
     pub health: Vec<HealthReason>,
 }
 
-/// The state of a shard.
+/// The status of a shard, which is the part of a node that runs on one core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardStatus {
     /// The shard's number on its node.
@@ -49,43 +51,44 @@ pub struct ShardStatus {
     pub replicas: u32,
     /// Number of these replicas that are leaders.
     pub leads: u32,
-    /// Number of sessions of the groups that it leads.
+    /// The number of sessions in the groups that this shard leads.
     pub sessions: u32,
     /// Number of connections from clients and operators.
     pub connections: u32,
-    /// Number of requests that arrived through another shard.
+    /// The number of requests that arrived at another shard of the node, and were forwarded to this shard.
     pub hopped_requests: u64,
-    /// Number of all requests.
+    /// The total number of requests.
     pub requests: u64,
-    /// Number of turns of its loop. It stops growing when the shard hangs.
+    /// The number of iterations of the shard's event loop. It stops growing if the shard hangs.
     pub turns: u64,
-    /// How full its log is.
+    /// How full the shard's log is.
     pub space: SpaceMark,
     /// Whether completed writes are known to be durable.
     pub durability: Durability,
-    /// How it writes.
+    /// How the shard writes its log.
     pub io: IoSettings,
 }
 
 /// How full a shard's log is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SpaceMark {
-    /// There is room.
+    /// The log has enough free space.
     Free,
-    /// Leaders refuse ordinary commands when a quorum has reached this mark.
+    /// The log has reached its soft limit. A leader refuses ordinary commands when a quorum has reached this limit.
     Soft,
-    /// Followers refuse appends.
+    /// The log has reached its hard limit, at which followers refuse appends.
     Hard,
 }
 
 /// Whether completed writes are known to be durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Durability {
-    /// Yes: every write is forced to the medium, or followed by a flush that a probe observed.
+    /// Writes are durable: each is forced to the medium, or is followed by a flush that the node's disk probe has
+    /// observed.
     Proven,
-    /// Unknown: the probe could not observe it.
+    /// The node's disk probe could not confirm that writes are durable.
     Unproven,
-    /// No: the data is only in memory.
+    /// Writes are not durable, because the data is only in memory.
     Memory,
 }
 
@@ -94,9 +97,9 @@ pub enum Durability {
 pub struct IoSettings {
     /// The size of each write is a multiple of this.
     pub write_unit_bytes: u32,
-    /// Most concurrent writes.
+    /// The maximum number of concurrent writes.
     pub in_flight_writes_max: u16,
-    /// Whether the buffers are registered with the ring.
+    /// Whether the write buffers are registered with io_uring.
     pub registered_buffers: bool,
     /// How writes are made durable, as text: `O_DIRECT RWF_DSYNC`, for example.
     pub sync: String,
@@ -117,39 +120,40 @@ impl IoSettings {
 /// The type of a replica's membership in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberType {
-    /// It has a copy, and votes.
+    /// The member has a copy of the data, and votes.
     Active,
-    /// It has a full copy, and does not vote.
+    /// The member has a copy of the data, but does not vote.
     Passive,
-    /// It is known, but has no copy.
+    /// The member is known, but has no copy of the data. A node of this version never reports this type.
     Reserve,
 }
 
-/// The present role of a replica.
+/// The current Raft role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaRole {
-    /// It is recovering, or its group's machine has stopped.
+    /// The replica's state machine has stopped, or the replica is fenced or split. A fenced replica may have lost votes
+    /// or entries, and a split replica has a log that has diverged.
     Inactive,
-    /// It receives entries from a leader, and does not vote.
+    /// The replica receives entries from a leader, and does not vote.
     Passive,
-    /// It receives entries from a leader, and votes.
+    /// The replica receives entries from a leader, and votes.
     Follower,
-    /// It asks whether it could win an election.
+    /// The replica is in the pre-vote phase, in which it asks whether it could win an election.
     PreCandidate,
-    /// It asks for votes.
+    /// The replica asks for votes.
     Candidate,
-    /// It leads the group.
+    /// The replica leads the group.
     Leader,
 }
 
-/// The state of a replica.
+/// The status of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
-    /// The group to which it belongs.
+    /// The group to which the replica belongs.
     pub group: GroupId,
     /// The number of the replica in the group.
     pub replica: ReplicaNumber,
-    /// The keyspace of the group; empty for group 0.
+    /// The name of the group's keyspace. Empty for group 0, the cluster's metadata group.
     pub keyspace: String,
     /// The shard of this node that hosts the replica.
     pub shard: ShardId,
@@ -163,17 +167,17 @@ pub struct GroupStatus {
     pub commit: Index,
     /// The applied index.
     pub applied: Index,
-    /// The last index of its log.
+    /// The last index of the replica's log.
     pub last: Index,
-    /// The highest index that is on its disk.
+    /// The highest index that is on the replica's disk.
     pub durable: Index,
-    /// Index of its newest checkpoint.
+    /// The index of the replica's newest checkpoint (snapshot).
     pub checkpoint: Index,
     /// Number of open sessions.
     pub sessions: u32,
-    /// The members of its configuration, with the progress of each if the replica leads.
+    /// The members in the replica's configuration. Their progress is included if the replica is the leader.
     pub members: Vec<MemberStatus>,
-    /// Why its machine has stopped; `None` if it is running.
+    /// The reason why the replica's state machine has stopped, or `None` if it is running.
     pub stopped: Option<String>,
 }
 
@@ -184,18 +188,18 @@ pub struct MemberStatus {
     pub node: NodeId,
     /// The number of the member in the group.
     pub replica: ReplicaNumber,
-    /// The type of its membership.
+    /// Whether the member votes.
     pub member_type: MemberType,
-    /// The highest index that is known to be on its disk. Only a leader knows it.
+    /// The highest index that is known to be on the member's disk. Only a leader knows it.
     pub match_index: Option<Index>,
-    /// Time since it last confirmed this leader, in milliseconds. Only a leader knows it.
+    /// The time since the member last confirmed this leader, in milliseconds. Only a leader knows it.
     pub silent_ms: Option<u64>,
 }
 
 /// A problem of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthReason {
-    /// The number of its message code: 212 for `M212`.
+    /// The number of the problem's message code, such as 212 for `M212`.
     pub code: u16,
     /// How long the problem has existed, in milliseconds.
     pub since_ms: u64,
@@ -203,6 +207,6 @@ pub struct HealthReason {
     pub shard: Option<ShardId>,
     /// The group, if the problem is limited to one.
     pub group: Option<GroupId>,
-    /// A description for people.
+    /// A human-readable description of the problem.
     pub text: String,
 }

@@ -1,7 +1,10 @@
-//! The operations of group 0's machine, as plain data. The machine applies them, and shards send them.
+//! Defines the commands and queries of the state machine of group 0, the Raft group that stores the cluster's metadata.
+//! The types are plain data: shards send them, and the machine applies or answers them.
+//!
+//! The table gives each operation's id and output:
 //!
 //! ```text
-//!   commands   1 KeyspaceCreate -> KeyspaceCreated      2 NodeReport -> ()
+//!   commands   1 KeyspaceCreate -> KeyspaceCreated      2 NodeReport -> ()   (unused)
 //!   queries    1 Creations      -> CreationList         2 Directory  -> DirectoryAnswer
 //!
 //!   since version 2 of the machine
@@ -24,8 +27,9 @@
 //!             10 NodeChangeCheck     -> Result<Vec<NodeRow>, NodeRefusal>
 //! ```
 //!
-//! Those from 16 on are in [`placement`](super::placement), command 40 is in [`backup`](super::backup), and
-//! those from 50 on are in [`access`](super::access) and [`audit`](super::audit).
+//! Query 3 is `KeyspaceListRequest`. The operations with higher ids are defined elsewhere: 16 to 19 in
+//! [`placement`](super::placement), 30 in `ballots`, 40 in [`backup`](super::backup), 50 in [`access`](super::access),
+//! 51 and 52 in [`audit`](super::audit), and 53 in `backup_times`.
 
 use super::census::{Census, CensusRequest};
 use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted};
@@ -36,20 +40,21 @@ use margay_types::{GroupId, Incarnation, Index, NodeId, OperationId, ReplicaNumb
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The name of group 0's machine.
+/// The name of the state machine of group 0 (the metadata group).
 pub const MACHINE: &str = "system";
 
-/// A command of group 0's machine.
+/// A command (a write) of the state machine of group 0, the cluster's metadata group.
 pub trait SystemCommand: Serialize + DeserializeOwned {
     /// The id of the command on the wire. It never changes.
     const OPERATION: OperationId;
-    /// Does the command free space, or repair a group? Logs that are short of room accept it all the same.
+    /// Whether this is a housekeeping command, such as one that frees space or repairs a group. A log that is short of
+    /// space still accepts such commands.
     const IS_UPKEEP: bool = false;
     /// The output of the command.
     type Output: Serialize + DeserializeOwned;
 }
 
-/// A query of group 0's machine.
+/// A query (a read) of the state machine of group 0, the cluster's metadata group.
 pub trait SystemQuery: Serialize + DeserializeOwned {
     /// The id of the query on the wire. It never changes.
     const OPERATION: OperationId;
@@ -62,14 +67,15 @@ impl SystemCommand for KeyspaceCreate {
     type Output = KeyspaceCreated;
 }
 
-/// A node reports its address and its versions, when it starts and when they change.
+/// A command with which a node would report its address and its versions. No node sends it, and the machine of group 0
+/// does not implement it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Its id, data directory, address, shards and their ports.
+    /// The node's id, data directory, address, shards and ports.
     pub place: MapNode,
-    /// Version of its binary.
+    /// The version of the node's binary.
     pub version: String,
-    /// The machines that its binary has, by name, each with its newest version.
+    /// The names of the state machines in the node's binary, each with its newest version.
     pub machines: Vec<(String, u32)>,
 }
 
@@ -78,12 +84,13 @@ impl SystemCommand for NodeReport {
     type Output = ();
 }
 
-/// Creates a keyspace, and records all settings with which its groups start.
+/// A command that creates a keyspace, and records all settings with which its groups start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceFound {
     /// The request of the user.
     pub asked: KeyspaceCreate,
-    /// The settings of its groups, as the leader wrote them: version, options including defaults, limits, outputs.
+    /// The settings of the groups, as the leader of group 0 has encoded them. They include the machine's version, its
+    /// options with their defaults, the limits, and the sizes of outputs.
     pub settings: Vec<u8>,
 }
 
@@ -107,12 +114,13 @@ impl SystemCommand for KeyspaceDelete {
     type Output = KeyspaceDeleted;
 }
 
-/// Another data directory takes the place of a node.
+/// A command that gives the number of a lost node to a new data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceChange {
-    /// The data directory that had the place. If it is another one by now, nothing changes.
+    /// The id of the lost data directory. Nothing changes if the node has a different directory by the time the command
+    /// is applied.
     pub lost: Incarnation,
-    /// The node from now on.
+    /// The new node, which has the number of the lost one.
     pub new: MapNode,
 }
 
@@ -122,7 +130,7 @@ impl SystemCommand for PlaceChange {
     type Output = ();
 }
 
-/// Asks for the nodes whose data directory is not that of the genesis.
+/// A query for the nodes whose original data directory, with which the cluster was formed, has been replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Places;
 
@@ -131,12 +139,12 @@ impl SystemQuery for Places {
     type Output = Vec<Placed>;
 }
 
-/// A node with another data directory than that of the genesis.
+/// A node whose original data directory has been replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
-    /// The node as it is now.
+    /// The node with its current data directory.
     pub node: MapNode,
-    /// The entry that changed it last.
+    /// The index of the entry that last replaced the directory.
     pub since: Index,
 }
 
@@ -146,7 +154,8 @@ impl SystemCommand for NodeChange {
     type Output = Result<(), NodeRefusal>;
 }
 
-/// Asks for the entry that changed the table of nodes last, and for all its rows, tombstones included.
+/// A query for the node table. The output is the index of the entry that last changed the table, and all rows,
+/// including those of nodes that are gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRows;
 
@@ -155,7 +164,7 @@ impl SystemQuery for NodeRows {
     type Output = (Index, Vec<NodeRow>);
 }
 
-/// Asks for the rows that a change would leave.
+/// A query for the rows that the node table would have after a change. Nothing is changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeChangeCheck(pub NodeChange);
 
@@ -164,10 +173,11 @@ impl SystemQuery for NodeChangeCheck {
     type Output = Result<Vec<NodeRow>, NodeRefusal>;
 }
 
-/// All nodes have these versions of machines, so leaders raise their groups to them.
+/// A command that records that all nodes support these versions of state machines. The leaders of the groups then
+/// upgrade their groups to these versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachinesRaise {
-    /// The versions, by name of the machine.
+    /// The name of each machine, with its version.
     pub machines: Vec<(String, u32)>,
 }
 
@@ -176,8 +186,8 @@ impl SystemCommand for MachinesRaise {
     type Output = ();
 }
 
-/// Asks for the settings with which the groups of a keyspace started. Keyspaces that were created before version 2 have
-/// no record.
+/// A query for the settings with which the groups of a keyspace were created. The output is `None` for a keyspace that
+/// was created before version 2 of group 0's machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BirthSettings {
     /// The name of the keyspace.
@@ -189,7 +199,7 @@ impl SystemQuery for BirthSettings {
     type Output = Option<Vec<u8>>;
 }
 
-/// Asks for the versions of machines that groups should have, by name.
+/// A query for the version of each state machine that groups should run, by the machine's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineVersions;
 
@@ -198,7 +208,7 @@ impl SystemQuery for MachineVersions {
     type Output = Vec<(String, u32)>;
 }
 
-/// Asks for the slots of the keyspaces whose keys are spread.
+/// A query for the assignment of key slots to groups, for each keyspace whose keys are spread over its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpreadKeyspaces;
 
@@ -212,10 +222,11 @@ impl SystemQuery for CensusRequest {
     type Output = Option<Census>;
 }
 
-/// Asks for the groups that were created above an index of group 0, in the order of their creation.
+/// A query for the groups that were created after a given index of group 0, in the order of their creation. A node uses
+/// it to learn which replicas it must create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Creations {
-    /// The node has already carried out everything up to this index.
+    /// The index up to which the node has already handled all creations.
     pub above: Index,
 }
 
@@ -224,29 +235,30 @@ impl SystemQuery for Creations {
     type Output = CreationList;
 }
 
-/// The groups that were created above an index, by index of creation and then by id.
+/// The output of `Creations`: the new groups, sorted by the index of their creation and then by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreationList {
     /// The groups, in the order in which a node creates them.
     pub creations: Vec<Creation>,
 }
 
-/// A group, as group 0 created it.
+/// The record of a group's creation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Creation {
-    /// Its id, which is never reused.
+    /// The id of the group. It is never reused, unless group 0 loses committed entries.
     pub group: GroupId,
-    /// Index of the entry of group 0 that created it.
+    /// The index of the entry of group 0 that created the group.
     pub created: Index,
-    /// The name of its keyspace.
+    /// The name of the group's keyspace.
     pub keyspace: String,
-    /// The name of its machine.
+    /// The name of the group's state machine.
     pub machine: String,
-    /// The version of the machine that it starts with.
+    /// The version of the machine with which the group starts.
     pub machine_version: u32,
-    /// The machine's options, encoded by its own codec.
+    /// The machine's options, encoded by its own codec. A group that is restored from a backup has a `backup::Seed`
+    /// here instead.
     pub options: Vec<u8>,
-    /// Its first members, by number. They are the initial configuration of each replica.
+    /// The first members of the group, sorted by replica number. They are the initial configuration of each replica.
     pub members: Vec<CreationMember>,
 }
 
@@ -255,13 +267,14 @@ pub struct Creation {
 pub struct CreationMember {
     /// The node that hosts the member.
     pub node: NodeId,
-    /// Its number in the group.
+    /// The member's replica number in the group.
     pub replica: ReplicaNumber,
-    /// The incarnation of the node's data directory.
+    /// The id of the node's data directory.
     pub incarnation: Incarnation,
 }
 
-/// Asks for the nodes, the keyspaces and the members of all groups: the map without leader hints.
+/// A query for the nodes, the keyspaces and the members of all groups. This is the data of the cluster map, without the
+/// leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Directory;
 
@@ -273,11 +286,11 @@ impl SystemQuery for Directory {
 /// The nodes, keyspaces and groups that group 0 knows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectoryAnswer {
-    /// The nodes, by id.
+    /// The nodes, sorted by id.
     pub nodes: Vec<MapNode>,
-    /// The keyspaces, by name.
+    /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
-    /// The groups, by id. Group 0 is not included.
+    /// The groups, sorted by id. Group 0 is not included.
     pub groups: Vec<DirectoryGroup>,
 }
 
@@ -286,8 +299,8 @@ pub struct DirectoryAnswer {
 pub struct DirectoryGroup {
     /// The id of the group.
     pub group: GroupId,
-    /// The recovery number of the group.
+    /// The number of forced recoveries of the group, in which an operator let it continue without its quorum.
     pub incarnation: u32,
-    /// The nodes of its members, in ascending order.
+    /// The nodes that have a replica of the group, in ascending order.
     pub members: Vec<NodeId>,
 }

@@ -1,51 +1,55 @@
-//! The settings of a node that bear on its speed, and where the time of its commands goes.
+//! Defines the request that helps operators to tune a node. It reports the settings that affect performance, and where
+//! commands spend their time.
 
 use serde::{Deserialize, Serialize};
 
-/// Asks a node for its [`TuningReport`]. Nodes before 0.1.2 refuse it.
+/// Asks a node for its [`TuningReport`]. Nodes before version 0.1.2 refuse the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TuningRequest {
-    /// Tells it from the empty `UsageRequest`, whose kind of frame it shares.
+    /// Distinguishes this request from the empty `UsageRequest`, which uses the same kind of frame.
     mark: u8,
 }
 
-/// How a node is tuned, and what comes of it.
+/// The performance settings of a node, and the measured latency of its commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TuningReport {
-    /// Each setting that bears on speed, with its value as `--set` takes it.
+    /// The name of each setting that affects performance, with its value in the form that `--set` accepts.
     pub settings: Vec<(String, String)>,
-    /// Of all its shards, since the start of the process.
+    /// The times of sampled commands on all shards of the node, since the process started.
     pub times: CommandTimes,
 }
 
-/// The time of a sample of commands at their leader, in four stages that follow each other. All numbers are sums.
+/// The time that a sample of commands has spent on their leaders, in four consecutive stages: batch, disk, quorum and
+/// apply. Each time is the sum over all sampled commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CommandTimes {
-    /// The commands in the sample.
+    /// The number of commands in the sample.
     pub commands: u64,
-    /// From the append until the write of the batch began.
+    /// The time from the append to the log until the write of the batch began.
     pub batch_ns: u64,
-    /// The part of `batch_ns` in which `disk.iops`, `disk.bandwidth` or `log.write_interval_us` held the write back.
-    /// In the rest, the device was busy with earlier writes.
+    /// The part of `batch_ns` during which the settings `disk.iops`, `disk.bandwidth` or `log.write_interval_us`
+    /// delayed the write. During the remainder, the device was busy with earlier writes.
     pub paced_ns: u64,
-    /// From there until the batch was durable, or the followers had committed the command without the leader.
+    /// The time from the start of the write until the batch was durable, or until the followers had committed the
+    /// command without the leader.
     pub disk_ns: u64,
-    /// From there until the commit: the network, and the batches and disks of followers.
+    /// The time from the end of the disk stage until the commit. It covers the network, and the batching and disks of
+    /// the followers.
     pub quorum_ns: u64,
-    /// From there until the command was applied.
+    /// The time from the commit until the command was applied.
     pub apply_ns: u64,
 }
 
 impl CommandTimes {
-    /// The sums of both.
+    /// Returns the field-by-field sum of `self` and `other`.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         self.combine(other, u64::saturating_add)
     }
 
-    /// What was added after `earlier`.
+    /// Returns the field-by-field increase since the measurement `earlier`.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         self.combine(earlier, u64::saturating_sub)

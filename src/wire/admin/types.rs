@@ -1,29 +1,34 @@
-//! The types of the machines that the author of a binary has added.
+//! Defines the request that reports the serialised types of the custom state machines in a node's binary.
+//!
+//! A new binary whose types differ from the old ones could misread stored data. So each group records the *shape* of
+//! its machine, which is a description of those types, and refuses a binary with an incompatible shape. A shape is *in
+//! force* once the cluster has recorded that all nodes have it.
 
 use serde::{Deserialize, Serialize};
 
-/// Asks a node for the [`MachineTypes`] of each machine that it has inspected.
+/// Asks a node for the [`MachineTypes`] of each state machine whose types it has inspected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypesRequest;
 
-/// The types of one machine in one binary.
+/// The description of the types that one state machine serialises in one binary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MachineTypes {
     /// The name of the machine.
     pub name: String,
-    /// Its newest version, which has these types.
+    /// The newest version of the machine, which has these types.
     pub version: u32,
-    /// Their encoded shape. Empty if it is too large for a group to remember.
+    /// The encoded shape, which describes the structure of the types. Empty if it is too large for a group to record.
     pub shape: Vec<u8>,
-    /// Its default options, as that version writes them.
+    /// The machine's default options, in the encoding of that version.
     pub options: Vec<u8>,
-    /// What the encoding cannot carry, in words.
+    /// Descriptions of the machine's flaws. A flaw is a type whose values the encoding cannot represent.
     pub flaws: Vec<String>,
-    /// The flaws for which the version in force is not raised.
+    /// The flaws that prevent the cluster from upgrading the machine to `version`.
     pub obstacles: Vec<String>,
-    /// The name under which a [`Raise`](super::Raise) puts this shape in force, with the version 1.
+    /// The name that stands for this shape in a [`Raise`](super::Raise). Raising this name to version 1 puts the shape
+    /// in force, so that groups may use it.
     pub fingerprint: String,
-    /// Whether that has happened.
+    /// Whether the shape is in force.
     pub is_in_force: bool,
 }

@@ -1,47 +1,54 @@
-//! Versions: those that a node supports, those in force in its cluster, and the request that raises them.
+//! Defines the request that reports the versions of a node, and that finalizes an upgrade.
+//!
+//! During a rolling upgrade, nodes run different binaries. So the cluster keeps its old behaviour until an operator
+//! *raises* the versions that are *in force*. There are two kinds of versions: the *rules*, which are the version of
+//! Margay's own behaviour and formats, and the version of each state machine.
 
 use margay_types::{NodeId, Rules};
 use serde::{Deserialize, Serialize};
 
-/// Asks a node for its versions. At the leader of group 0, it can also raise them. Raising is safe to repeat, and
-/// complete when the answer says that the versions are in force.
+/// Asks a node which versions it supports, and which are in force. If it is sent to the leader of group 0 (the metadata
+/// group), the request can also raise the versions.
+///
+/// Raising is safe to repeat. It is complete when the answer says that the new versions are in force.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeRequest {
-    /// The versions to raise to; `None` only asks.
+    /// The versions to put in force, or `None` to only ask.
     pub raise: Option<Raise>,
 }
 
-/// Versions that all nodes support.
+/// The versions that an upgrade puts in force. All nodes must support them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Raise {
-    /// The rules for the cluster.
+    /// The new rules (the cluster version).
     pub rules: Rules,
-    /// The version for each machine that keyspaces use, by name.
+    /// The name of each state machine that keyspaces use, with its new version.
     pub machines: Vec<(String, u32)>,
-    /// Dead nodes, which are not waited for. They cannot return until they support these rules.
+    /// Dead nodes that the upgrade does not wait for. They cannot return until they support the new rules.
     pub without: Vec<NodeId>,
 }
 
-/// The versions of a node.
+/// The versions that a node supports, and those that are in force in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
     /// The node's id in the cluster.
     pub node: NodeId,
-    /// Version of its binary.
+    /// The version of the node's binary.
     pub binary: String,
-    /// The newest rules that it supports.
+    /// The newest rules (cluster version) that the node supports.
     pub rules_newest: Rules,
     /// The rules in force in the cluster, as far as the node knows.
     pub rules_in_force: Rules,
-    /// The machines that it has.
+    /// The state machines in the node's binary.
     pub machines: Vec<MachineOffer>,
-    /// Number of replicas on this node whose groups still have older versions than they should.
+    /// The number of replicas on this node whose groups have not been upgraded to the versions in force yet.
     pub groups_behind: u32,
-    /// Nodes that do not support the requested rules, or could not be reached. Only the leader of group 0 reports them.
+    /// The nodes that do not support the requested rules, or could not be reached. Only the leader of group 0 (the
+    /// metadata group) reports them.
     pub lacking: Vec<NodeId>,
 }
 
-/// A machine that a node has.
+/// A state machine in a node's binary, with the range of its versions that the node supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineOffer {
     /// The name of the machine.

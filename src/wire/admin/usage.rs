@@ -1,4 +1,5 @@
-//! How much a node uses of its memory and its disk, and how full its groups are.
+//! Defines the request that reports how much memory and disk space a node uses, and how close its groups are to their
+//! size limits.
 
 use margay_types::GroupId;
 use serde::{Deserialize, Serialize};
@@ -7,30 +8,33 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRequest;
 
-/// What one node uses.
+/// The memory and disk usage of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct UsageReport {
-    /// The memory that is in use or reserved, and its limit. `None` if the node cannot tell.
+    /// The memory that is in use or reserved, and the node's memory limit. `None` if the node cannot determine them.
     pub memory_bytes: Option<(u64, u64)>,
-    /// The size of its logs.
+    /// The total size of the node's logs.
     pub log_bytes: u64,
-    /// How much more they take before they refuse commands. `None` if the disk has not answered.
+    /// The number of further bytes that the logs can take before they refuse commands. `None` if no query for the free
+    /// disk space has completed yet.
     pub disk_room_bytes: Option<u64>,
-    /// Its replicas whose machines have their whole state, but for that of group 0.
+    /// The usage of each replica whose state machine is running with its complete state. The replica of group 0 (the
+    /// metadata group) is left out.
     pub groups: Vec<GroupUsage>,
 }
 
-/// What one replica uses.
+/// The usage of one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct GroupUsage {
-    /// Its group.
+    /// The group of the replica.
     pub group: GroupId,
-    /// The size of its state as its machine counts it, or else as its checkpoint has it.
+    /// The size of the state, as the state machine reports it. If the machine reports none, this is the size at the
+    /// last checkpoint (snapshot).
     pub state_bytes: u64,
-    /// How much of its nearest limit is used, in percent. `None` if it has no limit.
+    /// The percentage that is used of the limit to which the machine is closest. `None` if it has no limit.
     pub percent: Option<u16>,
-    /// Equal for groups with the same options.
+    /// A hash of the machine's options, which is equal for groups with the same options.
     pub options_hash: u32,
 }

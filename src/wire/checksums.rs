@@ -1,9 +1,12 @@
-//! Checksums of the bodies of frames.
+//! Adds checksums to the bodies of outgoing frames.
 //!
-//! Frames are written without one, because most writers do not know their connection. A [`Checksums`] adds it when the
-//! bytes leave, if the other side knows it and TLS does not do the same. The splitter checks every frame that has one.
+//! A body needs a checksum only if the receiver supports it and the connection does not use TLS, which has its own
+//! integrity check. Most code that writes a frame does not know the connection. So frames are written without a body
+//! checksum, and each connection's [`Checksums`] adds it just before the bytes are sent. The receiver's `Splitter`
+//! verifies every frame that has a checksum.
 //!
-//! The sum of an append covers only its head. Its records have sums of their own, and are not read twice.
+//! In a Raft append, the checksum covers only the head of the body. The log records after the head have their own
+//! checksums, so they need not be read a second time.
 
 use crate::frame::{AnyKind, HEADER_BYTES, Header};
 use crate::hello::Hello;
@@ -13,13 +16,14 @@ use margay_types::checksum::crc32c;
 use zerocopy::FromBytes;
 use zerocopy::little_endian::{U16, U32};
 
-/// In the flags of a header: it has the checksum of the body.
+/// The bit in a header's flags that is set if the header contains a checksum of the body.
 pub(crate) const HAS_CHECKSUM: u16 = 1;
 
-/// What that flag changes in the checksum of any header. A CRC is linear, so the header need not be summed again.
+/// The value to XOR into a header's own checksum when `HAS_CHECKSUM` is set. A CRC is linear, so this value is the same
+/// for every header, and the checksum need not be computed again.
 const FLAG_IN_CHECKSUM: u32 = {
     const POLYNOMIAL: u32 = 0x82f6_3b78;
-    // The flag is the first bit of the last 10 bytes that the sum covers.
+    // The flag is the first bit of the last 10 bytes that the header's checksum covers.
     let (mut sum, mut bits_left) = (1, 10 * 8);
     while bits_left > 0 {
         sum = (sum >> 1) ^ (POLYNOMIAL * (sum & 1));
@@ -28,7 +32,7 @@ const FLAG_IN_CHECKSUM: u32 = {
     sum
 };
 
-/// How many bytes at the start of a body its checksum covers.
+/// Returns how many bytes at the start of a body are covered by the body's checksum.
 #[inline(always)]
 pub(crate) fn covered_bytes(header: &Header, body_bytes: usize) -> usize {
     match header.kind.get() == AnyKind::PeerAppend.number() {
@@ -37,31 +41,34 @@ pub(crate) fn covered_bytes(header: &Header, body_bytes: usize) -> usize {
     }
 }
 
-/// Adds checksums to the frames that leave on one connection.
+/// Adds body checksums to the frames that are sent on one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Checksums {
-    /// The bytes until the next frame begins.
+    /// The number of bytes to skip before the next frame header.
     rest_bytes: usize,
 }
 
 impl Checksums {
-    /// Does the sender of this hello take frames with checksums?
+    /// Returns whether the sender of `hello` accepts frames with body checksums.
     #[must_use]
     pub fn are_known_by(hello: &Hello) -> bool {
         hello.common_version() >= Some(Rules::TRUST.number())
     }
 
-    /// For a connection whose first frame follows `bytes` that are none, such as a hello.
+    /// Creates the state for a connection whose first `bytes` bytes must be left unchanged, for example because they
+    /// are the hello (the handshake). The first frame header follows them.
     #[must_use]
     pub const fn behind(bytes: usize) -> Self {
         Self { rest_bytes: bytes }
     }
 
-    /// Adds the checksum to each frame in the next bytes of the connection. They may begin or end in the records of an
-    /// append, and nowhere else inside a frame.
+    /// Adds a checksum to each frame in `bytes`, which are the next bytes to be sent on the connection.
+    ///
+    /// The slice may begin or end within the log records of an append. It must not begin or end anywhere else inside a
+    /// frame.
     ///
     /// # Panics
-    /// If they end elsewhere.
+    /// Panics if the slice ends inside a header, or inside the part of a body that the checksum covers.
     #[inline]
     pub fn add(&mut self, bytes: &mut [u8]) {
         let (mut at, end) = (self.rest_bytes, bytes.len());
@@ -80,10 +87,10 @@ impl Checksums {
         self.rest_bytes = at - end;
     }
 
-    /// The next `bytes` of the connection are records, and leave as they are.
+    /// Skips the next `bytes` bytes of the connection. They must be log records of an append, which are sent unchanged.
     ///
     /// # Panics
-    /// If no append has announced them.
+    /// Panics if the last append that was passed to `add` does not have that many bytes left.
     pub fn pass(&mut self, bytes: usize) {
         let rest_bytes = self.rest_bytes.checked_sub(bytes);
         self.rest_bytes = rest_bytes.expect("records follow the head of their append");

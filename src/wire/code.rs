@@ -1,18 +1,19 @@
-//! The result codes of answers.
+//! Defines the result codes of responses and of the hello (the handshake of a connection).
 //!
-//! The range of a code says what is known, so that a client can handle codes of later versions:
+//! A client must be able to handle codes that later versions add. So the range of a code shows what is known about the
+//! outcome. A code that is not in `Code` is decoded as the *nearest code*, the fallback for its range:
 //!
-//! | numbers | meaning | a code that is not in [`Code`] is read as |
+//! | numbers | meaning | nearest [`Code`] |
 //! | --- | --- | --- |
-//! | 0 | done | |
-//! | 1..=99 | refused at the door: this request changed nothing | `BadRequest`, which is not tried again |
-//! | 100..=199 | the session is not, or no longer, there | `SessionExpired` |
-//! | 200..=299 | the command is decided, but its output cannot be had | `OutputGone` |
-//! | 300..=399 | not decided yet: ask again | `LeadershipLost`, without a leader |
+//! | 0 | success | |
+//! | 1..=99 | the request was refused, and changed nothing | `BadRequest`, which is not retried |
+//! | 100..=199 | the session does not exist, or has ended | `SessionExpired` |
+//! | 200..=299 | the outcome is final, but no output is available | `OutputGone` |
+//! | 300..=399 | the outcome is not known yet: retry | `LeadershipLost`, without a leader |
 //! | 400..=499 | the hello was refused | `VersionRefused` |
 //!
-//! Programs match [`Code`] without a wildcard, so it is closed. [`AnyCode`] has the same codes and all that are added.
-//! Both come from one table, so a number that is given twice does not compile.
+//! Applications match [`Code`] without a wildcard, so it cannot get new variants. [`AnyCode`] has the same codes, plus
+//! all codes that were added later. One table generates both enums, so a duplicate number does not compile.
 
 use crate::error::WireError;
 
@@ -24,14 +25,15 @@ macro_rules! codes {
             $added:ident = $added_number:literal, $added_text:literal;
         )* }
     ) => {
-        /// The result of a request or of a hello. No code is added here: see [`AnyCode`].
+        /// The result code of a request or of a hello. This enum never gets new variants: later codes are only in
+        /// [`AnyCode`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum Code {
             $($(#[doc = $about])* $name = $number,)*
         }
 
-        /// Any result that this version knows: those of [`Code`], and those that were added.
+        /// Any result code that this version knows: the codes of [`Code`], and the codes that were added later.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(u16)]
         #[non_exhaustive]
@@ -44,10 +46,10 @@ macro_rules! codes {
             /// All codes, in the order of their numbers.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The code with this number.
+            /// Returns the code with this number.
             ///
             /// # Errors
-            /// `BadNumber` if it is not one of these.
+            /// Returns `BadNumber` if no variant of this enum has the number.
             pub fn from_number(number: u16) -> Result<Self, WireError> {
                 match number {
                     $($number => Ok(Self::$name),)*
@@ -55,7 +57,7 @@ macro_rules! codes {
                 }
             }
 
-            /// The same code in the type that grows.
+            /// Converts this code to the extensible enum `AnyCode`.
             #[must_use]
             pub const fn any(self) -> AnyCode {
                 match self {
@@ -68,7 +70,7 @@ macro_rules! codes {
             /// All codes.
             pub const ALL: &'static [Self] = &[$(Self::$name,)* $($(#[cfg($only)])? Self::$added,)*];
 
-            /// The code with this number, if this version knows it.
+            /// Returns the code with this number, or `None` if this version does not know it.
             #[must_use]
             pub const fn from_number(number: u16) -> Option<Self> {
                 match number {
@@ -78,7 +80,7 @@ macro_rules! codes {
                 }
             }
 
-            /// The words for it in messages.
+            /// Returns the description of this code for error messages.
             #[must_use]
             pub const fn text(self) -> &'static str {
                 match self {
@@ -92,104 +94,107 @@ macro_rules! codes {
 
 codes! {
     closed {
-        /// Done; the output follows.
+        /// The request succeeded, and its output follows.
         Done = 0, "done";
 
-        /// This replica does not lead the group; a hint says who might.
+        /// This replica is not the group's leader. The refusal may name the leader.
         NotLeader = 1, "not the leader";
-        /// The leader has not applied an entry of its term yet, or a replica is behind: ask again.
+        /// The node cannot handle the request yet, so retry it. For example, a new leader has not applied an entry of
+        /// its term, or a replica lags behind.
         NotReady = 2, "not ready";
-        /// Refused to keep the group fast for what it has accepted.
+        /// The group sheds load, so that it stays fast for the requests that it has accepted.
         Overloaded = 3, "overloaded";
-        /// The session has as much in flight as it may.
+        /// The session has reached its limit of unacknowledged commands or outputs.
         WindowFull = 4, "window full";
-        /// Commands are missing before this one; send from the number told.
+        /// Earlier commands of the session are missing. The refusal names the sequence number from which to resend.
         NextIs = 5, "earlier commands are missing";
-        /// The command is larger than the group takes.
+        /// The command exceeds the group's size limit.
         CommandTooLarge = 6, "command too large";
-        /// The machine has no such operation in the version in force, or its bytes do not decode.
+        /// The active version of the state machine has no such operation, or the operation's bytes cannot be decoded.
         BadOperation = 7, "unknown or malformed operation, or one that is nested too deeply, or its \
             version is not in force yet: see `margay upgrade status`";
-        /// No such group here.
+        /// The node has no replica of the group.
         UnknownGroup = 8, "unknown group";
-        /// The disks of a quorum are almost full.
+        /// The group lacks disk space or memory for the request, for example because the disks of a quorum are almost
+        /// full.
         NoSpace = 9, "no space";
-        /// The request breaks the format.
+        /// The request is malformed.
         BadRequest = 10, "malformed request";
-        /// The attachment's number means nothing on this connection.
+        /// No session has this attachment number on this connection.
         UnknownAttachment = 11, "unknown attachment";
-        /// An open with a lower attempt number than one before.
+        /// The client has already opened a session with a higher attempt number.
         AttemptTooLow = 12, "a later attempt has replaced this one";
-        /// The group, or the connection, has as many sessions as it may.
+        /// A limit on the number of sessions is reached, for example that of the group or of the connection.
         TooManySessions = 13, "too many sessions";
-        /// This node belongs to no cluster yet.
+        /// The node does not belong to a cluster yet.
         NotFormed = 14, "the node belongs to no cluster yet";
-        /// No such keyspace, or no such thing of whatever the request names.
+        /// The keyspace or other object that the request names does not exist.
         NotFound = 15, "it does not exist, or was deleted";
 
-        /// Never opened, or of another incarnation of the group.
+        /// The group does not know the session. For example, it was never opened, or the group has since been recovered
+        /// by force.
         UnknownSession = 100, "unknown session";
-        /// The client was not heard from for the session's timeout.
+        /// The session has expired, usually because the group heard nothing from the client for the session's timeout.
         SessionExpired = 101, "session expired";
-        /// The same client opened another session, or bound this one to another connection.
+        /// The same client has opened another session in place of this one.
         SessionReplaced = 102, "session replaced";
-        /// The client closed it.
+        /// The client has closed the session.
         SessionClosed = 103, "session closed";
 
-        /// Applied; the output was acknowledged before and is kept no longer.
+        /// The command was applied, but its output is no longer stored, usually because the client has acknowledged it.
         OutputGone = 200, "the output is no longer kept";
-        /// An operator put the command out of the way; it was never applied and never will be.
+        /// An operator skipped the command, or its client gave it up. It was not applied, and never will be.
         Skipped = 201, "given up by its client or an operator";
-        /// Applied, or answered; the output is above the limit.
+        /// The command was applied or the query was evaluated, but the output exceeds the size limit.
         OutputTooLarge = 202, "the output is too large";
 
-        /// Appended here, but this replica leads no longer: the next leader knows.
+        /// This replica appended the command, but then lost its leadership. The next leader knows the outcome.
         LeadershipLost = 300, "leadership was lost before the outcome was known";
-        /// The group's machine stopped; what is committed waits for an operator.
+        /// The group's state machine has stopped. Committed entries are not applied until it is repaired.
         StoppedMachine = 301, "the group's machine has stopped";
 
-        /// No protocol version in common.
+        /// The two sides have no protocol version in common.
         VersionRefused = 400, "no protocol version in common";
         /// The node belongs to another cluster.
         OtherCluster = 401, "another cluster";
-        /// Another data directory answers at this address.
+        /// The node at this address has a different data directory than the sender expects.
         OtherNode = 402, "another node";
         /// The cluster does not know the sender.
         UnknownPeer = 403, "unknown peer";
         /// The node has no such shard.
         UnknownShard = 404, "unknown shard";
-        /// The node has as many connections as it may.
+        /// The node has reached its limit of connections.
         TooManyConnections = 405, "too many connections";
-        /// The sender's largest frame is below what the protocol needs.
+        /// The sender's limit on the frame size is lower than the protocol requires.
         FrameTooSmall = 406, "largest frame too small";
     }
     added {
-        /// The hello came in plain text, and the node requires TLS.
+        /// The hello arrived in plain text, but the node requires TLS.
         TlsRequired = 407, "TLS: the node requires TLS, and this connection is in plain text";
-        /// A handshake of TLS came, and the node does not use it.
+        /// The sender started a TLS handshake, but the node does not use TLS.
         TlsOff = 408, "TLS: `security.mode` is off at the node, and this connection has TLS";
-        /// The certificate of a peer does not name the cluster.
+        /// The certificate of the connecting node does not name the cluster.
         NotANode = 409, "TLS: the certificate is not that of a node of this cluster";
-        /// The certificate of a peer does not name the host that the cluster has for it.
+        /// The certificate of the connecting node does not name the host that the cluster has recorded for that node.
         WrongHost = 410, "TLS: the certificate does not name the host that the cluster has for its node";
-        /// Another process with the sender's data directory is connected, and still answers.
+        /// Another process with the sender's data directory (or a copy of it) is connected, and still responds.
         TwinConnected = 411, "another process of this node is connected";
-        /// `node move` has put a copy of the sender's data directory in its place.
+        /// `node move` has replaced the sender's data directory with a copy.
         MovedAway = 412, "the node was moved to another data directory";
-        /// Lets the tests of this crate take the way of an added code.
+        /// A dummy, with which the tests of this crate exercise the handling of added codes.
         #[cfg(test)]
         Example = 499, "an example";
     }
 }
 
 impl Code {
-    /// The number on the wire.
+    /// Returns the number that represents this code on the wire.
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The words for it in messages.
+    /// Returns the description of this code for error messages.
     #[must_use]
     pub const fn text(self) -> &'static str {
         self.any().text()
@@ -197,7 +202,7 @@ impl Code {
 }
 
 impl AnyCode {
-    /// The number on the wire.
+    /// Returns the number that represents this code on the wire.
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16

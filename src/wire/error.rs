@@ -1,11 +1,11 @@
-//! Errors of decoding.
+//! Defines the error that the decoders of this crate return.
 
 use thiserror::Error;
 
-/// Received bytes are not valid. Close the connection: the sender uses another version or is not Margay.
+/// The received bytes are not valid. Typically the sender uses an incompatible version, or is not Margay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum WireError {
-    /// The bytes end inside a fixed layout.
+    /// The input ends before the end of a fixed layout.
     #[error("{what}: {have} bytes, but {need} are needed")]
     Short {
         /// The name of the layout.
@@ -15,7 +15,7 @@ pub enum WireError {
         /// The number of bytes received.
         have: usize,
     },
-    /// Bytes follow where the layout ends.
+    /// The input has extra bytes after the end of a layout.
     #[error("{what}: {bytes} bytes too many")]
     Trailing {
         /// The name of the layout.
@@ -23,22 +23,22 @@ pub enum WireError {
         /// The number of extra bytes.
         bytes: usize,
     },
-    /// A field holds a number without a meaning in this version.
+    /// A field contains a number that has no meaning in this version.
     #[error("{what} has no value {number}")]
     BadNumber {
         /// The name of the field.
         what: &'static str,
-        /// What stands there.
+        /// The number that was received.
         number: u64,
     },
-    /// Something is longer than its limit.
+    /// A field or a list is longer than its limit.
     #[error("{what}: {have}, but at most {max} are allowed")]
     TooLong {
         /// The name of the field.
         what: &'static str,
-        /// The length received.
+        /// The actual length.
         have: usize,
-        /// The greatest length.
+        /// The maximum length.
         max: usize,
     },
     /// The checksum does not match the bytes.
@@ -46,18 +46,18 @@ pub enum WireError {
     BadChecksum {
         /// The name of the layout.
         what: &'static str,
-        /// What stands there.
+        /// The checksum that was received.
         stored: u32,
-        /// The checksum of the received bytes.
+        /// The checksum that was computed from the received bytes.
         computed: u32,
     },
-    /// The bytes do not start as this format does.
+    /// The input does not start with the magic bytes of the expected format.
     #[error("{what}: not in the expected format")]
     NotThisFormat {
         /// The name of the format.
         what: &'static str,
     },
-    /// The bytes are of this format, in a version of it that is not known here.
+    /// The input has the expected format, but in an unknown version.
     #[error("{what}: unknown version {version}")]
     OtherVersion {
         /// The name of the format.
@@ -65,19 +65,19 @@ pub enum WireError {
         /// The version received.
         version: u16,
     },
-    /// Text that is not UTF-8, or a name with characters that names do not have.
+    /// A text is not UTF-8, or a name or address is empty or contains a forbidden character.
     #[error("{what}: invalid text")]
     BadText {
         /// The name of the field.
         what: &'static str,
     },
-    /// Items that must ascend do not.
+    /// Values that must be in ascending order are not.
     #[error("{what}: not in order")]
     NotSorted {
         /// The name of the list.
         what: &'static str,
     },
-    /// A body that serde encodes does not decode.
+    /// A body cannot be decoded, or serde cannot encode a value.
     #[error("{what}: cannot be decoded")]
     BadBody {
         /// The name of the body.

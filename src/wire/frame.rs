@@ -1,29 +1,30 @@
-//! Frames: the header before every body, and how frames are written.
+//! Defines the header that precedes the body of every frame, and writes frames.
 //!
 //! ```text
 //!   0        4      6       8           16             20           24
 //!   │ length │ kind │ flags │  request  │ header's sum │ body's sum │ body ...
 //! ```
 //!
-//! `length` is the length of the whole frame. The client chooses `request`, and the answer repeats it. Both sums are
-//! CRC-32C. The first covers the 16 bytes before it. The second is zero, unless bit 0 of the flags is set: the module
-//! `checksums` adds both to frames that are written. The module `splitter` splits received bytes into frames.
+//! `length` is the length of the whole frame. The client chooses the number `request`, and the response repeats it.
+//!
+//! Both checksums are CRC-32C. The header's checksum covers the 16 bytes before it. The body's checksum is zero unless
+//! bit 0 of the flags is set. This module writes frames without a body checksum, and the module `checksums` adds the
+//! checksum and the flag later. The module `splitter` splits received bytes into frames.
 
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 pub use crate::kind::{AnyKind, FrameKind, Sender};
 
-/// The largest frame of this version: a command of 1 MiB with its headers.
+/// The maximum size of a frame in this version. It is enough for a command of 1 MiB with its headers.
 pub const FRAME_BYTES_MAX: usize = (1 << 20) + (4 << 10);
 
-/// Bytes of a frame before its body.
+/// The size of a frame's header in bytes.
 pub const HEADER_BYTES: usize = size_of::<Header>();
 
 const _: () = assert!(HEADER_BYTES == 24, "bodies start at a multiple of 8");
 const _: () = assert!(FRAME_BYTES_MAX <= u32::MAX as usize, "a length has 32 bits");
 
-/// The layout of a frame before its body.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 pub(crate) struct Header {
@@ -36,7 +37,7 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    /// The expected value of `crc`.
+    /// Computes the expected value of `crc`.
     #[inline(always)]
     pub(crate) fn checksum(&self) -> u32 {
         let bytes: &[u8; HEADER_BYTES] = zerocopy::transmute_ref!(self);
@@ -45,10 +46,11 @@ impl Header {
     }
 }
 
-/// Builds the 24 bytes before a body of `body_bytes`, for bodies that are not in one piece.
+/// Returns the 24-byte header for a body of `body_bytes`. Use this instead of `FrameWriter` if the body is not
+/// contiguous in memory.
 ///
 /// # Panics
-/// If the frame would be larger than [`FRAME_BYTES_MAX`]. The caller must limit the body.
+/// Panics if the frame would be larger than [`FRAME_BYTES_MAX`]. The caller must limit the body.
 #[must_use]
 pub fn header(kind: impl Into<AnyKind>, request: u64, body_bytes: usize) -> [u8; HEADER_BYTES] {
     let kind = kind.into();
@@ -70,7 +72,7 @@ pub fn header(kind: impl Into<AnyKind>, request: u64, body_bytes: usize) -> [u8;
     zerocopy::transmute!(header)
 }
 
-/// A frame under construction at the end of a buffer that may hold frames before it.
+/// Builds one frame at the end of a buffer, which may already contain other frames.
 #[derive(Debug)]
 pub struct FrameWriter<'a> {
     out: &'a mut Vec<u8>,
@@ -92,32 +94,32 @@ impl<'a> FrameWriter<'a> {
         }
     }
 
-    /// The buffer for the body. Only append to it.
+    /// Returns the buffer into which the body is written. The caller must only append to it.
     pub fn body(&mut self) -> &mut Vec<u8> {
         self.out
     }
 
-    /// Bytes of body so far.
+    /// Returns the number of body bytes that were written so far.
     #[must_use]
     pub fn body_bytes(&self) -> usize {
         self.out.len() - self.start - HEADER_BYTES
     }
 
-    /// Fills in the header.
+    /// Completes the frame by filling in its header.
     ///
     /// # Panics
-    /// If the frame is larger than [`FRAME_BYTES_MAX`].
+    /// Panics if the frame is larger than [`FRAME_BYTES_MAX`].
     pub fn finish(self) {
         close(self.out, self.start, self.kind, self.request);
     }
 
-    /// Takes the frame back, as if it had never begun.
+    /// Removes the unfinished frame from the buffer.
     pub fn abandon(self) {
         self.out.truncate(self.start);
     }
 }
 
-/// Fills in the header of the frame that began at `start` and ends where `out` ends.
+/// Fills in the header of the frame that begins at `start` and extends to the end of `out`.
 pub(crate) fn close(out: &mut [u8], start: usize, kind: AnyKind, request: u64) {
     let frame = out
         .get_mut(start..)
@@ -130,14 +132,14 @@ pub(crate) fn close(out: &mut [u8], start: usize, kind: AnyKind, request: u64) {
     *header_bytes = header(kind, request, body_bytes);
 }
 
-/// A whole frame, lent from what arrived.
+/// A complete received frame. It borrows its body from the receive buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a, K = FrameKind> {
     /// The kind of the body.
     pub kind: K,
-    /// Always zero: the splitter has acted on the flags.
+    /// Always zero, because the splitter has already handled the header's flags.
     pub flags: u16,
-    /// The asker's number for it.
+    /// The request number, which the client chooses and the response repeats.
     pub request: u64,
     /// Everything after the header.
     pub body: &'a [u8],
@@ -147,7 +149,7 @@ pub struct Frame<'a, K = FrameKind> {
 pub type AnyFrame<'a> = Frame<'a, AnyKind>;
 
 impl<'a, K: Copy + Into<AnyKind>> Frame<'a, K> {
-    /// The same frame, as the decoders take it.
+    /// Converts this frame to an `AnyFrame`, which is the type that the decoders take.
     #[must_use]
     pub fn any(&self) -> AnyFrame<'a> {
         Frame {

@@ -1,4 +1,7 @@
-//! The genesis: the nodes and the name that a cluster was formed with. The same bytes mean the same cluster.
+//! Encodes and validates the *genesis*, a cluster's initial configuration: its name and its first nodes.
+//!
+//! The cluster id is the 128-bit XXH3 hash of the encoded genesis, little-endian. So the encoding is canonical, and
+//! repeating a bootstrap with the same list of nodes forms the same cluster.
 //!
 //! ```text
 //!   0       8         10      12      14     16
@@ -6,15 +9,14 @@
 //!                              bytes         incarnation 16 │ address bytes u16 │ shards u16 │ address ...
 //! ```
 //!
-//! Node ids and replica numbers of group 0 count from 1 in the order of the nodes. This is the first configuration, so
-//! the genesis does not store it separately. From [`Rules::MEMBERS`] on, the order is the one that the operator chose,
-//! and another order is another cluster. Under older rules the nodes are sorted by their incarnations.
+//! An *incarnation* is the id of a node's data directory. The *rules* are the cluster version. A cluster starts with
+//! the newest rules that all its nodes support. `Rules::FIRST` is encoded as zero, so that nodes that know no other
+//! rules can read the genesis.
 //!
-//! A cluster starts with the newest rules that all its nodes know. The first rules are written as zero, so that nodes
-//! that know no others can read the genesis.
-//!
-//! The cluster id is the 128-bit XXH3 hash of the bytes, little-endian. So repeating a bootstrap with the same list
-//! forms the same cluster.
+//! The genesis also defines the first Raft configuration of group 0, the cluster's metadata group. That configuration
+//! is not stored separately: node ids and replica numbers count from 1, in the order of the nodes. From
+//! [`Rules::MEMBERS`] on, the operator chooses the order, and a different order forms a different cluster. Under older
+//! rules, the nodes are sorted by their incarnations.
 
 use crate::error::WireError;
 use crate::layout;
@@ -23,45 +25,45 @@ use xxhash_rust::xxh3::xxh3_128;
 use zerocopy::little_endian::U16;
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Most nodes of a new cluster: all of them vote in group 0.
+/// The maximum number of nodes in a new cluster. All of them are voters of group 0, the metadata group.
 pub const NODES_MAX: usize = 7;
 
-/// Longest name of a cluster or a keyspace.
+/// The maximum length of the name of a cluster or a keyspace.
 pub const NAME_BYTES_MAX: usize = 64;
 
-/// Most shards of a node.
+/// The maximum number of shards of a node.
 pub const SHARDS_MAX: u16 = 256;
 
-/// Longest `host:port`: a host name has at most 253 bytes.
+/// The maximum length of a `host:port` address. A host name has at most 253 bytes.
 pub const ADDRESS_BYTES_MAX: usize = 260;
 
 const WHAT: &str = "genesis";
 const MAGIC: [u8; 8] = *b"MGGENES\0";
 const VERSION: u16 = 2;
 
-/// One node of the first configuration.
+/// One of the nodes with which a cluster is formed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisNode {
-    /// Its data directory.
+    /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// `host:port`, as the cluster calls it.
+    /// The `host:port` at which the other nodes reach this node.
     pub address: String,
-    /// The number of shards of its data directory, which determines the shard of each group.
+    /// The number of shards of the node's data directory, which determines the shard of each group.
     pub shards: u16,
 }
 
-/// A member of group 0's initial configuration; every one votes.
+/// A voter in the initial configuration of group 0, the metadata group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GenesisMember<'a> {
     /// The node's id.
     pub node: NodeId,
-    /// The number of its replica of group 0.
+    /// The number of the node's replica of group 0.
     pub replica: ReplicaNumber,
-    /// Its data directory and address.
+    /// The node's data directory and address.
     pub genesis: &'a GenesisNode,
 }
 
-/// Name and nodes of a cluster at its formation, in canonical order.
+/// The initial configuration of a cluster: its name, its version, and its first nodes in canonical order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Genesis {
     name: String,
@@ -90,26 +92,28 @@ struct NodeHead {
 }
 
 impl Genesis {
-    /// Creates a genesis with the first rules, and so with the nodes in the order of their incarnations.
+    /// Creates a genesis with `Rules::FIRST`, which sorts the nodes by their incarnations.
     ///
     /// # Errors
-    /// If there are no nodes or too many, if an incarnation is zero or occurs twice, or if a name or an address is not
-    /// valid.
+    /// Fails if there are no nodes or too many, if an incarnation is zero or occurs twice, or if the name, an address
+    /// or a number of shards is invalid.
     pub fn new(name: String, nodes: Vec<GenesisNode>) -> Result<Self, WireError> {
         Self::listed(name, nodes, Rules::FIRST)
     }
 
-    /// Creates a genesis that numbers the nodes in the order of the list, if the rules allow that.
+    /// Creates a genesis with the cluster version `rules`. From `Rules::MEMBERS` on, the nodes are numbered in the
+    /// order of the list. Older rules sort them by their incarnations.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// Fails for the same reasons as [`Self::new`].
     pub fn listed(name: String, nodes: Vec<GenesisNode>, rules: Rules) -> Result<Self, WireError> {
         let genesis = Self { name, rules, nodes }.with_rules(rules);
         genesis.check()?;
         Ok(genesis)
     }
 
-    /// The same, for nodes that all know these rules. Rules before [`Rules::MEMBERS`] sort the nodes.
+    /// Returns this genesis with the cluster version `rules`, which all its nodes must support. Rules before
+    /// [`Rules::MEMBERS`] sort the nodes by their incarnations.
     #[must_use]
     pub fn with_rules(mut self, rules: Rules) -> Self {
         if rules < Rules::MEMBERS {
@@ -118,25 +122,26 @@ impl Genesis {
         Self { rules, ..self }
     }
 
-    /// The rules that are in force from the start.
+    /// Returns the cluster version with which the cluster starts.
     #[must_use]
     pub fn rules(&self) -> Rules {
         self.rules
     }
 
-    /// The cluster's name.
+    /// Returns the cluster's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The nodes, in the order of their ids.
+    /// Returns the nodes, in the order of their ids.
     #[must_use]
     pub fn nodes(&self) -> &[GenesisNode] {
         &self.nodes
     }
 
-    /// The initial configuration of group 0: ids and numbers from 1, in the order of the nodes.
+    /// Returns the initial members of group 0, the metadata group. Their node ids and replica numbers count from 1, in
+    /// the order of the nodes.
     pub fn members(&self) -> impl Iterator<Item = GenesisMember<'_>> {
         (1_u16..)
             .zip(&self.nodes)
@@ -147,20 +152,20 @@ impl Genesis {
             })
     }
 
-    /// The member with this data directory, if it is one.
+    /// Returns the initial member whose data directory has the id `incarnation`, if there is one.
     #[must_use]
     pub fn member(&self, incarnation: Incarnation) -> Option<GenesisMember<'_>> {
         self.members()
             .find(|member| member.genesis.incarnation == incarnation)
     }
 
-    /// The cluster's id.
+    /// Returns the cluster's id, which is the hash of the encoded genesis.
     #[must_use]
     pub fn cluster_id(&self) -> ClusterId {
         ClusterId::new(xxh3_128(&self.encode()).to_le_bytes())
     }
 
-    /// The canonical bytes.
+    /// Returns the canonical encoding of this genesis.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let head = Head {
@@ -187,10 +192,10 @@ impl Genesis {
         bytes
     }
 
-    /// Decodes a genesis. Bytes that `encode` would not write are refused.
+    /// Decodes a genesis. Accepts only bytes that `encode` could have written.
     ///
     /// # Errors
-    /// If the bytes have another format or version, are not canonical, or exceed a limit.
+    /// Fails if the bytes have a different format or version, are not canonical, or exceed a limit.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let (head, rest) = layout::take::<Head>(WHAT, bytes)?;
         if head.magic != MAGIC {
@@ -277,20 +282,21 @@ impl Genesis {
     }
 }
 
-/// Demands that a name has 1 to [`NAME_BYTES_MAX`] of `a-z A-Z 0-9 . _ -`.
+/// Checks that `name` consists of 1 to [`NAME_BYTES_MAX`] characters from `a-z A-Z 0-9 . _ -`. `what` names the field
+/// in the error.
 ///
 /// # Errors
-/// When it has not.
+/// Fails if the name is empty, is too long, or contains another character.
 pub fn check_name(what: &'static str, name: &str) -> Result<(), WireError> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     check_text(what, name, NAME_BYTES_MAX, is_legal)
 }
 
-/// Demands that an address has 1 to [`ADDRESS_BYTES_MAX`] visible ASCII characters; what they mean is for whoever
-/// connects.
+/// Checks that `address` consists of 1 to [`ADDRESS_BYTES_MAX`] visible ASCII characters. The address is not parsed
+/// here. `what` names the field in the error.
 ///
 /// # Errors
-/// When it has not.
+/// Fails if the address is empty, is too long, or contains another character.
 pub fn check_address(what: &'static str, address: &str) -> Result<(), WireError> {
     check_text(what, address, ADDRESS_BYTES_MAX, |byte| {
         byte.is_ascii_graphic()

@@ -1,4 +1,5 @@
-//! The hello: the identities and protocol versions of both sides. Each side sends one before anything else.
+//! Encodes and decodes the *hello*, the handshake that each side of a connection sends before any frame. It contains
+//! the identities of the two sides, and the protocol versions that the sender supports.
 //!
 //! ```text
 //!   0        8          12     13     14        16           32        48          64
@@ -7,11 +8,15 @@
 //!   │ life   │ from shard  │ to shard │ shard count │ zero │ largest frame │ moves │ recoveries │ crc │
 //! ```
 //!
-//! Identities of zero mean *not known* (cluster, sender) or *any* (receiver). The answer has the same layout. If it
-//! refuses, it has a code and the connection is closed. The checksum covers the 92 bytes before it.
+//! `sender` and `receiver` are *incarnations*, the ids of data directories. `life` is the boot id of the sender's
+//! process. So both sides know to which data directory and process they are connected, and a message for an earlier
+//! process never reaches a later one.
 //!
-//! A hello names the data directories and processes of both sides, so a message for an earlier process never reaches a
-//! later one. The receiver decides whether the identities match; [`Hello::common_version`] only compares versions.
+//! A cluster id or sender of zero means *unknown*, and a receiver of zero means *any*. The response to a hello has the
+//! same layout. If it contains a refusal code, the connection is then closed. The checksum covers the 92 bytes before
+//! it.
+//!
+//! The receiver must check the identities itself. [`Hello::common_version`] only compares the versions.
 
 use crate::code::{AnyCode, Code};
 use crate::error::WireError;
@@ -22,16 +27,17 @@ use margay_types::{ClusterId, Incarnation, ProcessLife, Rules, ShardId};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Bytes of a hello.
+/// The size of an encoded hello in bytes.
 pub const HELLO_BYTES: usize = size_of::<Layout>();
 
-/// The first bytes of every connection; the last two are the version of the hello itself.
+/// The first bytes of a hello. The last two of them are the version of the hello's own format.
 pub const MAGIC: [u8; 8] = *b"MARGAY\0\x01";
 
-/// Oldest protocol that this version speaks.
+/// The oldest protocol version that this binary supports.
 pub const PROTOCOL_MIN: u16 = 1;
 
-/// Newest protocol that this version speaks. It also offers the rules of that number: see `margay_types::Rules`.
+/// The newest protocol version that this binary supports. A node that offers a protocol version also offers the cluster
+/// version with the same number: see `margay_types::Rules`.
 pub const PROTOCOL_MAX: u16 = Rules::NEWEST.number();
 
 const WHAT: &str = "hello";
@@ -41,11 +47,11 @@ const _: () = assert!(
     "the size of a hello is known before its version"
 );
 
-/// The kind of sender.
+/// The kind of program that opens a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum HelloKind {
-    /// Opens sessions, sends commands and queries.
+    /// A client, which opens sessions and sends commands and queries.
     Client = 1,
     /// Another node of the cluster.
     Peer = 2,
@@ -67,54 +73,55 @@ impl HelloKind {
     }
 }
 
-/// The sender of a connection, and the node that it wants to reach.
+/// The handshake of a connection. It identifies the sender, and the node that the sender wants to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Oldest protocol that the sender speaks.
+    /// The oldest protocol version that the sender supports.
     pub protocol_min: u16,
-    /// Newest protocol that the sender speaks.
+    /// The newest protocol version that the sender supports.
     pub protocol_max: u16,
-    /// The kind of sender. An answer repeats the kind of the hello that it answers.
+    /// The kind of sender. A response repeats the kind of the hello that it answers.
     pub kind: HelloKind,
-    /// In an answer: why the connection ends here.
+    /// In a response, the reason why the connection is refused. `None` if it is accepted.
     pub refusal: Option<Code>,
-    /// The sender's cluster; zero when a client or a blank node knows none.
+    /// The sender's cluster. It is zero if the sender does not know it, or is a node that has not joined a cluster.
     pub cluster: ClusterId,
-    /// The sender's data directory; zero for clients and operators.
+    /// The id of the sender's data directory. It is zero for clients and operators.
     pub sender: Incarnation,
-    /// The data directory that must answer; zero for any.
+    /// The id of the data directory that the receiver must have, or zero to accept any node.
     pub receiver: Incarnation,
-    /// The sender's process; an answer carries the answerer's.
+    /// The boot id of the process that sends this hello.
     pub life: ProcessLife,
-    /// The shard that speaks.
+    /// The shard that sends this hello.
     pub from_shard: ShardId,
-    /// The shard that shall answer, or any; an answer names the one that does.
+    /// The shard that should respond, or `ShardId::ANY`.
     pub to_shard: ShardId,
-    /// The number of shards of the sender; zero for clients and operators.
+    /// The sender's number of shards. It is zero for clients and operators.
     pub shard_count: u16,
-    /// Largest frame that the sender takes.
+    /// The size of the largest frame that the sender accepts.
     pub frame_bytes_max: u32,
 }
 
-/// What has happened to a node that a copy of it may lack, or have more of. Zero from all other senders.
+/// The counters in a node's hello that help to distinguish the node from a copy of its data directory. A copy may have
+/// lower or higher counts. Clients and operators send zeros.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
-    /// The moves that its data directory has confirmed.
+    /// The number of moves to a new address that the data directory has confirmed.
     pub moves: u32,
-    /// The forced recoveries of group 0 that it knows.
+    /// The number of forced recoveries of the metadata group that the node knows. In a forced recovery, an operator
+    /// lets a group continue without its quorum.
     pub recoveries: u32,
 }
 
 impl Counts {
-    /// These counts.
+    /// Creates the counters from their values.
     #[must_use]
     pub const fn new(moves: u32, recoveries: u32) -> Self {
         Self { moves, recoveries }
     }
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -148,7 +155,7 @@ impl Layout {
 }
 
 impl Hello {
-    /// The hello of a client or an operator, for whichever shard answers.
+    /// Creates the hello of a client or an operator, which any node and any shard may answer.
     #[must_use]
     pub const fn of_client(kind: HelloKind, cluster: ClusterId) -> Self {
         Self {
@@ -167,19 +174,19 @@ impl Hello {
         }
     }
 
-    /// The bytes on the wire.
+    /// Encodes this hello.
     #[must_use]
     pub fn encode(&self) -> [u8; HELLO_BYTES] {
         self.encode_with(self.refusal.map(Code::any))
     }
 
-    /// The same with `refusal` in the place of the field, which cannot hold an added code.
+    /// Encodes this hello with `refusal` instead of `self.refusal`. This allows the codes that exist only in `AnyCode`.
     #[must_use]
     pub fn encode_with(&self, refusal: Option<AnyCode>) -> [u8; HELLO_BYTES] {
         self.encode_counted(refusal, Counts::default())
     }
 
-    /// The same for a node with these counts.
+    /// Encodes this hello with a node's `counts`, and with `refusal` instead of `self.refusal`.
     #[must_use]
     pub fn encode_counted(&self, refusal: Option<AnyCode>, counts: Counts) -> [u8; HELLO_BYTES] {
         let mut layout = Layout {
@@ -206,14 +213,15 @@ impl Hello {
         zerocopy::transmute!(layout)
     }
 
-    /// Reads a hello.
+    /// Decodes a hello.
     ///
     /// # Errors
-    /// If the bytes have another format, are damaged, or contain a number that this version does not know.
+    /// Fails if the bytes have a different format, are damaged, or contain a number that this version does not know.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, WireError> {
         let layout: &Layout = layout::exactly(WHAT, bytes)?;
         let (stored, computed) = (layout.crc.get(), layout.checksum());
-        // A hello whose magic was damaged is not that of a stranger, or of another version.
+        // If the checksum matches once the magic is corrected, the magic was damaged in transit. That is reported as a
+        // checksum error below, and not as a foreign format or version.
         let with_our_magic = Layout {
             magic: MAGIC,
             ..*layout
@@ -256,30 +264,35 @@ impl Hello {
         })
     }
 
-    /// The refusal in a hello that [`Self::decode`] accepts, if this version knows its code. For an added code,
-    /// `refusal` has only the nearest one.
+    /// Returns the exact refusal code in an encoded hello that [`Self::decode`] accepts. Returns `None` if there is no
+    /// refusal, or if this version does not know its code.
+    ///
+    /// Use this for codes that exist only in `AnyCode`, because `decode` maps them to the nearest `Code`.
     #[must_use]
     pub fn exact_refusal(bytes: &[u8; HELLO_BYTES]) -> Option<AnyCode> {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);
         AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
     }
 
-    /// The counts of the sender, in a hello that [`Self::decode`] accepts.
+    /// Returns the sender's counters in an encoded hello that [`Self::decode`] accepts.
     #[must_use]
     pub fn counts(bytes: &[u8; HELLO_BYTES]) -> Counts {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);
         Counts::new(layout.moves.get(), layout.recoveries.get())
     }
 
-    /// The protocol that both sides speak, if there is one: the newest in common.
+    /// Returns the newest protocol version that both this binary and the hello's sender support, if there is one.
     #[must_use]
     pub fn common_version(&self) -> Option<u16> {
         let newest = self.protocol_max.min(PROTOCOL_MAX);
         (newest >= self.protocol_min.max(PROTOCOL_MIN)).then_some(newest)
     }
 
-    /// Does a connection with the sender carry the tables of nodes, although it ends with `refusal`? It does between
-    /// two nodes of the `own` cluster, if one does not expect the other: see [`crate::peer::NodeWord`].
+    /// Returns whether the two sides exchange their node tables (their lists of the cluster's nodes) before the
+    /// connection is closed with `refusal`.
+    ///
+    /// They do so if the sender is the first shard of a node in the cluster `own`, it supports node tables, and one
+    /// side does not expect the other. See [`crate::peer::NodeWord`].
     #[must_use]
     pub fn is_introduced(&self, own: ClusterId, refusal: Code) -> bool {
         matches!(refusal, Code::UnknownPeer | Code::OtherNode)
@@ -290,7 +303,8 @@ impl Hello {
             && !own.is_zero()
     }
 
-    /// The answer to this hello by `answerer`, whose own fields it takes; `refusal` ends the connection.
+    /// Builds the response to this hello from `answerer`, the hello of the responding side. The response repeats this
+    /// hello's kind, and is addressed to its sender. `refusal` is the reason if the connection is refused.
     #[must_use]
     pub const fn answer(&self, answerer: Self, refusal: Option<Code>) -> Self {
         Self {
@@ -302,7 +316,7 @@ impl Hello {
     }
 }
 
-/// [`FRAME_BYTES_MAX`] in the width of the field.
+/// [`FRAME_BYTES_MAX`] as a `u32`, the type of the hello's field.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "frame.rs asserts that it fits"

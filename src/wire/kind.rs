@@ -1,23 +1,34 @@
-//! The kinds of frames, and who sends each.
+//! Lists the kinds of frames, with the number and the sender of each.
 //!
-//! Programs match [`FrameKind`] without a wildcard, so it is closed. [`AnyKind`] has the same kinds and all that are
-//! added. Both come from one table, so a number that is given twice does not compile.
+//! Applications match [`FrameKind`] without a wildcard, so it cannot get new variants. [`AnyKind`] has the same kinds,
+//! plus all kinds that were added later. One table generates both enums, so a duplicate number does not compile.
+//!
+//! The comment of a kind names, in parentheses, the module or type that defines its body. "Since protocol N" means that
+//! the receiver's hello must offer that protocol version. "Since rules version N" means that the cluster version, which
+//! an upgrade raises, must be at least N.
+//!
+//! The comments use these terms:
+//!
+//! * *Group 0* is the Raft group with the cluster's metadata.
+//! * In a *forced recovery*, an operator lets a group continue without its quorum.
+//! * An *effect chain* is a running hash of everything that a replica's state machine has produced.
+//! * A *kept entry* is a log entry that a state machine retains as part of its state.
 
 use crate::error::WireError;
 
-/// Who sends the frames of a kind.
+/// The kind of program that may send a kind of frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Sender {
-    /// A node, to another node: see `peer::PeerFrame`.
+    /// A node sends the frame to another node. See `peer::PeerFrame`.
     Peer,
-    /// A client: see `client::ClientRequest`.
+    /// A client sends the frame. See `client::ClientRequest`.
     Client,
-    /// An operator: see `admin::OperatorRequest`.
+    /// An operator sends the frame. See `admin::OperatorRequest`.
     Operator,
-    /// An operator's request that clients may send, too.
+    /// The frame is an operator's request that clients may send too.
     ClientOrOperator,
-    /// A node, to a client or an operator.
+    /// A node sends the frame to a client or an operator.
     Server,
 }
 
@@ -29,14 +40,15 @@ macro_rules! kinds {
             $added:ident = $added_number:literal, $added_sender:ident;
         )* }
     ) => {
-        /// The kind of a body. No kind is added here: see [`AnyKind`].
+        /// The kind of a frame, which determines the format of its body. This enum never gets new variants: later kinds
+        /// are only in [`AnyKind`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum FrameKind {
             $($(#[doc = $text])* $name = $number,)*
         }
 
-        /// Any kind of body that this version knows: those of [`FrameKind`], and those that were added.
+        /// Any kind of frame that this version knows: the kinds of [`FrameKind`], and the kinds that were added later.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(u16)]
         #[non_exhaustive]
@@ -49,7 +61,7 @@ macro_rules! kinds {
             /// All kinds, in the order of their numbers.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The kind with this number, if it is one of these.
+            /// Returns the kind with this number, or `None` if no variant of this enum has it.
             #[must_use]
             pub const fn from_number(number: u16) -> Option<Self> {
                 match number {
@@ -58,7 +70,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// The same kind in the type that grows.
+            /// Converts this kind to the extensible enum `AnyKind`.
             #[must_use]
             pub const fn any(self) -> AnyKind {
                 match self {
@@ -71,7 +83,7 @@ macro_rules! kinds {
             /// All kinds.
             pub const ALL: &'static [Self] = &[$(Self::$name,)* $($(#[cfg($only)])? Self::$added,)*];
 
-            /// The kind with this number, if this version knows it.
+            /// Returns the kind with this number, or `None` if this version does not know it.
             #[must_use]
             pub const fn from_number(number: u16) -> Option<Self> {
                 match number {
@@ -81,7 +93,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Who may send it.
+            /// Returns who may send frames of this kind.
             #[must_use]
             pub const fn sender(self) -> Sender {
                 match self {
@@ -95,34 +107,35 @@ macro_rules! kinds {
 
 kinds! {
     closed {
-        /// One append of one group, with its records (`peer`).
+        /// A Raft append request of one group, with its log records (`peer`).
         PeerAppend = 0x0101, Peer;
-        /// Many small messages of many groups (`peer`).
+        /// A batch of small Raft messages, from any number of groups (`peer`).
         PeerMessages = 0x0102, Peer;
-        /// Effect chains of replicas (`peer`). Since protocol 2.
+        /// Compares the effect chains (result hashes) of replicas (`peer`). Since protocol 2.
         PeerChains = 0x0103, Peer;
-        /// Whether a shard's log has room (`peer`). Since protocol 2.
+        /// Reports whether a shard has free space for commands (`peer`). Since protocol 2.
         PeerRoom = 0x0104, Peer;
-        /// That a shard is there, and which groups rest (`peer`). Since protocol 2.
+        /// A shard's heartbeat, with the idle groups that stop or resume their own heartbeats (`peer`). Since protocol
+        /// 2.
         PeerRest = 0x0105, Peer;
-        /// Which groups a shard means by their numbers (`peer`). Since rules version 4.
+        /// The generation numbers that distinguish groups with the same id (`peer`). Since rules version 4.
         PeerStamps = 0x0106, Peer;
-        /// Asks a node to give birth to a replica (`peer`). Since rules version 4.
+        /// Asks a node to create a replica (`peer`). Since rules version 4.
         PeerInvitation = 0x0108, Peer;
-        /// Asks for new replicas instead of damaged ones (`peer`). Since protocol 4.
+        /// Asks leaders to replace the sender's damaged replicas (`peer`). Since protocol 4.
         PeerPleas = 0x010A, Peer;
-        /// A checkpoint on its way to a member (`peer`). Since protocol 4.
+        /// Offers, requests or carries chunks of a checkpoint for a member (`peer`). Since protocol 4.
         PeerStream = 0x0107, Peer;
-        /// Which nodes have other data directories than at first (`peer`). Since rules version 4.
+        /// Lists the nodes whose data directories were replaced (`peer`). Since rules version 4.
         PeerPlaces = 0x010B, Peer;
-        /// Entries that a damaged replica lacks (`peer`). Since rules version 4.
+        /// Requests or carries the log entries that a damaged replica lacks (`peer`). Since rules version 4.
         PeerMissing = 0x010C, Peer;
 
         /// Opens a session (`client`).
         Open = 0x0201, Client;
         /// Binds a session to this connection (`client`).
         Attach = 0x0202, Client;
-        /// A command of an attached session (`client`).
+        /// A command of a session that is bound to this connection (`client`).
         Command = 0x0203, Client;
         /// A query, with or without a session (`client`).
         Query = 0x0204, Client;
@@ -130,16 +143,16 @@ kinds! {
         KeepAlive = 0x0205, Client;
         /// Closes a session (`client`).
         Close = 0x0206, Client;
-        /// Asks for the map (`client`, answered by `admin::Map`).
+        /// Asks for the cluster map, which says where the groups are (`admin::Map`).
         Map = 0x0207, ClientOrOperator;
-        /// A session wants its events on this connection, or has received some.
+        /// Asks for a session's events on this connection, or acknowledges them (`client`).
         Listen = 0x0208, Client;
-        /// A command of level `None`, which has no session.
+        /// A command without a session (`client`).
         LooseCommand = 0x0209, Client;
 
-        /// The answer to one request of a client or an operator (`client`).
+        /// The response to one request of a client or an operator (`client`).
         Response = 0x0301, Server;
-        /// An event of an attached session (`client`).
+        /// A notification from a state machine to a session (`client`).
         Event = 0x0302, Server;
 
         /// Asks a node for its identity (`admin::NodeInfo`).
@@ -150,85 +163,91 @@ kinds! {
         KeyspaceCreate = 0x0403, Operator;
         /// Lists keyspaces (`admin::KeyspaceList`).
         KeyspaceList = 0x0404, Operator;
-        /// The state of a node and its replicas (`admin::StatusRequest`).
+        /// Asks for the state of a node and its replicas (`admin::StatusRequest`).
         Status = 0x0405, Operator;
-        /// The effect chain of a replica (`admin::ChainRequest`).
+        /// Asks for the effect chain (result hash) of a replica (`admin::ChainRequest`).
         Chain = 0x0406, Operator;
-        /// Versions, and how they are raised (`admin::UpgradeRequest`). Since protocol 2.
+        /// Reads or raises the cluster's versions (`admin::UpgradeRequest`). Since protocol 2.
         Upgrade = 0x0407, Operator;
         /// Deletes a keyspace (`admin::KeyspaceDelete`). Since rules version 4.
         KeyspaceDelete = 0x0408, Operator;
         /// Replaces a replica of a group (`admin::ReplicaReplace`). Since rules version 4.
         GroupMembers = 0x0409, Operator;
-        /// Puts a blank node in the place of a lost one (`admin::NodeReplace`). Since rules version 4.
+        /// Replaces a lost node with a blank node (`admin::NodeReplace`). Since rules version 4.
         NodeReplace = 0x040A, Operator;
         /// Lets a group without a quorum continue (`admin::ReplicaRecover`). Since rules version 4.
         ReplicaRecover = 0x040B, Operator;
-        /// Skips the callback that stopped the machine of a group.
+        /// Skips the callback that stopped a group's state machine.
         GroupSkip = 0x040C, Operator;
     }
     added {
-        /// The table of nodes, and that a leaving node is empty (`peer`). Since rules version 6.
+        /// Shares the table of the cluster's nodes, or facts about the sending node (`peer`). Since rules version 6.
         PeerNodes = 0x010D, Peer;
-        /// What group 0 wants of the members of a group, and the answers (`peer`). Since rules version 6.
+        /// The members that group 0 wants a group to have, or the group's response (`peer`). Since rules version 6.
         PeerSteps = 0x0110, Peer;
-        /// To which history a replica of a recovered group belongs (`peer`). Since rules version 6.
+        /// The forced recoveries of a group, as a replica knows them (`peer`). Since rules version 6.
         PeerHistory = 0x0114, Peer;
-        /// Asks for the promise to obey a run of a recovery (`admin::RecoveryPromise`). Since protocol 6.
+        /// Asks a node to promise that it will obey no older attempt at a forced recovery (`admin::RecoveryPromise`).
+        /// Since protocol 6.
         RecoveryPromise = 0x0424, Operator;
-        /// A step of such a run (`admin::RecoveryStep`). Since protocol 6.
+        /// One step of a forced recovery (`admin::RecoveryStep`). Since protocol 6.
         RecoveryStep = 0x0425, Operator;
-        /// Starts a lost group again (`admin::RecoveryRestart`). Since rules version 6.
+        /// Restarts a group that has lost all replicas, with an empty state (`admin::RecoveryRestart`). Since rules
+        /// version 6.
         RecoveryRestart = 0x0426, Operator;
-        /// Raises the counter of groups (`admin::GroupsCountOn`). Since rules version 6.
+        /// Raises the counter from which group 0 assigns group ids (`admin::GroupsCountOn`). Since rules version 6.
         GroupsCountOn = 0x0427, Operator;
-        /// A node's copy of the table of nodes (`admin::KnownNodesRequest`). Since rules version 6.
+        /// Asks for a node's copy of the node table (`admin::KnownNodesRequest`). Since rules version 6.
         KnownNodes = 0x0410, Operator;
-        /// Changes the table of nodes (`admin::NodeChangeRequest`). Since rules version 6.
+        /// Changes the node table (`admin::NodeChangeRequest`). Since rules version 6.
         NodeChange = 0x0411, Operator;
-        /// Gives a node new addresses of its peers (`admin::AddressesSet`). Since rules version 6.
+        /// Gives a node new addresses for the other nodes (`admin::AddressesSet`). Since rules version 6.
         AddressesSet = 0x0412, Operator;
-        /// Which replicas were removed from their groups (`peer`). Since rules version 6.
+        /// Asks whether replicas were removed from their groups, or confirms it (`peer`). Since rules version 6.
         PeerRemovals = 0x0111, Peer;
-        /// Lets another node lead a group (`admin::GroupTransfer`). Since protocol 6.
+        /// Transfers a group's leadership to another node (`admin::GroupTransfer`). Since protocol 6.
         GroupTransfer = 0x0420, Operator;
-        /// Plans, begins or cancels a change of members (`admin::ChangeRequest`). Since protocol 6.
+        /// Plans, begins or cancels a membership change (`admin::ChangeRequest`). Since protocol 6.
         ChangeOrder = 0x0418, Operator;
-        /// Lists the changes of members (`admin::ChangeListRequest`). Since protocol 6.
+        /// Lists the membership changes (`admin::ChangeListRequest`). Since protocol 6.
         ChangeList = 0x0419, Operator;
-        /// Reads and sets the settings of the cluster (`admin::SettingsRequest`). Since protocol 6.
+        /// Reads or changes the cluster's settings (`admin::SettingsRequest`). Since protocol 6.
         Settings = 0x041A, Operator;
-        /// The timeouts that a node goes by (`admin::TimingRequest`). Since protocol 7.
+        /// Asks for the timeouts that a node uses (`admin::TimingRequest`). Since protocol 7.
         Timing = 0x041B, Operator;
-        /// The terms of a replica's log (`peer`). Since rules version 6.
+        /// Compares the terms in the logs of two replicas, to detect divergence (`peer`). Since rules version 6.
         PeerLineage = 0x011A, Peer;
-        /// Kept entries that a member lacks (`peer`). Since rules version 8.
+        /// Requests or carries kept entries that a member lacks (`peer`). Since rules version 8.
         PeerKept = 0x011B, Peer;
-        /// Acknowledges what a replica may have lost (`admin::GroupAcknowledge`). Since rules version 6.
+        /// Confirms that an operator knows that a replica may have lost data (`admin::GroupAcknowledge`). Since rules
+        /// version 6.
         GroupAcknowledge = 0x042A, Operator;
-        /// The entries that a replica keeps (`admin::KeptRequest`). Since protocol 8.
+        /// Asks about the kept entries of a replica (`admin::KeptRequest`). Since protocol 8.
         Kept = 0x042B, Operator;
-        /// A step of the backup of a group (`admin::backup::BackupStep`). Since protocol 9.
+        /// One step in the backup of a group (`admin::backup::BackupStep`). Since protocol 9.
         BackupStep = 0x0430, Operator;
-        /// Creates a keyspace for a backup (`admin::backup::KeyspaceRestore`). Since protocol 9.
+        /// Creates a keyspace into which a backup will be restored (`admin::backup::KeyspaceRestore`). Since protocol
+        /// 9.
         KeyspaceRestore = 0x0431, Operator;
-        /// A step of the restore of a group (`admin::backup::RestoreStep`). Since protocol 9.
+        /// One step in the restore of a group (`admin::backup::RestoreStep`). Since protocol 9.
         RestoreStep = 0x0432, Operator;
-        /// The logs of a node (`admin::LogsRequest`). Since protocol 8.
+        /// Asks about the logs of a node's shards (`admin::LogsRequest`). Since protocol 8.
         Logs = 0x042C, Operator;
-        /// Asks to be told when the log has refreshed a session (`client::Renew`). Since protocol 7.
+        /// A keep-alive that is answered once a log entry has refreshed the session (`client::Renew`). Since protocol
+        /// 7.
         Renew = 0x020A, Client;
         /// Binds a session to this connection for queries and events, at any replica (`client`). Since protocol 7.
         ReaderAttach = 0x020B, Client;
-        /// Like `Listen`, for such an attachment (`client`). Since protocol 7.
+        /// The variant of `Listen` for a session that was bound with `ReaderAttach` (`client`). Since protocol 7.
         ReaderListen = 0x020C, Client;
-        /// A session listens at another node, and has received events there (`client::Receipt`). Since protocol 7.
+        /// Reports to the leader which events a session has received, and from which node (`client::Receipt`). Since
+        /// protocol 7.
         Receipt = 0x020D, Client;
-        /// A query with a bound on the age of the state (`client::RecentQuery`). Since protocol 7.
+        /// A query that limits how stale its answer may be (`client::RecentQuery`). Since protocol 7.
         RecentQuery = 0x020E, Client;
-        /// Asks to which history a replica belongs (`client::Identify`). Since protocol 7.
+        /// Asks a replica for the generation and recovery numbers of its group (`client::Identify`). Since protocol 7.
         Identify = 0x020F, Client;
-        /// A query that waits briefly for a later entry (`client::LaterQuery`). Since protocol 11.
+        /// A query that waits briefly for a new log entry (`client::LaterQuery`). Since protocol 11.
         LaterQuery = 0x0210, Client;
         /// Lists the sessions of a group (`admin::SessionListRequest`). Since protocol 9.
         SessionList = 0x043C, Operator;
@@ -236,42 +255,47 @@ kinds! {
         SessionExpire = 0x043D, Operator;
         /// Grants or revokes a role (`admin::access::AccessChange`). Since protocol 10.
         AccessChange = 0x0440, Operator;
-        /// The grants that a node goes by (`admin::access::AccessListRequest`). Since protocol 10.
+        /// Lists the role grants that a node enforces (`admin::access::AccessListRequest`). Since protocol 10.
         AccessList = 0x0441, Operator;
-        /// A page of the audit (`admin::audit::AuditRequest`). Since protocol 10.
+        /// Asks for a page of the audit trail (`admin::audit::AuditRequest`). Since protocol 10.
         Audit = 0x0442, Operator;
-        /// How a node protects its connections (`admin::security::SecurityRequest`). Since protocol 10.
+        /// Asks how a node secures its connections (`admin::security::SecurityRequest`). Since protocol 10.
         Security = 0x0443, Operator;
-        /// Records for the audit (`admin::audit::AuditAppend`). Since rules version 10.
+        /// Carries records for the audit trail (`admin::audit::AuditAppend`). Since rules version 10.
         PeerAudit = 0x011C, Peer;
-        /// Counts the moves of data directories (`admin::MovesConfirm`). Since protocol 11.
+        /// Reads or updates a node's counts of how often data directories have moved (`admin::MovesConfirm`). Since
+        /// protocol 11.
         MovesConfirm = 0x0444, Operator;
-        /// Whom a node hears, and its joint configurations (`admin::QuorumsRequest`). Since protocol 11.
+        /// Asks which nodes a node hears from, and which of its groups are changing voters (`admin::QuorumsRequest`).
+        /// Since protocol 11.
         Quorums = 0x0445, Operator;
-        /// A step of a backup of one moment (`admin::backup::HoldStep`). Since protocol 11.
+        /// One step of a backup that captures all groups at the same instant (`admin::backup::HoldStep`). Since
+        /// protocol 11.
         HoldStep = 0x0446, Operator;
-        /// The memory and the disk that a node uses (`admin::UsageRequest`). Since protocol 11.
+        /// Asks how much memory and disk space a node uses (`admin::UsageRequest`). Since protocol 11.
         Usage = 0x0447, Operator;
-        /// The options of a group, or a change of them (`admin::OptionsRequest`). Since protocol 11.
+        /// Reads or changes the options of a group (`admin::OptionsRequest`). Since protocol 11.
         Options = 0x0448, Operator;
-        /// The types of the machines of a node (`admin::TypesRequest`). Since protocol 11.
+        /// Asks for the types that a node's state machines use (`admin::TypesRequest`). Since protocol 11.
         Types = 0x0449, Operator;
-        /// The grants for the callers of a door (`admin::access::CallersRequest`). Since protocol 11.
+        /// Asks for the role grants that a proxy needs to authorise its own callers (`admin::access::CallersRequest`).
+        /// Since protocol 11.
         Callers = 0x044A, Operator;
-        /// A backup is whole (`admin::backup_times::BackupFinished`). Since protocol 11.
+        /// Records that a backup is complete (`admin::backup_times::BackupFinished`). Since protocol 11.
         BackupFinished = 0x044B, Operator;
-        /// The last backup of each keyspace (`admin::backup_times::BackupTimesRequest`). Since protocol 11.
+        /// Asks for the last backup of each keyspace (`admin::backup_times::BackupTimesRequest`). Since protocol 11.
         BackupTimes = 0x044C, Operator;
-        /// The log, the settings and the host of a node (`admin::diagnosis::DiagnosisRequest`). Since protocol 11.
+        /// Asks for a node's text log, its settings and facts about its host (`admin::diagnosis::DiagnosisRequest`).
+        /// Since protocol 11.
         Diagnosis = 0x044D, Operator;
-        /// Lets the tests of this crate take the way of an added kind.
+        /// A dummy, with which the tests of this crate exercise the handling of added kinds.
         #[cfg(test)]
         Example = 0x04FF, Operator;
     }
 }
 
 impl FrameKind {
-    /// The number on the wire.
+    /// Returns the number that represents this kind on the wire.
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
@@ -279,13 +303,13 @@ impl FrameKind {
 }
 
 impl AnyKind {
-    /// The number on the wire.
+    /// Returns the number that represents this kind on the wire.
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
     }
 
-    /// The error of a decoder that is given the frame of another sender.
+    /// Returns the error for a decoder that gets a frame of this kind, but handles the frames of a different sender.
     pub(crate) fn unexpected(self) -> WireError {
         bad_number(self.number())
     }

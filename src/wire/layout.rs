@@ -1,9 +1,10 @@
-//! The few checks that all fixed layouts share: take a layout from the front, demand zeros, read a flag.
+//! Provides the checks that the decoders of fixed layouts share. In each function, `what` names the layout or field for
+//! the error message.
 
 use crate::error::WireError;
 use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};
 
-/// Takes one layout from the front of `bytes` and gives what is behind it.
+/// Views the start of `bytes` as a `T`. Returns that view and the remaining bytes.
 pub(crate) fn take<'a, T>(
     what: &'static str,
     bytes: &'a [u8],
@@ -18,7 +19,7 @@ where
     })
 }
 
-/// Views all of `bytes` as one layout.
+/// Views `bytes` as a `T`. Fails unless the length is exactly the size of `T`.
 pub(crate) fn exactly<'a, T>(what: &'static str, bytes: &'a [u8]) -> Result<&'a T, WireError>
 where
     T: FromBytes + KnownLayout + Immutable + Unaligned,
@@ -28,7 +29,7 @@ where
     Ok(layout)
 }
 
-/// Demands that nothing is left.
+/// Fails if any bytes remain.
 pub(crate) fn end(what: &'static str, remainder: &[u8]) -> Result<(), WireError> {
     if remainder.is_empty() {
         Ok(())
@@ -40,7 +41,7 @@ pub(crate) fn end(what: &'static str, remainder: &[u8]) -> Result<(), WireError>
     }
 }
 
-/// Demands that bytes without a meaning are zero.
+/// Fails unless all of these reserved bytes are zero.
 pub(crate) fn zeros(what: &'static str, bytes: &[u8]) -> Result<(), WireError> {
     match bytes.iter().find(|byte| **byte != 0) {
         None => Ok(()),
@@ -51,7 +52,7 @@ pub(crate) fn zeros(what: &'static str, bytes: &[u8]) -> Result<(), WireError> {
     }
 }
 
-/// Reads a byte that says no (0) or yes (1).
+/// Decodes a boolean. Fails unless the byte is 0 or 1.
 pub(crate) fn flag(what: &'static str, byte: u8) -> Result<bool, WireError> {
     match byte {
         0 => Ok(false),

@@ -1,4 +1,5 @@
-//! The network protocol: the hello that starts a connection, frames, and the messages inside them.
+//! Defines Margay's network protocol: the *hello* (the handshake of a connection), frames, and the messages inside
+//! them.
 //!
 //! ```text
 //!   connection   hello (96 bytes, both ways)   frame   frame   frame ...
@@ -11,42 +12,46 @@
 //!              admin     requests of operators, encoded with postcard
 //! ```
 //!
-//! This crate only encodes and decodes. It opens no sockets and reads no clock. Its only state is the incomplete frame
-//! at the end of the received bytes, which [`Splitter`] keeps.
+//! This crate only encodes and decodes. It opens no sockets and reads no clock. The only received data that it buffers
+//! is a frame that arrives in several pieces, which [`Splitter`] reassembles.
 //!
 //! Invariants:
-//! * Integers are little-endian and have a fixed width. Every format has a version: frames use the version from the
-//!   hello, and the genesis has its own.
-//! * Lengths from the network are checked before they are used, and decoding never panics. Functions that decode return
-//!   a [`WireError`] or a [`splitter::FrameError`].
-//! * Reserved bytes are zero, so that later versions can use them.
+//! * Integers in fixed layouts are little-endian and have a fixed width.
+//! * Every format has a version. Frames use the protocol version from the hello. The genesis (a cluster's initial
+//!   configuration) has its own version.
+//! * Lengths from the network are checked before they are used, and decoding never panics. Decoders return a
+//!   [`WireError`] or a [`splitter::FrameError`].
+//! * Reserved bytes are written as zero, so that later versions can use them.
 //!
-//! A server decodes each frame once, into the type of its sender: [`client::ClientRequest`],
+//! A server decodes each frame once, into the enum for its kind of sender: [`client::ClientRequest`],
 //! [`admin::OperatorRequest`] or [`peer::PeerFrame`].
 //!
 //! # Adding to the protocol
 //!
-//! Programs match the released enums and build the released structs, so those are closed. What is new goes beside them:
+//! Applications match the released enums exhaustively, and construct the released structs. So those types are *closed*:
+//! they cannot get new variants or fields. Additions go into an extensible type next to the closed one:
 //!
-//! | new | closed | add a row to | a version that does not know it |
+//! | addition | closed type | extensible type | what an older version does |
 //! | --- | --- | --- | --- |
-//! | kind of frame | [`FrameKind`] | [`AnyKind`], and its sender's type | closes the connection |
-//! | request, step of a recovery | [`admin::RecoverStep`] | [`admin::OperatorRequest`] | refuses it as `BadRequest` |
-//! | code | [`Code`], [`Refusal`] | [`AnyCode`] | takes the nearest [`Code`]: see [`code`] |
-//! | field of the map | [`admin::Map`] | [`admin::ClusterMap`] | refuses to send it, and cannot read it |
+//! | frame kind | [`FrameKind`] | [`AnyKind`], and the sender's enum | closes the connection |
+//! | request, recovery step | [`admin::RecoverStep`] | [`admin::OperatorRequest`] | refuses it as `BadRequest` |
+//! | result code | [`Code`], [`Refusal`] | [`AnyCode`] | uses the nearest [`Code`]: see [`code`] |
+//! | cluster map field | [`admin::Map`] | [`admin::ClusterMap`] | refuses to send it, and cannot read it |
 //!
-//! A server first refuses an unknown kind of a client or an operator as `BadRequest`, with request number 0. All other
-//! requests of that connection are lost with it. So take care what you send:
+//! If a client or an operator sends an unknown kind, the server responds with `BadRequest` and request number 0, and
+//! then closes the connection. All other requests on that connection are lost. So follow these rules:
 //!
-//! * **A kind** comes with a new protocol, and is sent only to a side whose hello offers that protocol. Between peers
-//!   it is enough that the rules version with the same number is in force, because every node has offered it by then.
-//!   An operator's request names that protocol in the client's `Question::SINCE`.
-//! * **A request** in a kind that the server knows may be sent to any server. `BadRequest` means that it is too old.
-//! * **A code** may be sent to anybody if the nearest code makes the receiver do the right thing. Otherwise it may only
-//!   answer a request or a hello that shows that its sender knows the code. The answer to a keep-alive has no added
-//!   codes, and the reasons for which an operator's request fails belong in the type of its answer.
-//! * **A field** of the map comes with a new protocol, and is sent only to a client that asks for it. No bytes are
-//!   appended to any other body: most readers refuse them.
+//! * **A new kind** needs a new protocol version, and is sent only to a side whose hello offers that version. Between
+//!   nodes, it is enough that the cluster version (`Rules`) has reached the same number, because every node has offered
+//!   the protocol by then. An operator's request declares its protocol version in the client's `Question::SINCE`.
+//! * **A new request** within a kind that the server knows may be sent to any server. The response `BadRequest` then
+//!   means that the server is too old.
+//! * **A new code** may be sent to any receiver if the nearest code, the fallback for its range of numbers, makes the
+//!   receiver do the right thing. Otherwise it may only answer a request or a hello that shows that its sender knows
+//!   the code. The response to a keep-alive contains no added codes. The reasons why an operator's request fails belong
+//!   in the type of its response, and not in codes.
+//! * **A new field** of the cluster map needs a new protocol version, and is sent only to a client that asks for it.
+//!   Never append bytes to any other body, because most decoders reject them.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 

@@ -1,7 +1,7 @@
-//! Refusals: a code with the details that the server knows.
+//! Defines refusals. A *refusal* is an error response: a result code, with details such as the leader or a retry delay.
 //!
-//! In a response, the code is in the head, and details of 0 or 8 bytes replace the output. The term of a leader hint is
-//! the term in the head.
+//! The code is in the head of the response. The details have 0 or 8 bytes, and take the place of the output. If the
+//! refusal names a leader, the term in the head is the term of that hint.
 
 use crate::code::Code;
 use crate::error::WireError;
@@ -11,99 +11,104 @@ use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};
 
-/// Why a request has no output.
+/// The reason why a request has no output, with the details that the client needs in order to react.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// Ask `leader`, or the members in order when it is not known.
+    /// This replica is not the leader. Retry at `leader`, or try the members in order if no leader is known.
     NotLeader {
-        /// The leader, as far as the answering node knows.
+        /// The leader, as far as the responding node knows.
         leader: Option<NodeId>,
-        /// In which term; a hint of a smaller term than one seen before says nothing.
+        /// The term of this hint. Ignore the hint if an earlier hint had a greater term.
         term: Term,
     },
-    /// Ask again, here, not before the time is over.
+    /// The node cannot handle the request yet. Retry at the same node after the delay.
     NotReady {
         /// How long to wait before the next attempt, in milliseconds.
         retry_after_ms: u32,
     },
-    /// Ask again, here, not before the time is over; more requests make it worse.
+    /// The node is overloaded. Retry at the same node, but not before the delay has passed, because more requests would
+    /// add to the load.
     Overloaded {
         /// How long to wait before the next attempt, in milliseconds.
         retry_after_ms: u32,
     },
-    /// Acknowledge outputs, or wait for those under way.
+    /// The session has too many unacknowledged commands or outputs. Acknowledge outputs, or wait for the commands in
+    /// flight.
     WindowFull,
-    /// Send from `sequence` on, in order.
+    /// Earlier commands of the session are missing. Resend the commands in order, starting at `sequence`.
     NextIs {
-        /// The first number that is missing.
+        /// The sequence number of the first missing command.
         sequence: SequenceNumber,
     },
-    /// Never fits; do not send it again.
+    /// The command exceeds the group's size limit. Do not retry it.
     CommandTooLarge {
-        /// The largest payload that the group takes.
+        /// The size of the largest payload that the group accepts.
         bytes_max: u32,
     },
-    /// The machine does not know it; do not send it again.
+    /// The state machine does not know the operation, or cannot decode it. Do not retry it.
     BadOperation,
-    /// The node has no replica of the group; take a newer map.
+    /// The node has no replica of the group. Fetch a newer cluster map.
     UnknownGroup,
-    /// Nothing but releasing commands is admitted until there is room.
+    /// The group lacks disk space or memory. Until it has space again, it admits at most the commands that do not grow
+    /// its state.
     NoSpace {
         /// How long to wait before the next attempt, in milliseconds.
         retry_after_ms: u32,
     },
-    /// A mistake of the sender.
+    /// The request is malformed or invalid.
     BadRequest,
-    /// Attach again.
+    /// The session is not bound to this connection. Attach it again.
     UnknownAttachment,
-    /// A later attempt of this client was opened.
+    /// The client has already opened a session with a higher attempt number.
     AttemptTooLow,
-    /// A bound of sessions is reached.
+    /// A limit on the number of sessions is reached.
     TooManySessions,
-    /// The node is blank.
+    /// The node does not belong to a cluster yet.
     NotFormed,
-    /// Nothing has the name that the request gives.
+    /// The object that the request names does not exist.
     NotFound,
-    /// The session was never opened, or of another incarnation of the group.
+    /// The group does not know the session. For example, it was never opened, or the group has since been recovered by
+    /// force.
     UnknownSession,
-    /// The session ended by its timeout.
+    /// The session has expired.
     SessionExpired,
-    /// Another session, or another binding of this one, took its place.
+    /// The same client has opened another session in place of this one.
     SessionReplaced,
     /// The client closed the session.
     SessionClosed,
-    /// Applied once, long ago.
+    /// The command was applied, but its output is no longer stored.
     OutputGone,
-    /// Put out of the way, never applied.
+    /// An operator skipped the command, or its client gave it up. It was not applied.
     Skipped,
-    /// Applied, or answered; the machine's output was above the limit.
+    /// The command was applied or the query was evaluated, but the output exceeds the size limit.
     OutputTooLarge,
-    /// Appended, not known to be committed; send again to the next leader.
+    /// The command was appended, but is not known to be committed. Resend it to the next leader.
     LeadershipLost {
-        /// The new leader, as far as the answering node knows.
+        /// The new leader, as far as the responding node knows.
         leader: Option<NodeId>,
-        /// In which term.
+        /// The term of this hint.
         term: Term,
     },
-    /// The machine of the group stopped.
+    /// The group's state machine has stopped.
     StoppedMachine,
-    /// No protocol version in common.
+    /// The two sides have no protocol version in common.
     VersionRefused,
     /// The node belongs to another cluster.
     OtherCluster,
-    /// Another data directory answers at this address.
+    /// The node at this address has a different data directory than the sender expects.
     OtherNode,
-    /// The cluster does not know the sender. To a client or an operator this is [`Refusal::DENIED`].
+    /// The cluster does not know the sending node. If a client or an operator gets this refusal, it means
+    /// [`Refusal::DENIED`].
     UnknownPeer,
     /// The node has no such shard.
     UnknownShard,
-    /// A bound of connections is reached.
+    /// The node has reached its limit of connections.
     TooManyConnections,
-    /// The sender's largest frame is too small.
+    /// The sender's limit on the frame size is lower than the protocol requires.
     FrameTooSmall,
 }
 
-/// Who leads, behind a code that says so.
+/// The detail of a refusal that names a leader. `leader` is 0 if none is known.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct LeaderDetail {
@@ -111,7 +116,7 @@ struct LeaderDetail {
     zero: [u8; 6],
 }
 
-/// A number that a code is about.
+/// The detail of a refusal that has a retry delay or a size limit.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct NumberDetail {
@@ -120,11 +125,14 @@ struct NumberDetail {
 }
 
 impl Refusal {
-    /// The principal lacks the role for this request, or the session belongs to another one. Programs match all
-    /// variants, so this is one that no client got before.
+    /// Access is denied. The principal (the identity in the sender's certificate) lacks the role for this request, or
+    /// the session belongs to another principal.
+    ///
+    /// Applications match this enum exhaustively, so it cannot get a new variant. This constant reuses a variant that
+    /// clients get for no other reason.
     pub const DENIED: Self = Self::UnknownPeer;
 
-    /// Its number's name.
+    /// Returns the result code of this refusal.
     #[must_use]
     pub const fn code(&self) -> Code {
         match self {
@@ -162,8 +170,8 @@ impl Refusal {
         }
     }
 
-    /// Is it certain that *this request* changed nothing and never will? An earlier transmission of the same
-    /// command may still have; only the session can tell.
+    /// Returns whether it is certain that *this request* has changed nothing, and never will. An earlier transmission
+    /// of the same command may still have been applied, which only the client's session can determine.
     #[must_use]
     pub const fn is_known_not_applied(&self) -> bool {
         match self.code().number() {
@@ -172,13 +180,13 @@ impl Refusal {
         }
     }
 
-    /// Does the session of the request exist no longer, as far as this binding is concerned?
+    /// Returns whether this refusal means that the request's session does not exist, or has ended.
     #[must_use]
     pub const fn ends_session(&self) -> bool {
         matches!(self.code().number(), 100..=199)
     }
 
-    /// May the same request succeed later without a change by the asker?
+    /// Returns whether the same request may succeed if it is retried later.
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         matches!(
@@ -196,7 +204,8 @@ impl Refusal {
         )
     }
 
-    /// Who leads, in which term: what a refusal by a replica that does not lead tells.
+    /// Returns the leader hint of `NotLeader` and `LeadershipLost`: the leader, if it is known, and the term. Returns
+    /// `None` for other refusals.
     #[must_use]
     pub const fn leader_hint(&self) -> Option<(Option<NodeId>, Term)> {
         if let Self::NotLeader { leader, term } | Self::LeadershipLost { leader, term } = self {
@@ -206,7 +215,7 @@ impl Refusal {
         }
     }
 
-    /// How long to wait before the same request makes sense again, where the refusal says it.
+    /// Returns how many milliseconds to wait before a retry, if this refusal specifies that.
     #[must_use]
     pub const fn retry_after_ms(&self) -> Option<u32> {
         if let Self::NotReady { retry_after_ms }
@@ -219,7 +228,7 @@ impl Refusal {
         }
     }
 
-    /// Appends the detail that stands in the place of the output.
+    /// Appends the refusal's detail, which takes the place of the output in a response.
     pub(crate) fn write_detail(&self, out: &mut Vec<u8>) {
         match self {
             Self::NotLeader { leader, .. } | Self::LeadershipLost { leader, .. } => {
@@ -278,7 +287,8 @@ impl Refusal {
         }
     }
 
-    /// What a refusal of a later version comes to here, by the range of its number.
+    /// Returns the fallback refusal for a code that is not in `Code`, chosen by the range of its number. Returns `None`
+    /// if the number is in no range.
     pub(crate) const fn of_later_version(number: u16, term: Term) -> Option<Self> {
         Some(match number {
             1..=99 => Self::BadRequest,
@@ -290,7 +300,7 @@ impl Refusal {
         })
     }
 
-    /// The code behind a number: of a later version's, the nearest that is known here.
+    /// Returns the code with this number. For a number that is not in `Code`, returns the fallback code of its range.
     pub(crate) fn nearest_code(number: u16) -> Result<Code, WireError> {
         Code::from_number(number).or_else(|error| {
             let refusal = Self::of_later_version(number, Term::ZERO);
@@ -298,7 +308,8 @@ impl Refusal {
         })
     }
 
-    /// Reads a refusal; `term` is that of the response's head. `None` for [`Code::Done`].
+    /// Decodes the refusal with this code and detail. `term` is the term in the head of the response. Returns `None`
+    /// for [`Code::Done`].
     pub(crate) fn read(code: Code, term: Term, detail: &[u8]) -> Result<Option<Self>, WireError> {
         if let Some(refusal) = Self::without_detail(code) {
             layout::end("refusal without detail", detail)?;
@@ -340,7 +351,7 @@ impl Refusal {
         Ok(Some(refusal))
     }
 
-    /// The refusal of a code that has no detail; `None` for `Done` and for codes that have one.
+    /// Returns the refusal for a code that has no detail. Returns `None` for `Done`, and for codes that have a detail.
     #[must_use]
     pub const fn without_detail(code: Code) -> Option<Self> {
         Some(match code {
@@ -417,7 +428,7 @@ impl core::fmt::Display for Refusal {
 
 impl core::error::Error for Refusal {}
 
-/// One of every refusal, for tests of round trips.
+/// Returns an example of every refusal, for round-trip tests.
 #[cfg(test)]
 pub(crate) fn all() -> Vec<Refusal> {
     let (leader, term) = (Some(NodeId::new(3)), Term::new(5));

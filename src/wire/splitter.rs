@@ -1,18 +1,19 @@
 //! Splits the received bytes of a connection into frames.
 //!
+//! A socket delivers bytes in *pieces* of any size, so a frame may span several pieces. A [`Splitter`] takes these
+//! pieces and returns complete frames. A frame that lies within one piece borrows from that piece, and is not copied.
+//! Any other frame is reassembled in the splitter's buffer.
+//!
 //! ```text
-//!   received   │ frame │ frame │ fra ]   [ me │ frame │ ...
-//!   lent         piece   piece           kept   piece
+//!   received pieces   [ frame │ frame │ fra ]   [ me │ frame │ ... ]
+//!   borrowed from       piece   piece   buffer         piece
 //! ```
 //!
-//! A [`Splitter`] takes received bytes in pieces of any size and returns whole frames. A frame borrows from the piece
-//! if it is complete there, and otherwise from a small buffer.
-//!
 //! Invariants:
-//! * Length, kind and checksum are checked before any byte of the body is stored.
-//! * No frame is lent whose body differs from its checksum.
-//! * The buffer grows with the received bytes, not with the length in a header, unless the sender is trusted.
-//! * After a [`FrameError`] there are no more frames, because the start of the next one is unknown.
+//! * The header's length, kind and checksum are checked before any byte of the body is buffered.
+//! * A frame whose body does not match its checksum is never returned.
+//! * The buffer grows with the received bytes, and not with the length that a header claims, unless `trust` was called.
+//! * After a [`FrameError`], no more frames are returned, because the start of the next frame is unknown.
 
 use crate::checksums::{HAS_CHECKSUM, covered_bytes};
 use crate::frame::{AnyKind, FRAME_BYTES_MAX, Frame, FrameKind, HEADER_BYTES, Header};
@@ -21,46 +22,46 @@ use margay_types::mutant::{self, Mutant};
 use thiserror::Error;
 use zerocopy::FromBytes;
 
-/// A buffer larger than this is given back once its frame was taken.
+/// A reassembly buffer with more capacity than this is freed when the next piece arrives, instead of being reused.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// What is wrong with a frame.
+/// The reason why a frame is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameFault {
-    /// The length does not even cover the header, or is above the limit.
+    /// The frame's length is less than the size of a header, or exceeds the limit.
     #[error("length {length} is not between {HEADER_BYTES} and {max}")]
     BadLength {
-        /// What stands there.
+        /// The length in the header.
         length: u32,
-        /// The limit of this connection.
+        /// The maximum frame size of this connection.
         max: usize,
     },
-    /// The kind is of no version that we know.
+    /// This version does not know the frame's kind.
     #[error("unknown kind {kind:#06x}")]
     UnknownKind {
-        /// What stands there.
+        /// The kind in the header.
         kind: u16,
     },
-    /// The frame was damaged, or is none.
+    /// The header or the body does not match its checksum. The frame was damaged, or the bytes are not a frame.
     #[error("checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     BadChecksum {
-        /// What stands there.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The checksum that was computed from the received bytes.
         computed: u32,
     },
-    /// Flags or padding that this version calls zero are not.
+    /// The header has an unknown flag, or a body checksum without the flag that announces it.
     #[error("reserved bits are set")]
     Reserved,
 }
 
-/// A stream of frames that broke; close the connection.
+/// An invalid frame, after which no more frames can be read. The caller should close the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("frame at byte {at} of the connection: {fault}")]
 pub struct FrameError {
-    /// Bytes that the connection had carried before the frame.
+    /// The offset of the frame in the bytes that the splitter has received.
     pub at: u64,
-    /// What is wrong with it.
+    /// The reason why the frame is invalid.
     pub fault: FrameFault,
 }
 
@@ -72,7 +73,7 @@ struct ValidHeader<K> {
     request: u64,
     /// The checksum of the body, if there is one.
     body_crc: Option<u32>,
-    /// The bytes of the body that it covers.
+    /// The number of bytes at the start of the body that `body_crc` covers.
     covered_bytes: usize,
 }
 
@@ -131,15 +132,15 @@ impl<K: core::fmt::Debug> core::fmt::Debug for ValidHeader<K> {
     }
 }
 
-/// Cuts what a connection received into frames; keeps the one that is not complete yet.
+/// Splits the bytes that a connection receives into frames. It buffers an incomplete frame until the rest arrives.
 #[derive(Debug)]
 pub struct Splitter {
-    /// The frame that a piece ended in; shorter than its length.
+    /// The bytes that have arrived of an incomplete frame.
     partial: Vec<u8>,
-    /// The frame that the last piece completed, lent to its taker.
+    /// The reassembled frame that the last piece completed. The iterator `Frames` borrows it.
     completed: Vec<u8>,
     frame_bytes_max: usize,
-    /// Bytes of the connection before the next frame.
+    /// The offset of the next frame in the received bytes.
     at: u64,
     broken: bool,
     is_trusted: bool,
@@ -152,7 +153,7 @@ impl Default for Splitter {
 }
 
 impl Splitter {
-    /// Takes frames of at most `frame_bytes_max` bytes.
+    /// Creates a splitter that accepts frames of at most `frame_bytes_max` bytes.
     #[must_use]
     pub const fn new(frame_bytes_max: usize) -> Self {
         Self {
@@ -165,18 +166,22 @@ impl Splitter {
         }
     }
 
-    /// Reserves memory for a whole frame when its header arrives, which saves copies. Use it only for nodes.
+    /// Makes the splitter reserve memory for a whole frame as soon as it knows the length, which saves copies. Call
+    /// this only if the sender is a node, because an untrusted sender could claim memory with a header alone.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
     }
 
-    /// Lends the frames that `piece` contains or completes. Take them all: what is left in a dropped iterator is
-    /// lost, so drop one early only together with the connection.
+    /// Returns an iterator over the frames that `piece`, the next received bytes, contains or completes.
+    ///
+    /// The caller must exhaust the iterator, unless it closes the connection. If the iterator is dropped early, the
+    /// rest of the piece is lost.
     pub fn split_any<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a, AnyKind> {
         self.split_as(piece)
     }
 
-    /// The same for a reader that knows only the kinds of [`FrameKind`]. An added kind is unknown to it.
+    /// Works like `split_any`, but accepts only the kinds of [`FrameKind`]. A kind that exists only in `AnyKind` is
+    /// reported as unknown.
     pub fn split<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a> {
         self.split_as(piece)
     }
@@ -202,13 +207,13 @@ impl Splitter {
         }
     }
 
-    /// Bytes kept of a frame that is not complete.
+    /// Returns the number of buffered bytes of an incomplete frame.
     #[must_use]
     pub fn partial_bytes(&self) -> usize {
         self.partial.len()
     }
 
-    /// Gives back memory that is kept for the next frame: on a connection that is silent it would wait for long.
+    /// Frees the buffers that are kept only for reuse. This saves memory on idle connections.
     pub fn shrink(&mut self) {
         self.completed = Vec::new();
         if self.partial.is_empty() {
@@ -216,7 +221,8 @@ impl Splitter {
         }
     }
 
-    /// Moves bytes from `rest` to the kept frame; when it is whole, it is in `completed`.
+    /// Moves bytes from `rest` to the incomplete frame in `partial`. If that completes the frame, moves it to
+    /// `completed` and returns its header. Returns `None` if more bytes are needed.
     fn complete<K: TryFrom<u16>>(
         &mut self,
         rest: &mut &[u8],
@@ -239,7 +245,7 @@ impl Splitter {
     }
 }
 
-/// Appends bytes of `rest` until `kept` has `want` of them, or `rest` is used up.
+/// Moves bytes from `rest` to `kept`, until `kept` has `want` bytes or `rest` is empty.
 fn fill(kept: &mut Vec<u8>, want: usize, rest: &mut &[u8]) {
     let missing = want.saturating_sub(kept.len()).min(rest.len());
     let (taken, remainder) = rest.split_at(missing);
@@ -250,7 +256,7 @@ fn fill(kept: &mut Vec<u8>, want: usize, rest: &mut &[u8]) {
 /// A frame that began in an earlier piece, with all its bytes.
 type CompletedFrame<'a, K> = (ValidHeader<K>, &'a [u8]);
 
-/// The frames of one piece, in order.
+/// An iterator over the frames that one piece of received bytes contains or completes, in order.
 #[derive(Debug)]
 pub struct Frames<'a, K = FrameKind> {
     first: Option<Result<CompletedFrame<'a, K>, FrameError>>,

@@ -1,21 +1,23 @@
-//! Timeouts for connections whose other side disappeared without closing them: a machine lost power, a cable was cut,
-//! or a NAT forgot the connection. Clients and servers set the same options.
+//! Defines the TCP timeouts that detect a connection whose other side has disappeared without closing it.
+//!
+//! That happens when a computer loses power, a cable is cut, or a NAT forgets the connection. Clients and servers set
+//! the same socket options.
 
 use core::time::Duration;
 
-/// If the other side acknowledges nothing for this long, the connection is closed: TCP_USER_TIMEOUT of every
-/// connection. Operations on the socket then fail with ETIMEDOUT (tcp(7)). The same happens if the other side
-/// acknowledges everything but reads nothing, because its process is suspended or does not read.
+/// The value of `TCP_USER_TIMEOUT` for every connection. If the other side acknowledges nothing for this long, the
+/// kernel closes the connection, and operations on the socket fail with `ETIMEDOUT` (tcp(7)). The same happens if the
+/// other side acknowledges everything but reads nothing, for example because its process is suspended.
 ///
-/// With this option, the kernel closes an idle connection if nothing arrived for this long and at least one probe is
-/// unanswered, whatever the number of probes. So the limit applies to busy and idle connections, and a half-open one
-/// keeps its place for at most this long plus one [`KEEPALIVE_INTERVAL`].
+/// With this option, the kernel also closes an idle connection if nothing has arrived for this long and at least one
+/// keep-alive probe is unanswered, regardless of the number of probes. So the limit applies to both busy and idle
+/// connections. A half-open connection remains for at most this long plus one [`KEEPALIVE_INTERVAL`].
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 
-/// An idle connection is probed after this long: SO_KEEPALIVE with TCP_KEEPIDLE.
+/// The time after which an idle connection is probed (`TCP_KEEPIDLE`, with `SO_KEEPALIVE`).
 pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(2);
 
-/// Time between two probes of an idle connection that are not answered: TCP_KEEPINTVL.
+/// The time between unanswered probes of an idle connection (`TCP_KEEPINTVL`).
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 const _: () = assert!(

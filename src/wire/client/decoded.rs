@@ -1,4 +1,6 @@
-//! Everything that a client sends about sessions and groups, in one type.
+//! Decodes a client's frames about sessions, commands, queries and events into one enum, `ClientRequest`.
+//!
+//! A request names either its Raft group or an *attachment*, the number that identifies a session on one connection.
 
 use super::event::{Listen, listen};
 use super::reading::{Identify, LaterQuery, Receipt, RecentQuery, Renew};
@@ -10,47 +12,48 @@ use crate::error::WireError;
 use crate::frame::{AnyFrame, AnyKind};
 use margay_types::{GroupId, Overflow};
 
-/// A decoded frame of a client. It borrows its payload from the frame.
+/// A decoded request from a client. It borrows its payload from the frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClientRequest<'a> {
-    /// Opens a session, with its policy for events.
+    /// Opens a session, with the policy that applies if the client cannot keep up with the session's events.
     Open(Open, Overflow),
     /// Binds a session to this connection.
     Attach(Attach),
-    /// A command of an attached session.
+    /// A command of a session that is bound to this connection.
     Command(Command<'a>),
     /// A command without a session.
     LooseCommand(LooseCommand<'a>),
     /// A query, with or without a session.
     Query(Query<'a>),
-    /// Asks for events, or acknowledges them.
+    /// Asks the leader for a session's events, or acknowledges them.
     Listen(Listen),
-    /// The items of many sessions, which `keep_alive` reads one by one: those before a malformed one count.
+    /// The undecoded body of a keep-alive, which has one item for each session. The function `keep_alive` decodes the
+    /// items one by one. The items before a malformed item still take effect.
     KeepAlive(&'a [u8]),
     /// Closes a session.
     Close(Close),
-    /// Asks to be told when the log has refreshed a session.
+    /// A keep-alive for one session that is answered only after an applied log entry has refreshed the session.
     Renew(Renew),
-    /// Binds a session to this connection for queries and events, at any replica.
+    /// Binds a session to this connection for queries and events. Followers accept this request too.
     ReaderAttach(Attach),
-    /// Asks such a replica for events, or acknowledges them.
+    /// Asks for a session's events, or acknowledges them, after a `ReaderAttach`.
     ReaderListen(Listen),
-    /// Acknowledges events that came from another replica.
+    /// Acknowledges to the leader the events that a session has received, usually from another replica.
     Receipt(Receipt),
-    /// A query with a bound on the age of the state.
+    /// A query that limits how stale its answer may be.
     RecentQuery(RecentQuery<'a>),
-    /// Asks to which history a replica belongs.
+    /// Asks a replica for its `Identity`, which shows whether its group was recreated or recovered by force.
     Identify(Identify),
-    /// A query that waits briefly for a later entry.
+    /// A query that waits briefly for a log entry after a given index.
     LaterQuery(LaterQuery<'a>),
 }
 
 impl<'a> ClientRequest<'a> {
-    /// Decodes a frame.
+    /// Decodes a client's frame.
     ///
     /// # Errors
-    /// If the body is malformed, or the kind is not one that only clients send.
+    /// Fails if the body is malformed, or if the frame's kind is not sent exclusively by clients.
     #[inline]
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -80,7 +83,8 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
-    /// The group that it is for, if it names one. Otherwise its attachments stand for groups.
+    /// Returns the group that the request names. Returns `None` for requests that name only attachments, from which the
+    /// server finds the groups.
     #[must_use]
     pub const fn group(&self) -> Option<GroupId> {
         match self {
@@ -102,7 +106,8 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
-    /// The attachment that it names instead of a group. A keep-alive has one in each item.
+    /// Returns the attachment that the request names instead of a group. Returns `None` for requests that name a group,
+    /// and for a keep-alive, which has an attachment in each item.
     #[must_use]
     pub const fn attachment(&self) -> Option<Attachment> {
         match self {

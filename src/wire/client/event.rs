@@ -1,4 +1,7 @@
-//! The events of a session, and the word by which a client asks for them and acknowledges them.
+//! Encodes and decodes events, and the `Listen` request with which a client asks for events and acknowledges them.
+//!
+//! An *event* is a notification from a state machine to a session. Both frames identify the session by its
+//! *attachment*, the number that the session has on this connection.
 //!
 //! ```text
 //!            0            4         8          16      24
@@ -6,8 +9,8 @@
 //!   Listen   │ attachment │ binding │ received │
 //! ```
 //!
-//! An event answers no request. In the place of a request number, its frame has the count of the events directly before
-//! it that are lost.
+//! An event is not the response to a request. So its frame header uses the field of the request number for another
+//! value: the number of events that were lost directly before this event.
 
 use super::request::Attachment;
 use crate::error::WireError;
@@ -17,20 +20,19 @@ use margay_types::Index;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// What a machine published to a session.
+/// A notification that a state machine has published to a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event<'a> {
-    /// The session, as bound to this connection.
+    /// The session's number on this connection.
     pub attachment: Attachment,
-    /// Counts the session's events from 1, without gaps.
+    /// The event's sequence number. The events of a session are numbered from 1, without gaps.
     pub number: u64,
-    /// The entry whose apply, or whose timers, published it.
+    /// The index of the log entry that published the event, either by being applied or by firing a timer.
     pub index: Index,
-    /// The machine's event, encoded.
+    /// The event, as the state machine encoded it.
     pub payload: &'a [u8],
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -41,12 +43,13 @@ struct Layout {
 }
 
 impl Event<'_> {
-    /// Appends the frame.
+    /// Appends this event to `out` as a frame.
     pub fn write(&self, out: &mut Vec<u8>) {
         self.write_after(out, 0);
     }
 
-    /// Appends the frame of an event that follows `lost` events which the client will never get.
+    /// Appends this event to `out` as a frame, which also reports that the client will never get the `lost` events
+    /// directly before it.
     pub fn write_after(&self, out: &mut Vec<u8>, lost: u64) {
         let mut frame = FrameWriter::begin(out, FrameKind::Event, lost);
         let layout = Layout {
@@ -61,10 +64,10 @@ impl Event<'_> {
     }
 }
 
-/// Reads the body of a [`FrameKind::Event`] frame.
+/// Decodes the body of a [`FrameKind::Event`] frame.
 ///
 /// # Errors
-/// When the head is cut off.
+/// Fails if the body is too short, or if its reserved bytes are not zero.
 pub fn event(body: &[u8]) -> Result<Event<'_>, WireError> {
     let (layout, payload) = layout::take::<Layout>("event", body)?;
     layout::zeros("event", layout.zero.as_bytes())?;
@@ -76,18 +79,19 @@ pub fn event(body: &[u8]) -> Result<Event<'_>, WireError> {
     })
 }
 
-/// A session wants its events through this attachment, and has received some. Only a refusal is answered.
+/// Asks for a session's events on this connection, and acknowledges the events that have arrived. The server responds
+/// only if it refuses the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listen {
-    /// The session, as bound to this connection.
+    /// The session's number on this connection.
     pub attachment: Attachment,
-    /// Counts the bindings of the session. Events leave through the one with the greatest number.
+    /// A number that the client increases each time that it chooses a connection for the session's events. Each such
+    /// choice is a *binding*. Events are sent through the binding with the greatest number.
     pub binding: u32,
-    /// The last event that has arrived. A new binding goes on behind it.
+    /// The number of the last event that the client has received. A new binding continues after that event.
     pub received: u64,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct ListenLayout {
@@ -97,12 +101,12 @@ struct ListenLayout {
 }
 
 impl Listen {
-    /// Appends the frame.
+    /// Appends this request to `out` as a `Listen` frame, which only the leader accepts.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         self.write_as(AnyKind::Listen, out, request);
     }
 
-    /// Appends the frame that a replica accepts although it does not lead.
+    /// Appends this request to `out` as a `ReaderListen` frame, which followers accept too.
     pub fn write_as_reader(&self, out: &mut Vec<u8>, request: u64) {
         self.write_as(AnyKind::ReaderListen, out, request);
     }
@@ -119,10 +123,10 @@ impl Listen {
     }
 }
 
-/// Reads the body of a [`FrameKind::Listen`] frame.
+/// Decodes the body of a [`FrameKind::Listen`] frame.
 ///
 /// # Errors
-/// If the body has another length.
+/// Fails if the body has the wrong length.
 pub fn listen(body: &[u8]) -> Result<Listen, WireError> {
     let layout: &ListenLayout = layout::exactly("listen", body)?;
     Ok(Listen {

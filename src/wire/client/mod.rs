@@ -1,17 +1,21 @@
-//! The messages between clients and servers: sessions, commands, queries and events.
+//! Defines the messages between clients and servers: sessions, commands, queries and events.
 //!
 //! ```text
-//!   Open, Attach     ──────────>  Response { Attached: attachment, next number, window }
-//!   Command × many   ──────────>  Response × many, each with the index of its entry
-//!   Query            ──────────>  Response with the index at which it was evaluated
-//!   KeepAlive (all sessions of the connection) ──> Response { those that must move }
-//!   Listen           ──────────>  Event × many; Listen again acknowledges them
-//!   Renew            ──────────>  Response, when the log has refreshed the session
-//!   ReaderAttach, ReaderListen, Query ──> any replica; Receipt ──> the leader
+//!   Open, Attach    ──>  Response (Attached: the attachment, the next sequence number, the window)
+//!   Command         ──>  Response, with the index of the command's log entry
+//!   Query           ──>  Response, with the index at which the query was evaluated
+//!   KeepAlive       ──>  Response (Detached: the connection's sessions that could not be refreshed)
+//!   Listen          ──>  Event, Event, ...; another Listen acknowledges them
+//!   Renew           ──>  Response, once an applied log entry has refreshed the session
 //! ```
 //!
-//! [`Open`] or [`Attach`] binds a session to a connection. After that, a small number identifies the session. The
-//! payload of a command is also the payload of its log record, so the server copies it unchanged.
+//! [`Open`] or [`Attach`] binds a session to a connection. From then on, a small number called the *attachment*
+//! identifies the session there. A client may send many commands without waiting for the responses, up to the *window*.
+//!
+//! `ReaderAttach`, `ReaderListen` and `Query` may be sent to any replica of a group. A client that gets its events from
+//! a follower also acknowledges them to the leader, with a `Receipt`.
+//!
+//! The payload of a command is also the payload of its log record, so the server copies it unchanged.
 
 mod decoded;
 mod event;

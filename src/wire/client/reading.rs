@@ -1,14 +1,17 @@
-//! What a client sends to read at any replica, and to learn how its session stands.
+//! Encodes and decodes the requests with which a client reads from any replica, or confirms that its session is alive.
+//!
+//! An *attachment* is the number that identifies a session on one connection. `ReaderAttach` and `ReaderListen` are the
+//! variants of `Attach` and `Listen` that followers accept too.
 //!
 //! ```text
-//!   Renew         │ attachment u32 │ at once u8 │ zero 3 │
+//!   Renew         │ attachment u32 │ is urgent u8 │ zero 3 │
 //!   ReaderAttach  │ as Attach │
 //!   ReaderListen  │ as Listen │
 //!   Receipt       │ attachment u32 │ binding u32 │ received u64 │ lost u64 │ node u16 │ zero 6 │
 //!   RecentQuery   │ age ms u32 │ zero u32 │ as Query ...
 //!   LaterQuery    │ after u64 │ as Query ...
 //!   Identify      │ group u32 │ zero u32 │ index u64 │
-//!   Identity      │ stamp u64 │ recovery number u32 │ zero u32 │ name of the machine ...    (answer to Identify)
+//!   Identity      │ stamp u64 │ recovery number u32 │ zero u32 │ name of the machine ...  (response to Identify)
 //! ```
 
 use super::event::Listen;
@@ -20,70 +23,84 @@ use margay_types::{GroupId, Index, NodeId, Stamp};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// A keep-alive of one session that the leader answers only when an applied entry has refreshed the session since the
-/// request arrived. A later one may be answered in its place. The head of the answer has the session's event counter.
+/// A keep-alive for one session, whose response proves that the session is alive.
+///
+/// The leader responds only after it has applied a log entry that refreshed the session after the request arrived. If
+/// several renewals of a session are waiting, the leader may answer only a later one. The head of the response contains
+/// the number of events that were published to the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Renew {
-    /// The attachment of the session.
+    /// The session's number on this connection.
     pub attachment: Attachment,
-    /// Whether the entry is written when a twentieth of the timeout has passed since the last, instead of a quarter.
+    /// Whether the leader should log the refresh sooner. Normally it waits until a quarter of the session's timeout has
+    /// passed since its previous refresh entry. For an urgent renewal, it waits only for a twentieth.
     pub is_urgent: bool,
 }
 
-/// Tells a leader what a session has received and lost, wherever it listens. Only a refusal is answered.
+/// Reports to the leader which events a session has received or lost, and from which node it gets them. The leader
+/// responds only if it refuses the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Receipt {
-    /// The attachment at the leader, the binding and the last event.
+    /// The session's attachment on the connection to the leader, its binding number, and the last event that it has
+    /// received.
     pub listen: Listen,
-    /// The last entry of which the session may have lost events.
+    /// The index of the last log entry whose events the session may have lost.
     pub lost: Index,
-    /// Where it listens. The leader tells that node of each commit at once, or sends the events if it is that node.
+    /// The node from which the session gets its events. If this is the leader's node, the leader sends the events.
+    /// Otherwise it notifies that node of each commit immediately.
     pub node: NodeId,
 }
 
-/// A query whose answer must reflect all that was committed this long before it arrived.
+/// A query that limits how stale its answer may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecentQuery<'a> {
     /// The query.
     pub query: Query<'a>,
-    /// The bound.
+    /// The greatest staleness, in milliseconds. The answer reflects all entries that were committed at least this long
+    /// before the query arrived.
     pub age_ms_max: u32,
 }
 
-/// A query that is answered as soon as an entry after an index is applied. If none comes within a fraction of a second,
-/// it is answered like any other.
+/// A query that is answered as soon as a log entry after the index `after` is applied (a long poll). If no such entry
+/// is applied within a fraction of a second, it is answered like an ordinary query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LaterQuery<'a> {
     /// The query.
     pub query: Query<'a>,
-    /// The index.
+    /// The query waits for an entry with a greater index than this.
     pub after: Index,
 }
 
-/// Asks a replica for its [`Identity`]. The index in the head of the answer is below this one only if a quorum has
-/// confirmed that the group has not got that far.
+/// Asks a replica for its [`Identity`], and checks that its group has reached a log index.
+///
+/// The index in the head of the response is below `index` only if a quorum has confirmed that the group has not reached
+/// `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identify {
-    /// The group.
+    /// The Raft group.
     pub group: GroupId,
-    /// The index that it should have reached.
+    /// The log index that the client expects the group to have reached.
     pub index: Index,
 }
 
-/// What tells a group from others with the same number, and one of its histories from another.
+/// The response to `Identify`. It distinguishes a group from other groups that had the same id, and from the same group
+/// before or after a forced recovery.
+///
+/// In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identity<'a> {
-    /// The stamp of the group.
+    /// The generation number that distinguishes groups with the same id.
     pub stamp: Stamp,
-    /// Its recovery number.
+    /// The group's recovery number, which changes with each forced recovery.
     pub recovery: u32,
-    /// The name that the type of its machine gives itself, if any. A server may have registered it under another one.
+    /// The name that the type of the group's state machine declares for itself, if any. The server may have registered
+    /// the machine under a different name.
     pub machine: Option<&'a str>,
 }
 
@@ -129,7 +146,7 @@ fn write(out: &mut Vec<u8>, kind: AnyKind, request: u64, body: &[u8]) {
 }
 
 impl Renew {
-    /// The request for the session with this attachment.
+    /// Creates a renewal for the session with this attachment.
     #[must_use]
     pub const fn new(attachment: Attachment, is_urgent: bool) -> Self {
         Self {
@@ -138,7 +155,7 @@ impl Renew {
         }
     }
 
-    /// Appends the frame.
+    /// Appends this request to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let layout = RenewLayout {
             attachment: U32::new(self.attachment.0),
@@ -157,13 +174,13 @@ impl Renew {
 }
 
 impl Receipt {
-    /// The receipt of a session that listens at `node`.
+    /// Creates the receipt of a session that gets its events from `node`.
     #[must_use]
     pub const fn new(listen: Listen, lost: Index, node: NodeId) -> Self {
         Self { listen, lost, node }
     }
 
-    /// Appends the frame.
+    /// Appends this request to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let layout = ReceiptLayout {
             attachment: U32::new(self.listen.attachment.0),
@@ -190,13 +207,13 @@ impl Receipt {
 }
 
 impl<'a> RecentQuery<'a> {
-    /// A query with this bound.
+    /// Creates a query whose answer is at most `age_ms_max` milliseconds stale.
     #[must_use]
     pub const fn new(query: Query<'a>, age_ms_max: u32) -> Self {
         Self { query, age_ms_max }
     }
 
-    /// Appends the frame.
+    /// Appends this query to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let mut frame = FrameWriter::begin(out, AnyKind::RecentQuery, request);
         let head = [U32::new(self.age_ms_max), U32::ZERO];
@@ -213,13 +230,13 @@ impl<'a> RecentQuery<'a> {
 }
 
 impl<'a> LaterQuery<'a> {
-    /// A query that waits for an entry after this index.
+    /// Creates a query that waits for a log entry after the index `after`.
     #[must_use]
     pub const fn new(query: Query<'a>, after: Index) -> Self {
         Self { query, after }
     }
 
-    /// Appends the frame.
+    /// Appends this query to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let mut frame = FrameWriter::begin(out, AnyKind::LaterQuery, request);
         frame
@@ -236,13 +253,13 @@ impl<'a> LaterQuery<'a> {
 }
 
 impl Identify {
-    /// The question for a group that should have reached `index`.
+    /// Creates the request for a group that is expected to have reached `index`.
     #[must_use]
     pub const fn new(group: GroupId, index: Index) -> Self {
         Self { group, index }
     }
 
-    /// Appends the frame.
+    /// Appends this request to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let layout = IdentifyLayout {
             group: U32::new(self.group.number()),
@@ -261,7 +278,7 @@ impl Identify {
 }
 
 impl<'a> Identity<'a> {
-    /// The identity with these parts.
+    /// Creates an identity from its fields.
     #[must_use]
     pub const fn new(stamp: Stamp, recovery: u32, machine: Option<&'a str>) -> Self {
         Self {
@@ -271,7 +288,7 @@ impl<'a> Identity<'a> {
         }
     }
 
-    /// The output of the answer.
+    /// Encodes this identity as the output of a response to `Identify`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let layout = IdentityLayout {
@@ -282,10 +299,10 @@ impl<'a> Identity<'a> {
         [layout.as_bytes(), self.machine.unwrap_or("").as_bytes()].concat()
     }
 
-    /// Reads that output.
+    /// Decodes the output of a response to `Identify`.
     ///
     /// # Errors
-    /// If it is cut off.
+    /// Fails if the output is too short, or if its reserved bytes are not zero.
     pub fn decode(output: &'a [u8]) -> Result<Self, WireError> {
         let (layout, name) = take::<IdentityLayout>("identity", output)?;
         zeros("identity", layout.zero.as_bytes())?;

@@ -1,14 +1,19 @@
-//! The requests of clients. Each kind of frame has a fixed layout.
+//! Encodes and decodes the basic requests of clients. Each kind of frame has a fixed layout.
+//!
+//! A client opens a *session* in a Raft group, so that each of its commands is applied exactly once. `Open` and
+//! `Attach` bind a session to a connection. Later requests name the session by its *attachment*, the number that it has
+//! on that connection.
 //!
 //! ```text
-//!   Open        │ client id 16 │ attempt u64 │ group u32 │ timeout ms u32 │ unless it is the default: overflow u32 │
-//!   Attach      │ client id 16 │ session u64 │ events received u64 │ group u32 │ incarnation u32 │
-//!   Command     │ attachment u32 │ zero u32 │ payload: command header 24, operation ... │
-//!   Loose       │ group u32 │ zero u32 │ payload: command header 24, operation ... │
-//!   Query       │ attachment u32 │ group u32 │ operation u16 │ level u8 │ zero 5 │ seen u64 │ issued u64 │ payload
-//!   KeepAlive   │ attachment u32 │ zero u32 │ acknowledged below u64 │ events received u64 │ ...
-//!   Close       │ attachment u32 │ zero u32 │
-//!   Map         │
+//!   Open          │ client id 16 │ attempt u64 │ group u32 │ timeout ms u32 │ overflow u32, unless the default │
+//!   Attach        │ client id 16 │ session u64 │ events received u64 │ group u32 │ incarnation u32 │
+//!   Command       │ attachment u32 │ zero u32 │ payload: command header 24, operation ... │
+//!   LooseCommand  │ group u32 │ zero u32 │ payload: command header 24, operation ... │
+//!   Query         │ attachment u32 │ group u32 │ operation u16 │ level u8 │ zero 5 │
+//!                 │ seen u64 │ issued u64 │ payload ... │
+//!   KeepAlive     │ attachment u32 │ zero u32 │ acknowledged below u64 │ events received u64 │ ... per session
+//!   Close         │ attachment u32 │ zero u32 │
+//!   Map           │ (see `admin::ClusterMap`)
 //! ```
 
 use crate::error::WireError;
@@ -19,74 +24,82 @@ use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, Sessio
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// A session's number on one connection, chosen by the server when it binds the session there.
+/// The number that identifies a session on one connection. The server chooses it when it binds the session to that
+/// connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Attachment(pub u32);
 
 impl Attachment {
-    /// A query outside of any session.
+    /// The value for a query that belongs to no session.
     pub const NONE: Self = Self(u32::MAX);
 }
 
-/// Opens a session in a group, through its log. The same attempt opens the same session again.
+/// Opens a session in a group, by appending a log entry. The request is safe to retry: the same `client` and `attempt`
+/// yield the same session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Open {
-    /// The client.
+    /// The id of the client.
     pub client: ClientId,
-    /// Counts what this client meant as new sessions of this group.
+    /// A number that the client increases each time that it wants a new session in this group. A retry repeats the
+    /// number.
     pub attempt: u64,
-    /// The group.
+    /// The Raft group.
     pub group: GroupId,
-    /// After this time without a word the session ends.
+    /// The session expires if the group hears nothing from the client for this many milliseconds.
     pub timeout_ms: u32,
 }
 
-/// Binds an open session to this connection. Its attachments on other connections stay.
+/// Binds an open session to this connection. The session's attachments on other connections remain valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attach {
     /// The client that opened the session.
     pub client: ClientId,
     /// The session.
     pub session: SessionId,
-    /// The number of events received so far, without gaps. The stream continues after them.
+    /// The number of events that the client has received so far, without gaps. Delivery continues after them.
     pub events_received: u64,
-    /// The group.
+    /// The Raft group of the session.
     pub group: GroupId,
-    /// Recovery number of the group when the session was opened.
+    /// The recovery number that the group had when the session was opened. This number changes when an operator lets
+    /// the group continue without its quorum. If it has changed, the request is refused.
     pub incarnation: u32,
 }
 
-/// A command of an attached session.
+/// A command of a session that is bound to this connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command<'a> {
-    /// The attachment of the session.
+    /// The session's number on this connection.
     pub attachment: Attachment,
-    /// The payload of its record-to-be: command header and operation.
+    /// The command header and the encoded operation. These bytes become the payload of the log record.
     pub payload: &'a [u8],
 }
 
-/// A command of level `None`: it has no session, no order, and may be applied twice.
+/// A command without a session (the command level `None`). It is not ordered with other commands, and may be applied
+/// twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LooseCommand<'a> {
-    /// The group.
+    /// The Raft group.
     pub group: GroupId,
-    /// The payload of its record-to-be: command header and operation.
+    /// The command header and the encoded operation. These bytes become the payload of the log record.
     pub payload: &'a [u8],
 }
 
-/// The consistency of a query.
+/// The consistency level of a query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum QueryLevel {
-    /// Never older than what the session has seen completed.
+    /// The query sees a state that is at least as new as every result that the session has seen.
     Causal = 0,
-    /// Sees the session's commands issued before it; never goes back.
+    /// The query sees all commands that the session issued before it, and never an older state than the session has
+    /// already seen.
     Sequential = 1,
-    /// Linearizable as long as no node's clock stands still, or runs over a tenth slower than another's. A leader with
-    /// a lease answers without a round trip to its followers. Otherwise it is answered as `Linearizable`: at a
-    /// follower, and where the cluster's setting `leases` turns them off, as its default does on virtual machines.
+    /// The query is linearizable as long as no node's clock stands still, or runs over a tenth slower than another's.
+    ///
+    /// A leader that holds a lease answers without a round trip to its followers. Without a lease, the query is handled
+    /// as `Linearizable`. That is the case at a follower, and if the cluster's setting `leases` turns leases off, as
+    /// its default does on virtual machines.
     BoundedLinearizable = 2,
-    /// Linearizable.
+    /// The query is linearizable, without any assumption about clocks.
     #[default]
     Linearizable = 3,
 }
@@ -106,44 +119,44 @@ impl QueryLevel {
     }
 }
 
-/// A question that changes nothing.
+/// A read-only request to a group's state machine. It does not go through the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Query<'a> {
-    /// The attachment of the session, or [`Attachment::NONE`].
+    /// The session's number on this connection, or [`Attachment::NONE`].
     pub attachment: Attachment,
-    /// The group.
+    /// The Raft group.
     pub group: GroupId,
-    /// The id of the query.
+    /// The id of the state machine's query operation.
     pub operation: OperationId,
-    /// The consistency.
+    /// The consistency level.
     pub level: QueryLevel,
-    /// Highest index that the asker has seen.
+    /// The highest log index that the client has seen.
     pub seen: Index,
-    /// Last command that the session issued before it: what a sequential query must see. 0 for none.
+    /// The sequence number of the last command that the session issued before this query, or 0 if there is none. A
+    /// `Sequential` query must see that command.
     pub issued: SequenceNumber,
-    /// The query, encoded.
+    /// The encoded query.
     pub payload: &'a [u8],
 }
 
-/// The part of a session in the keep-alive of its connection.
+/// One session's item in the keep-alive of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeepAliveItem {
-    /// The attachment of the session.
+    /// The session's number on this connection.
     pub attachment: Attachment,
-    /// The client will not ask again for outputs of commands below this number.
+    /// The client will not ask again for the outputs of commands with sequence numbers below this one.
     pub acknowledged_below: SequenceNumber,
-    /// Events received so far, without gaps.
+    /// The number of events that the client has received so far, without gaps.
     pub events_received: u64,
 }
 
-/// Ends a session in good order, through the log.
+/// Closes a session, by appending a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Close {
-    /// The attachment of the session.
+    /// The session's number on this connection.
     pub attachment: Attachment,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct OpenLayout {
@@ -153,7 +166,6 @@ struct OpenLayout {
     timeout_ms: U32,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct AttachLayout {
@@ -164,7 +176,7 @@ struct AttachLayout {
     incarnation: U32,
 }
 
-/// The bytes, as drawn above.
+/// The whole body of a `Close`, and the start of the body of a `Command`.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct AttachmentLayout {
@@ -172,7 +184,6 @@ struct AttachmentLayout {
     zero: U32,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct QueryLayout {
@@ -185,7 +196,6 @@ struct QueryLayout {
     issued: U64,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct KeepAliveLayout {
@@ -206,12 +216,13 @@ const _: () = assert!(
 );
 
 impl Open {
-    /// Appends the frame.
+    /// Appends this request to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         self.write_with_overflow(out, request, Overflow::default());
     }
 
-    /// The same, with a policy for events. Servers without events take only the default.
+    /// Appends this request to `out` as a frame, with the policy that applies if the client cannot keep up with the
+    /// session's events. Servers that do not support events accept only the default policy.
     pub fn write_with_overflow(&self, out: &mut Vec<u8>, request: u64, overflow: Overflow) {
         let number = U32::new(overflow as u32);
         let more = match overflow == Overflow::default() {
@@ -229,12 +240,13 @@ impl Open {
 }
 
 impl Attach {
-    /// Appends the frame.
+    /// Appends this request to `out` as an `Attach` frame, which only the leader accepts.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         self.write_as(AnyKind::Attach, out, request);
     }
 
-    /// Appends the frame that a replica accepts although it does not lead, for queries and events.
+    /// Appends this request to `out` as a `ReaderAttach` frame, which binds the session for queries and events.
+    /// Followers accept it too.
     pub fn write_as_reader(&self, out: &mut Vec<u8>, request: u64) {
         self.write_as(AnyKind::ReaderAttach, out, request);
     }
@@ -252,7 +264,7 @@ impl Attach {
 }
 
 impl Command<'_> {
-    /// Appends the frame.
+    /// Appends this command to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let layout = AttachmentLayout {
             attachment: U32::new(self.attachment.0),
@@ -268,7 +280,7 @@ impl Command<'_> {
 }
 
 impl LooseCommand<'_> {
-    /// Appends the frame.
+    /// Appends this command to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let head = [U32::new(self.group.number()), U32::ZERO];
         write(
@@ -281,7 +293,7 @@ impl LooseCommand<'_> {
 }
 
 impl Query<'_> {
-    /// Appends the frame.
+    /// Appends this query to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let mut frame = FrameWriter::begin(out, FrameKind::Query, request);
         self.write_body(frame.body());
@@ -304,7 +316,7 @@ impl Query<'_> {
 }
 
 impl Close {
-    /// Appends the frame.
+    /// Appends this request to `out` as a frame with the request number `request`.
     pub fn write(&self, out: &mut Vec<u8>, request: u64) {
         let layout = AttachmentLayout {
             attachment: U32::new(self.attachment.0),
@@ -322,18 +334,18 @@ fn write(out: &mut Vec<u8>, kind: impl Into<AnyKind>, request: u64, parts: [&[u8
     frame.finish();
 }
 
-/// The keep-alive of a connection: one item per attached session.
+/// The request that keeps the sessions of a connection alive. It has one `KeepAliveItem` for each session.
 #[derive(Clone, Copy, Debug)]
 pub struct KeepAlive;
 
 impl KeepAlive {
-    /// Most items in one frame; a connection with more sessions sends several frames.
+    /// The maximum number of items in one frame. A connection with more sessions needs several frames.
     pub const ITEMS_MAX: usize = (FRAME_BYTES_MAX - HEADER_BYTES) / size_of::<KeepAliveLayout>();
 
-    /// Appends one frame.
+    /// Appends a keep-alive frame with `items` to `out`.
     ///
     /// # Panics
-    /// With more than [`Self::ITEMS_MAX`] items.
+    /// Panics if there are more than [`Self::ITEMS_MAX`] items.
     pub fn write(out: &mut Vec<u8>, request: u64, items: impl Iterator<Item = KeepAliveItem>) {
         let mut frame = FrameWriter::begin(out, FrameKind::KeepAlive, request);
         for item in items {
@@ -349,10 +361,10 @@ impl KeepAlive {
     }
 }
 
-/// Reads the body of a [`FrameKind::Open`] frame.
+/// Decodes the body of a [`FrameKind::Open`] frame that has no overflow policy.
 ///
 /// # Errors
-/// If the body has another length.
+/// Fails if the body has the wrong length.
 pub fn open(body: &[u8]) -> Result<Open, WireError> {
     let layout: &OpenLayout = exactly("open", body)?;
     Ok(Open {
@@ -363,10 +375,11 @@ pub fn open(body: &[u8]) -> Result<Open, WireError> {
     })
 }
 
-/// The same, with the policy that may follow.
+/// Decodes the body of an `Open` frame, including its optional overflow policy for events. Returns the default policy
+/// if the body has none.
 ///
 /// # Errors
-/// If the body has another length, or the policy is unknown.
+/// Fails if the body has the wrong length, or if the policy is unknown.
 pub fn open_with_overflow(body: &[u8]) -> Result<(Open, Overflow), WireError> {
     let (layout, more) = take::<OpenLayout>("open", body)?;
     let number = match more {
@@ -383,10 +396,10 @@ pub fn open_with_overflow(body: &[u8]) -> Result<(Open, Overflow), WireError> {
     ))
 }
 
-/// Reads the body of a [`FrameKind::LooseCommand`] frame.
+/// Decodes the body of a [`FrameKind::LooseCommand`] frame.
 ///
 /// # Errors
-/// If the body is too short.
+/// Fails if the body is too short, or if its reserved bytes are not zero.
 pub fn loose_command(body: &[u8]) -> Result<LooseCommand<'_>, WireError> {
     let ([group, zero], payload) = take::<[U32; 2]>("command", body)?;
     zeros("command", zero.as_bytes())?;
@@ -394,10 +407,10 @@ pub fn loose_command(body: &[u8]) -> Result<LooseCommand<'_>, WireError> {
     Ok(LooseCommand { group, payload })
 }
 
-/// Reads the body of a [`FrameKind::Attach`] frame.
+/// Decodes the body of a [`FrameKind::Attach`] frame.
 ///
 /// # Errors
-/// If the body has another length.
+/// Fails if the body has the wrong length.
 pub fn attach(body: &[u8]) -> Result<Attach, WireError> {
     let layout: &AttachLayout = exactly("attach", body)?;
     Ok(Attach {
@@ -409,10 +422,10 @@ pub fn attach(body: &[u8]) -> Result<Attach, WireError> {
     })
 }
 
-/// Reads the body of a [`FrameKind::Command`] frame; the payload is for the session's table to check.
+/// Decodes the body of a [`FrameKind::Command`] frame. The payload is not validated here.
 ///
 /// # Errors
-/// If the body is too short.
+/// Fails if the body is too short, or if its reserved bytes are not zero.
 pub fn command(body: &[u8]) -> Result<Command<'_>, WireError> {
     let (layout, payload) = take::<AttachmentLayout>("command", body)?;
     zeros("command", layout.zero.as_bytes())?;
@@ -422,10 +435,10 @@ pub fn command(body: &[u8]) -> Result<Command<'_>, WireError> {
     })
 }
 
-/// Reads the body of a [`FrameKind::Query`] frame.
+/// Decodes the body of a [`FrameKind::Query`] frame.
 ///
 /// # Errors
-/// If the body is too short or has an unknown level.
+/// Fails if the body is too short, if its reserved bytes are not zero, or if the level is unknown.
 pub fn query(body: &[u8]) -> Result<Query<'_>, WireError> {
     let (layout, payload) = take::<QueryLayout>("query", body)?;
     zeros("query", &layout.zero)?;
@@ -440,7 +453,7 @@ pub fn query(body: &[u8]) -> Result<Query<'_>, WireError> {
     })
 }
 
-/// Reads the body of a [`FrameKind::KeepAlive`] frame, item by item; an error is the last one.
+/// Decodes the items in the body of a [`FrameKind::KeepAlive`] frame. The caller should stop at the first error.
 pub fn keep_alive(body: &[u8]) -> impl Iterator<Item = Result<KeepAliveItem, WireError>> + '_ {
     body.chunks(size_of::<KeepAliveLayout>()).map(|chunk| {
         let layout: &KeepAliveLayout = exactly("keep-alive", chunk)?;
@@ -453,10 +466,10 @@ pub fn keep_alive(body: &[u8]) -> impl Iterator<Item = Result<KeepAliveItem, Wir
     })
 }
 
-/// Reads the body of a [`FrameKind::Close`] frame.
+/// Decodes the body of a [`FrameKind::Close`] frame.
 ///
 /// # Errors
-/// If the body has another length.
+/// Fails if the body has the wrong length, or if its reserved bytes are not zero.
 pub fn close(body: &[u8]) -> Result<Close, WireError> {
     let (layout, remainder) = take::<AttachmentLayout>("close", body)?;
     zeros("close", layout.zero.as_bytes())?;

@@ -1,16 +1,23 @@
-//! The answers to clients: a fixed head, then the output, or the details of a refusal.
+//! Encodes and decodes the responses to clients. A response has a fixed head, followed by the request's output or by
+//! the detail of a refusal.
 //!
 //! ```text
 //!   0      2      4      8       16              24
 //!   │ code │ flag │ term │ index │ event counter │ output, or the detail of a refusal ...
 //!
+//!   The output of Open and Attach:
 //!   Attached   │ session u64 │ next u64 │ attachment u32 │ incarnation u32 │ window u32 │ zero u32 │
-//!   Detached   │ attachment u32 │ code u16 │ leader u16 │ term u32 │ zero u32 │ ...    (answer to a keep-alive)
+//!
+//!   The output of KeepAlive, for each session that was not refreshed:
+//!   Detached   │ attachment u32 │ code u16 │ leader u16 │ term u32 │ zero u32 │ ...
 //! ```
 //!
-//! The term is that of the replica that answers, and applies to hints of leaders. The index is that of the command's
-//! entry, or of the state that a query saw. The event counter is the value of the session before the command was
-//! applied: events up to it come first. The flag is zero, unless a command of level `Linearizable` has waited in vain.
+//! * `term` is the term of the responding replica. If a refusal names a leader, it is the term of that leader hint.
+//! * `index` is the index of the command's log entry, or of the state that a query saw.
+//! * `event counter` is the number of events (notifications from the state machine) that were published to the session
+//!   before the command was applied. The client delivers those events before the response.
+//! * `flag` is normally zero. A command of level `Linearizable` waits until its events are received, and the flag is
+//!   set if that wait has failed.
 
 use super::request::Attachment;
 use crate::code::{AnyCode, Code};
@@ -22,64 +29,64 @@ use margay_types::{Index, NodeId, SequenceNumber, SessionId, Term};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The fields of every answer.
+/// The fields that every response has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ResponseHead {
-    /// The answerer's term in the group; 0 where the request has no group.
+    /// The responding replica's term, or 0 if the request is not for a group.
     pub term: Term,
-    /// The index in the log of the group.
+    /// The index of the command's log entry, or of the state that a query saw.
     pub index: Index,
-    /// The session's event counter at that index, before the command ran.
+    /// The number of events that had been published to the session at that index, before the command was applied.
     pub events: u64,
 }
 
 /// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
-    /// Done, with this output.
+    /// The request succeeded, with this output.
     Done(&'a [u8]),
     /// The request was refused.
     Refused(Refusal),
 }
 
-/// An answer, lent from its frame.
+/// A decoded response. It borrows its output from the frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Response<'a> {
-    /// The fields of every answer.
+    /// The fields that every response has.
     pub head: ResponseHead,
-    /// The result.
+    /// The output or the refusal.
     pub answer: Answer<'a>,
 }
 
-/// The output of an open or an attach.
+/// The output of a successful `Open` or `Attach` request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attached {
     /// The session.
     pub session: SessionId,
-    /// The number that the leader expects next.
+    /// The sequence number that the leader expects for the session's next command.
     pub next: SequenceNumber,
-    /// The session's number on this connection from here on.
+    /// The number that identifies the session on this connection from now on.
     pub attachment: Attachment,
-    /// Recovery number of the group.
+    /// The group's recovery number, which changes when an operator lets the group continue without its quorum.
     pub incarnation: u32,
-    /// Most commands at or above `acknowledged_below` that are admitted.
+    /// The maximum number of unacknowledged commands. The leader admits this many sequence numbers, starting at the
+    /// client's `acknowledged_below`. The window is 0 in the response to a `ReaderAttach`.
     pub window: u32,
 }
 
-/// One session that a keep-alive could not refresh here.
+/// A session that a keep-alive could not refresh at this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Detached {
-    /// The attachment of the session.
+    /// The session's number on this connection.
     pub attachment: Attachment,
-    /// The reason.
+    /// The reason why the session was not refreshed.
     pub code: Code,
-    /// The leader of its group, if the code says that this node is not.
+    /// The leader of the session's group, if `code` says that this node is not the leader, and the leader is known.
     pub leader: Option<NodeId>,
-    /// In which term.
+    /// The term of the hint in `leader`.
     pub term: Term,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct HeadLayout {
@@ -90,7 +97,6 @@ struct HeadLayout {
     events: U64,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct AttachedLayout {
@@ -102,7 +108,6 @@ struct AttachedLayout {
     zero: U32,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct DetachedLayout {
@@ -119,11 +124,12 @@ const _: () = assert!(
 );
 const _: () = assert!(size_of::<AttachedLayout>() == 32 && size_of::<DetachedLayout>() == 16);
 
-/// The largest output of an answer. A larger one is replaced by a refusal: `OutputTooLarge`.
+/// The maximum size of a response's output. A larger output is replaced by the refusal `OutputTooLarge`.
+///
 /// Test: `an_answer_that_no_frame_can_carry_is_refused`.
 pub const OUTPUT_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES - size_of::<HeadLayout>();
 
-/// The flag of a command whose events were not received by all sessions in time.
+/// The value of the head's flag if a command's events were not received by all sessions in time.
 const UNRECEIVED: U16 = U16::new(0x8000);
 
 impl HeadLayout {
@@ -138,12 +144,12 @@ impl HeadLayout {
     }
 }
 
-/// An answer under construction: an output is encoded straight into the frame.
+/// Builds a successful response, so that its output can be encoded directly into the frame.
 #[derive(Debug)]
 pub struct ResponseWriter<'a>(FrameWriter<'a>);
 
 impl<'a> ResponseWriter<'a> {
-    /// Starts the answer to `request` at the end of `out`.
+    /// Starts the response to the request with the number `request`, at the end of `out`.
     pub fn begin(out: &'a mut Vec<u8>, request: u64, head: ResponseHead) -> Self {
         let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
         frame
@@ -152,36 +158,37 @@ impl<'a> ResponseWriter<'a> {
         Self(frame)
     }
 
-    /// The buffer for the output. Only append to it.
+    /// Returns the buffer into which the output is encoded. The caller must only append to it.
     pub fn output(&mut self) -> &mut Vec<u8> {
         self.0.body()
     }
 
-    /// Bytes of output so far.
+    /// Returns the number of bytes of output that were written so far.
     #[must_use]
     pub fn output_bytes(&self) -> usize {
         self.0.body_bytes() - size_of::<HeadLayout>()
     }
 
-    /// Ends the frame.
+    /// Completes the frame by filling in its header.
     pub fn finish(self) {
         self.0.finish();
     }
 
-    /// Takes the answer back, as if it had never begun.
+    /// Removes the unfinished response from the buffer.
     pub fn abandon(self) {
         self.0.abandon();
     }
 }
 
-/// Appends an answer with an output.
+/// Appends a successful response with `output` to `out`.
 pub fn write_done(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &[u8]) {
     let mut response = ResponseWriter::begin(out, request, head);
     response.output().extend_from_slice(output);
     response.finish();
 }
 
-/// Appends the output of a command of level `Linearizable` whose events were not received by all sessions in time.
+/// Appends the response to a `Linearizable` command that was applied, but whose events were not received by all
+/// sessions in time.
 pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &[u8]) {
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
     let head = HeadLayout {
@@ -193,13 +200,15 @@ pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, out
     frame.finish();
 }
 
-/// Is this the body of such an answer?
+/// Returns whether the response with this body reports that a command's events were not received by all sessions in
+/// time.
 #[must_use]
 pub fn is_unreceived(body: &[u8]) -> bool {
     take::<HeadLayout>("response", body).is_ok_and(|(head, _)| head.flag == UNRECEIVED)
 }
 
-/// Appends a refusal. The term of a leader hint takes the place of the head's.
+/// Appends a response with `refusal` to `out`. If the refusal has a leader hint, the hint's term replaces the term in
+/// `head`.
 pub fn write_refusal(out: &mut Vec<u8>, request: u64, head: ResponseHead, refusal: &Refusal) {
     let term = refusal.leader_hint().map_or(head.term, |(_, term)| term);
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
@@ -209,7 +218,8 @@ pub fn write_refusal(out: &mut Vec<u8>, request: u64, head: ResponseHead, refusa
     frame.finish();
 }
 
-/// Appends a refusal with an added code, for which there is no [`Refusal`]. [`response`] ignores its `detail`.
+/// Appends a refusal with a code that exists only in `AnyCode`, and therefore has no [`Refusal`]. The decoder
+/// [`response`] ignores the `detail` of such a code.
 pub fn write_code(
     out: &mut Vec<u8>,
     request: u64,
@@ -225,15 +235,17 @@ pub fn write_code(
     frame.finish();
 }
 
-/// The code in the body of an answer, and the bytes after the head. `None` unless this version knows the code.
-/// [`response`] gives only the nearest [`Refusal`] for an added code.
+/// Returns the exact code in the body of a response, and the bytes after the head. Returns `None` if the body is too
+/// short, or if this version does not know the code.
+///
+/// Use this for codes that exist only in `AnyCode`, because [`response`] maps them to the nearest [`Refusal`].
 #[must_use]
 pub fn exact_code(body: &[u8]) -> Option<(AnyCode, &[u8])> {
     let (head, detail) = take::<HeadLayout>("response", body).ok()?;
     Some((AnyCode::from_number(head.code.get())?, detail))
 }
 
-/// Appends the answer to an open or an attach.
+/// Appends the response to a successful `Open` or `Attach` request to `out`.
 pub fn write_attached(out: &mut Vec<u8>, request: u64, head: ResponseHead, attached: &Attached) {
     let layout = AttachedLayout {
         session: U64::new(attached.session.number()),
@@ -246,7 +258,7 @@ pub fn write_attached(out: &mut Vec<u8>, request: u64, head: ResponseHead, attac
     write_done(out, request, head, layout.as_bytes());
 }
 
-/// Appends the answer to a keep-alive: the sessions that were not refreshed; usually none.
+/// Appends the response to a keep-alive to `out`. It lists the sessions that were not refreshed, and is usually empty.
 pub fn write_detached(out: &mut Vec<u8>, request: u64, detached: impl Iterator<Item = Detached>) {
     let mut response = ResponseWriter::begin(out, request, ResponseHead::default());
     for item in detached {
@@ -262,10 +274,11 @@ pub fn write_detached(out: &mut Vec<u8>, request: u64, detached: impl Iterator<I
     response.finish();
 }
 
-/// Reads the body of a [`FrameKind::Response`] frame.
+/// Decodes the body of a [`FrameKind::Response`] frame.
 ///
 /// # Errors
-/// When the head is cut off, the code is in no range of [`Code`], or its detail breaks the format.
+/// Fails if the body is too short, if its flag is unknown, if the code is outside all ranges of [`Code`], or if the
+/// detail of a refusal is malformed.
 pub fn response(body: &[u8]) -> Result<Response<'_>, WireError> {
     let (layout, output) = take::<HeadLayout>("response", body)?;
     if layout.flag != UNRECEIVED {
@@ -285,10 +298,11 @@ pub fn response(body: &[u8]) -> Result<Response<'_>, WireError> {
     Ok(Response { head, answer })
 }
 
-/// Reads the output of an open or an attach.
+/// Decodes the output of a successful `Open` or `Attach` request.
 ///
 /// # Errors
-/// When it is not one layout long, or names no session: ids are indexes of entries, which begin at 1.
+/// Fails if the output has the wrong length, if its reserved bytes are not zero, or if the session id is 0. A session
+/// id is the index of a log entry, so it is at least 1.
 pub fn attached(output: &[u8]) -> Result<Attached, WireError> {
     let layout: &AttachedLayout = exactly("attached", output)?;
     zeros("attached", layout.zero.as_bytes())?;
@@ -307,7 +321,7 @@ pub fn attached(output: &[u8]) -> Result<Attached, WireError> {
     })
 }
 
-/// Reads the output of a keep-alive, item by item; an error is the last one.
+/// Decodes the items in the output of a keep-alive. The caller should stop at the first error.
 pub fn detached(output: &[u8]) -> impl Iterator<Item = Result<Detached, WireError>> + '_ {
     output.chunks(size_of::<DetachedLayout>()).map(|chunk| {
         let layout: &DetachedLayout = exactly("detached", chunk)?;

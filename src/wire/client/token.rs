@@ -1,59 +1,65 @@
-//! Tokens, by which one program tells another how far it has seen the logs of groups.
+//! Formats and parses *tokens*, which record how far a program has seen the logs of some Raft groups.
+//!
+//! A replica that lags behind may answer a query from an old state. A program that has written something can pass a
+//! token to another program, whose reads then reflect those writes at any replica.
 //!
 //! ```text
 //!   m1-CLUSTER-GROUP.STAMP.RECOVERY.INDEX-GROUP.STAMP.RECOVERY.INDEX-CHECKSUM        all hexadecimal
 //! ```
 //!
-//! The checksum covers all text before it. Without it, a token that lost its end would name an earlier index.
+//! The checksum covers all text before it. Without the checksum, a truncated token could still be valid, and name an
+//! earlier index.
 
 use core::fmt::{self, Write};
 use core::str::FromStr;
 use margay_types::{ClusterId, GroupId, Index, Stamp};
 
-/// The start of each token, with the version of its form.
+/// The start of every token. It includes the version of the format.
 const PREFIX: &str = "m1";
 
-/// How far a program has seen the logs of some groups. Its text needs no quoting in shells, URLs or HTTP headers.
+/// Records how far a program has seen the logs of some groups, so that another program can read at least that state.
+/// The text form needs no quoting in shells, URLs or HTTP headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     cluster: ClusterId,
     positions: Vec<Position>,
 }
 
-/// A place in one history of one group.
+/// A log index in one group, with the numbers that identify the log to which the index refers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Position {
-    /// The number of the group.
+    /// The id of the group.
     pub group: GroupId,
-    /// Tells it from other groups with that number.
+    /// The generation number that distinguishes the group from other groups with the same id.
     pub stamp: Stamp,
-    /// Its recovery number.
+    /// The group's recovery number. It changes when an operator lets the group continue without its quorum, after which
+    /// an index may refer to a different entry.
     pub recovery: u32,
-    /// The last entry that was seen.
+    /// The index of the last log entry that was seen.
     pub index: Index,
 }
 
-/// A text is not a token.
+/// The error for a text that is not a valid token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this is not a whole token: it is cut off, was changed, or is something else")]
 #[non_exhaustive]
 pub struct MalformedToken;
 
 impl Token {
-    /// The token of these positions in a cluster.
+    /// Creates a token for these positions in `cluster`.
     #[must_use]
     pub const fn new(cluster: ClusterId, positions: Vec<Position>) -> Self {
         Self { cluster, positions }
     }
 
-    /// The cluster that it belongs to.
+    /// Returns the id of the cluster that the token belongs to.
     #[must_use]
     pub const fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// One position for each group.
+    /// Returns the token's positions, one for each group.
     #[must_use]
     pub fn positions(&self) -> &[Position] {
         &self.positions
@@ -61,7 +67,7 @@ impl Token {
 }
 
 impl Position {
-    /// The position with these parts.
+    /// Creates a position from its fields.
     #[must_use]
     pub const fn new(group: GroupId, stamp: Stamp, recovery: u32, index: Index) -> Self {
         Self {
@@ -100,7 +106,7 @@ impl fmt::Display for Token {
 impl FromStr for Token {
     type Err = MalformedToken;
 
-    /// White space around the token is ignored, because it often comes from a file.
+    /// Parses a token. Surrounding white space is ignored, because tokens often come from files.
     fn from_str(text: &str) -> Result<Self, MalformedToken> {
         parse(text.trim()).ok_or(MalformedToken)
     }

@@ -1,4 +1,5 @@
-//! One append of one group: a fixed head, then records exactly as they stand in the log.
+//! Encodes and decodes a Raft append request. Its body is a fixed head, followed by records exactly as they are stored
+//! in the log.
 //!
 //! ```text
 //!   0       4      6    8      12      16              20     24
@@ -7,7 +8,8 @@
 //!   │ previous index │ last │ commit │ stable │ round │ records ...
 //! ```
 //!
-//! Bit 0 of the flags: the host may have sent fewer records than `last` says.
+//! `from` and `to` are replica numbers. The other fields are those of `AppendEntries`. If bit 0 of the flags is set,
+//! the frame may contain fewer records than `last` implies.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -18,7 +20,7 @@ use margay_types::{Index, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Bytes of an append's body before its records.
+/// The size of an append's head, the part of the body before the log records.
 pub const APPEND_HEAD_BYTES: usize = size_of::<AppendHead>();
 
 const WHAT: &str = "append head";
@@ -27,7 +29,7 @@ const MAY_SHORTEN: u32 = 1;
 
 const _: () = assert!(APPEND_HEAD_BYTES == 64, "records start at a multiple of 8");
 
-/// An append's body before its records.
+/// The fixed part of an append's body, which precedes the log records.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 pub struct AppendHead {
@@ -44,7 +46,7 @@ pub struct AppendHead {
 }
 
 impl AppendHead {
-    /// The head for these entries.
+    /// Creates the head for `append`.
     #[must_use]
     pub fn new(envelope: Envelope, append: &AppendEntries) -> Self {
         Self {
@@ -61,10 +63,11 @@ impl AppendHead {
         }
     }
 
-    /// Appends the frame's header and this head; `records_bytes` of records follow, from wherever they are.
+    /// Appends the frame header and this head to `out`. The caller must send `records_bytes` bytes of log records
+    /// directly after them, and may take those from another buffer.
     ///
     /// # Panics
-    /// When the frame would be above [`frame::FRAME_BYTES_MAX`].
+    /// Panics if the frame would be larger than [`frame::FRAME_BYTES_MAX`].
     pub fn write(&self, out: &mut Vec<u8>, records_bytes: usize) {
         let header = frame::header(FrameKind::PeerAppend, 0, APPEND_HEAD_BYTES + records_bytes);
         out.reserve(HEADER_BYTES + APPEND_HEAD_BYTES);
@@ -88,10 +91,12 @@ impl AppendHead {
     }
 }
 
-/// Reads the body of a [`FrameKind::PeerAppend`] frame; the records are for the log to check.
+/// Decodes the body of a [`FrameKind::PeerAppend`] frame. Returns the envelope, the request and the log records. The
+/// records are not validated here.
 ///
 /// # Errors
-/// When the head is cut off, or says something that this version does not know.
+/// Fails if the head is too short, if it has unknown flags or non-zero reserved bytes, or if `last` is below the
+/// previous index.
 pub fn append(body: &[u8]) -> Result<(Envelope, AppendEntries, &[u8]), WireError> {
     let (head, records) = layout::take::<AppendHead>(WHAT, body)?;
     layout::zeros(WHAT, head.zero.as_bytes())?;

@@ -1,6 +1,8 @@
-//! What stands behind the head of each message between replicas: one struct of one size for each kind.
+//! Defines the bodies of the small Raft messages that `messages` packs into frames. Each kind of message has a body of
+//! a fixed size.
 //!
-//! A struct is made from its message, and read back by the function next to it.
+//! This file also has the functions that convert between these bodies and the message types of `margay_raft`, where the
+//! fields are documented. Each `read_*` function also returns the bytes after the body.
 
 use crate::error::WireError;
 use crate::layout::{flag, take, zeros};
@@ -26,36 +28,37 @@ macro_rules! layouts {
 }
 
 layouts! {
-    /// Of both kinds of vote request.
+    /// The body of `PreVote` and of `RequestVote`.
     VoteRequestBody(16) { last_index: U64, last_term: U32, transfer: u8, zero: [u8; 3], }
-    /// Of both kinds of vote.
+    /// The body of `PreVoteResponse` and of `RequestVoteResponse`.
     VoteResponseBody(8) { granted: u8, zero: [u8; 7], }
-    /// An append that proved something.
+    /// The body of an `AppendResponse` that accepts the append.
     AppendAcceptedBody(24) {
         proven: U64, round: U64, sticky_ticks: U32, applies: u8, fenced: u8, zero: [u8; 2],
     }
-    /// An append that did not fit.
+    /// The body of an `AppendResponse` that rejects the append.
     AppendRefusedBody(40) {
         previous: U64, hint_index: U64, round: U64, hint_term: U32, sticky_ticks: U32,
         applies: u8, fenced: u8, zero: [u8; 6],
     }
-    /// The leader is alive.
+    /// The body of a leader's `Heartbeat`.
     HeartbeatBody(24) { commit_index: U64, stable_index: U64, round: U64, }
-    /// The follower is, too.
+    /// The body of a follower's `HeartbeatResponse`.
     HeartbeatResponseBody(24) {
         round: U64, proven: U64, sticky_ticks: U32, applies: u8, wants_checkpoint: u8, fenced: u8,
         zero: u8,
     }
-    /// A follower's question.
+    /// The body of `ReadIndex`, with which a follower asks for the index of a linearizable read.
     ReadIndexBody(8) { request: U64, }
-    /// The leader's answer.
+    /// The body of the leader's `ReadIndexResponse`. `index` is valid only if `known` is 1.
     ReadIndexResponseBody(24) { request: U64, index: U64, known: u8, zero: [u8; 7], }
-    /// What is remembered of the receiver.
+    /// The body of `Recollection`: the term and the entries that the sender remembers the receiver to have
+    /// acknowledged.
     RecollectionBody(32) {
         committed_index: U64, matched_index: U64, committed_term: U32, matched_term: U32,
         answered: U32, zero: [u8; 4],
     }
-    /// One entry.
+    /// The position of one log entry. This is the body of `LeaderProgress`, `Readmission` and `Contradiction`.
     PositionBody(16) { index: U64, term: U32, zero: [u8; 4], }
 }
 

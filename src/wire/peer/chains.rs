@@ -1,4 +1,8 @@
-//! Replicas compare what they made of the same entries: small words of fixed size, many in one frame.
+//! Encodes and decodes the messages with which replicas compare their *effect chains*.
+//!
+//! An effect chain is a running hash of the outputs, events and timer changes of a replica's state machine. Replicas
+//! that applied the same entries must have the same chain, so a difference reveals a nondeterministic or faulty
+//! machine. The messages have a fixed size, and one frame may contain many of them:
 //!
 //! ```text
 //!   0       4      6    8       16               32      33        40
@@ -13,34 +17,34 @@ use margay_types::Index;
 use zerocopy::little_endian::U64;
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// What a word about an effect chain says.
+/// The type of a message about an effect chain, the running hash of a state machine's results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ChainSays {
-    /// This is mine at that index.
+    /// Reports the sender's chain at the index.
     Mine = 1,
-    /// Most replicas have this one at that index, and you have another: stop.
+    /// Reports the majority's chain at the index. The receiver has a different chain, and must stop its state machine.
     NotYours = 2,
-    /// What have you at that index, or later? The chain is the sender's.
+    /// Asks for the receiver's chain at the index, or at a later index. The message contains the sender's chain.
     WhatIsYours = 3,
-    /// Replicas differ at that index, and no chain is that of most: stop.
+    /// Reports that the replicas differ at the index, and that no chain has a majority. The receiver must stop its
+    /// state machine.
     Nobodys = 4,
 }
 
-/// One word of a replica to another of its group.
+/// A message about an effect chain (the running hash of a state machine's results), between two replicas of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChainWord {
-    /// From whom, to whom.
+    /// The group, the sender and the receiver.
     pub envelope: Envelope,
-    /// The entry.
+    /// The index of the log entry at which the chains are compared.
     pub index: Index,
-    /// The chain once it was applied.
+    /// The effect chain after that entry was applied.
     pub chain: [u8; 16],
-    /// What it says.
+    /// The type of the message.
     pub says: ChainSays,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -53,7 +57,7 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 40, "as drawn above");
 
-/// Appends a frame with these words.
+/// Appends a `PeerChains` frame with `messages` to `out`.
 pub fn write_chains(out: &mut Vec<u8>, messages: &[ChainWord]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerChains, 0);
     for message in messages {
@@ -69,10 +73,10 @@ pub fn write_chains(out: &mut Vec<u8>, messages: &[ChainWord]) {
     frame.finish();
 }
 
-/// Reads the words of a frame's body.
+/// Decodes the body of a `PeerChains` frame. Messages of an unknown type are skipped.
 ///
 /// # Errors
-/// When it holds no whole number of them. A word that says what this version does not know is left out.
+/// Fails if the length of the body is not a multiple of the size of a message.
 pub fn chains(body: &[u8]) -> Result<impl Iterator<Item = ChainWord>, WireError> {
     let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "words about effect chains",

@@ -1,4 +1,4 @@
-//! Everything that a peer sends, in one type.
+//! Sorts the frames that a node receives from other nodes into one enum, `PeerFrame`.
 
 use super::append::append;
 use super::envelope::Envelope;
@@ -9,56 +9,57 @@ use crate::frame::{AnyFrame, AnyKind};
 use margay_raft::AppendEntries;
 use margay_types::GroupId;
 
-/// A decoded frame of a peer. It borrows from the frame.
+/// A frame from another node, which borrows its body from the receive buffer.
 ///
-/// Replication is decoded here. The other kinds lend their body to the reader of the same name, because their subject
-/// decides what a malformed one means: a word about rest is a sign of life even then.
+/// `decode` decodes only the frames for replication: `Append`, `Messages` and `Stream`. The other variants contain the
+/// raw body, because their handlers decide what a malformed body means. For example, even a malformed `Rest` frame
+/// shows that its sender is alive.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum PeerFrame<'a> {
-    /// An append, with its records.
+    /// A Raft append request, with its log records.
     Append(Envelope, AppendEntries, &'a [u8]),
-    /// Small messages of many groups. Those before a malformed one count.
+    /// Small Raft messages of any number of groups. The messages before a malformed message still take effect.
     Messages(Messages<'a>),
-    /// A step in the transfer of a checkpoint.
+    /// One message in the transfer of a checkpoint.
     Stream(StreamWord<'a>),
-    /// Effect chains of replicas.
+    /// Compares effect chains, the running hashes of the results of state machines.
     Chains(&'a [u8]),
-    /// Whether the log of the shard has room.
+    /// Reports whether the sending shard has free space for commands.
     Room(&'a [u8]),
-    /// That the shard is there, and which groups rest.
+    /// The sending shard's heartbeat, with the idle groups that stop or resume their own heartbeats.
     Rest(&'a [u8]),
-    /// Which groups the shard means by their numbers.
+    /// The generation numbers of the sender's groups, which distinguish groups with the same id.
     Stamps(&'a [u8]),
-    /// To which history a replica of a recovered group belongs.
+    /// The forced recoveries of a group, as the sender's replica knows them.
     History(&'a [u8]),
-    /// Asks for a replica to be created.
+    /// Asks the receiver to create a replica.
     Invitation(&'a [u8]),
-    /// Asks for new replicas instead of damaged ones.
+    /// Asks leaders to replace the sender's damaged replicas.
     Pleas(&'a [u8]),
-    /// Which nodes have other data directories than at first.
+    /// Lists the nodes whose data directories were replaced.
     Places(&'a [u8]),
-    /// A word about the table of nodes.
+    /// Shares the table of the cluster's nodes, or facts about the sending node.
     Nodes(&'a [u8]),
-    /// A step towards other members, or the answer to one.
+    /// Asks a group to change its members, or responds to such a request.
     Steps(&'a [u8]),
-    /// Which replicas were removed from their groups.
+    /// Asks whether replicas were removed from their groups, or confirms it.
     Removals(&'a [u8]),
-    /// The terms of a replica's log.
+    /// Compares the terms in the logs of two replicas, to detect divergence.
     Lineage(&'a [u8]),
-    /// Entries that a damaged replica lacks.
+    /// Requests or carries the log entries that a damaged replica lacks.
     Missing(&'a [u8]),
-    /// Kept entries that a member lacks.
+    /// Requests or carries kept entries, the log entries that a state machine retains as part of its state.
     Kept(&'a [u8]),
-    /// Records for the audit.
+    /// Carries records for the audit trail.
     Audit(&'a [u8]),
 }
 
 impl<'a> PeerFrame<'a> {
-    /// Decodes a frame.
+    /// Decodes a frame from another node.
     ///
     /// # Errors
-    /// If an append or a stream is malformed, or peers do not send the kind.
+    /// Fails if an `Append` or a `Stream` is malformed, or if nodes do not send this kind of frame to each other.
     #[inline]
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -92,7 +93,8 @@ impl<'a> PeerFrame<'a> {
         })
     }
 
-    /// The group of an append or a stream. The other kinds name their groups in what is still to be read, if at all.
+    /// Returns the group of an `Append` or a `Stream`. Returns `None` for the other variants, whose bodies are not
+    /// decoded yet.
     #[must_use]
     pub const fn group(&self) -> Option<GroupId> {
         match self {

@@ -1,21 +1,21 @@
-//! The addresses on each message between replicas.
+//! Defines the *envelope*, which addresses a message from one replica of a Raft group to another.
 
 use margay_types::{GroupId, ReplicaNumber};
 use zerocopy::little_endian::{U16, U32};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// From which replica to which, in which group.
+/// The group, the sender and the receiver of a message between replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Envelope {
-    /// The group of both.
+    /// The group to which both replicas belong.
     pub group: GroupId,
-    /// The sender's number in it.
+    /// The sender's replica number in the group.
     pub from: ReplicaNumber,
-    /// The receiver's number in it.
+    /// The receiver's replica number in the group.
     pub to: ReplicaNumber,
 }
 
-/// The same as bytes: all that replicas tell each other begins with it.
+/// The wire layout of an `Envelope`. A message that has an envelope begins with it.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 pub(super) struct EnvelopeLayout {

@@ -1,14 +1,17 @@
-//! A shard tells its peers whether its log takes commands: for all their groups, in one byte.
+//! Encodes and decodes the frame with which a shard reports to other nodes whether it has free space for commands.
+//!
+//! All groups of a shard share one log, so a single byte covers them all. Leaders use the reports to find out whether a
+//! quorum can store new commands.
 //!
 //! ```text
-//!   0     1       8
-//!   │ has │ zero  │
+//!   0           1       8
+//!   │ has space │ zero  │
 //! ```
 
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
 
-/// Appends a frame that says whether the sender's log has room for commands.
+/// Appends a `PeerRoom` frame to `out`, which reports whether the sending shard has free space for commands.
 pub fn write_room(out: &mut Vec<u8>, has_space: bool) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerRoom, 0);
     let body = [u8::from(has_space), 0, 0, 0, 0, 0, 0, 0];
@@ -16,10 +19,10 @@ pub fn write_room(out: &mut Vec<u8>, has_space: bool) {
     frame.finish();
 }
 
-/// Reads a frame's body: does the sender's log have room for commands?
+/// Decodes the body of a `PeerRoom` frame. Returns whether the sending shard has free space for commands.
 ///
 /// # Errors
-/// When it is none of the two.
+/// Fails if the body is empty, or if its first byte is neither 0 nor 1.
 pub fn room(body: &[u8]) -> Result<bool, WireError> {
     match body.first() {
         Some(0) => Ok(false),

@@ -1,4 +1,9 @@
-//! Says to which history a replica belongs, if its group was recovered. It takes the place of the word about the stamp.
+//! Encodes and decodes the message with which a replica reports its group's *history*, the list of its forced
+//! recoveries.
+//!
+//! In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries.
+//! Replicas with different histories may have conflicting logs, so they must not exchange Raft messages. For a group
+//! that was recovered, a shard sends this message instead of a `StampWord`.
 
 use crate::admin::{decode, encode};
 use crate::error::WireError;
@@ -6,28 +11,29 @@ use crate::frame::{AnyKind, FrameWriter};
 use margay_types::{GroupId, History, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// What a shard says about its replica of a group that was recovered.
+/// The message in which a shard describes its replica of a group that was recovered by force.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HistoryWord {
-    /// The group.
+    /// The id of the group.
     pub group: GroupId,
-    /// Its stamp on the sender.
+    /// The group's generation number on the sender, which distinguishes groups with the same id.
     pub stamp: Stamp,
-    /// Whether the sender does not know the peer's history, and asks for it.
+    /// Whether the sender asks for the receiver's history, because it does not know it.
     pub asks: bool,
     /// The [`History::number`] of the replica's history.
     pub number: u32,
-    /// That history. A new replica knows only a prefix of it until it has the log.
+    /// The list of the group's forced recoveries. A new replica knows only a prefix of the list until it has received
+    /// the log.
     pub history: History,
-    /// The encoded `Lineage` of its log.
+    /// The encoded `Lineage` of the replica, which lists the terms in its log.
     pub lineage: Vec<u8>,
 }
 
-/// Appends a frame with one word.
+/// Appends a `PeerHistory` frame with `message` to `out`.
 ///
 /// # Errors
-/// `BadBody` when serde refuses a value, which does not happen for these types.
+/// Returns `BadBody` if serde cannot encode the message, which does not happen for these types.
 pub fn write_history(out: &mut Vec<u8>, message: &HistoryWord) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, AnyKind::PeerHistory, 0);
     encode(frame.body(), message)?;
@@ -35,10 +41,10 @@ pub fn write_history(out: &mut Vec<u8>, message: &HistoryWord) -> Result<(), Wir
     Ok(())
 }
 
-/// Reads the body of that frame.
+/// Decodes the body of a `PeerHistory` frame.
 ///
 /// # Errors
-/// When it does not decode.
+/// Fails if the body is malformed.
 pub fn history(body: &[u8]) -> Result<HistoryWord, WireError> {
     decode("history of a group", body)
 }

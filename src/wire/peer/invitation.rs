@@ -1,4 +1,5 @@
-//! The leader of a group asks a node to give birth to a replica that a configuration names.
+//! Encodes and decodes an *invitation*, with which a group's leader asks a node to create a replica. The group's Raft
+//! configuration must already include that replica.
 //!
 //! ```text
 //!   0       4      6    8                 12               16                    24
@@ -6,8 +7,8 @@
 //!   │ u32   │ u16  │ u16│ u32             │ u32            │ u64                 │
 //! ```
 //!
-//! `to` is the number of the new replica. Machine and description are those of the group's birth, as all replicas store
-//! them.
+//! `to` is the number of the new replica. The name of the state machine and the description are those with which the
+//! group was created. Every replica of the group stores them.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -19,22 +20,23 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 const WHAT: &str = "an invitation";
 
-/// Everything that a replica is born with, except for the data directory.
+/// A leader's request to create a replica. It contains everything that is needed for that, except the id of the
+/// receiver's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Invitation<'a> {
-    /// From the leader, to the new replica.
+    /// The group, the leader as the sender, and the new replica as the receiver.
     pub envelope: Envelope,
-    /// How many forced recoveries the group has had.
+    /// The group's recovery number, which changes when an operator lets the group continue without its quorum.
     pub recovery_number: u32,
-    /// Index of the committed configuration that names the replica.
+    /// The log index of the committed configuration that includes the new replica.
     pub configuration: Index,
-    /// Name of the group's machine.
+    /// The name of the group's state machine.
     pub machine: &'a str,
-    /// Version, options and first members of the group, as its servers encode them.
+    /// The version, the options and the first members of the group, as the servers encode them.
     pub description: &'a [u8],
 }
 
-/// The bytes before the machine, as drawn above.
+/// The fixed part of the body, before the name of the state machine.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -46,10 +48,10 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 24, "as drawn above");
 
-/// Appends a frame with an invitation.
+/// Appends a `PeerInvitation` frame with `invitation` to `out`.
 ///
 /// # Errors
-/// `TooLong` when it does not fit in a frame. Nothing is appended then.
+/// Returns `TooLong` if the invitation does not fit into a frame. Nothing is appended in that case.
 pub fn write_invitation(out: &mut Vec<u8>, invitation: &Invitation<'_>) -> Result<(), WireError> {
     let machine = invitation.machine.as_bytes();
     let have = size_of::<Layout>() + machine.len() + invitation.description.len();
@@ -73,10 +75,10 @@ pub fn write_invitation(out: &mut Vec<u8>, invitation: &Invitation<'_>) -> Resul
     Ok(())
 }
 
-/// Reads the body of a frame.
+/// Decodes the body of a `PeerInvitation` frame.
 ///
 /// # Errors
-/// When it is cut off, or the machine has no name in UTF-8.
+/// Fails if the body is too short, or if the name of the state machine is not UTF-8.
 pub fn invitation(body: &[u8]) -> Result<Invitation<'_>, WireError> {
     let bad = || WireError::BadBody { what: WHAT };
     let (layout, remainder) = layout::take::<Layout>(WHAT, body)?;

@@ -1,11 +1,16 @@
-//! A member asks for kept entries that it lacks, and gets those that the other one has.
+//! Encodes and decodes the messages about *kept entries*, the log entries that a state machine retains as part of its
+//! state.
+//!
+//! A member that lacks such entries requests them from another member. Each entry is identified by its index and its
+//! checksum, which is unambiguous even if logs have diverged. So any member may respond, in any term.
 //!
 //! ```text
 //!   0       4      6    8      9      16
-//!   │ group │ from │ to │ says │ zero │ wanted: (index u64, checksum u32)*, or their records, or a u64
+//!   │ group │ from │ to │ says │ zero │ a list of (index u64, checksum u32), or records, or a u64, or nothing
 //! ```
 //!
-//! Index and checksum name an entry in every history, so any member may answer, in any term.
+//! The same kind of frame carries messages about rebuilding a member's state machine. `says` is the type of the
+//! message.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -24,33 +29,36 @@ const REPACK_ASKED: u8 = 4;
 const REPACK_ADMITTED: u8 = 5;
 const REPACK_LATER: u8 = 6;
 
-/// What a word about kept entries says.
+/// A message about kept entries (log entries that a state machine retains), or about rebuilding a state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeptSays<'a> {
-    /// The member lacks these entries, each with its checksum.
+    /// Requests the entries that the sender lacks. Each is identified by its index and its checksum.
     Wants(Vec<(Index, u32)>),
-    /// Some of them, as they stand in the log. There may be none.
+    /// Carries some of the requested entries, as they are stored in the log. It may carry none.
     Sends(&'a [u8]),
-    /// The member has all entries, and its machine has got back so many bytes of them.
+    /// Reports to the leader that the sender is rebuilding its state machine. The number is the progress, in bytes of
+    /// kept entries that the machine has got back. It is `u64::MAX` while the sender replays its log or rewrites a
+    /// damaged log segment.
     Rebuilds(u64),
-    /// About a rebuild that the member is free to begin or not. Older nodes ignore it.
+    /// Negotiates an optional rebuild. Older nodes ignore this message.
     Repack(Repack),
 }
 
-/// A member wants to drop its machine and build it again, and its leader answers.
+/// A member's request for permission to *repack*, or the leader's response. To repack, a member drops its state machine
+/// and builds it again, which defragments its memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Repack {
-    /// The member asks at this time of its own clock.
+    /// The member asks for permission. The number is the time of the request, by the member's own clock.
     Asks(u64),
-    /// The leader agrees to the question of that time.
+    /// The leader grants the request that was made at this time.
     Admitted(u64),
-    /// Another member goes first.
+    /// The leader does not grant the request for now, for example because another member repacks first.
     Later,
 }
 
-/// The bytes before the list, as drawn above.
+/// The fixed part at the start of the body.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -66,7 +74,7 @@ struct EntryIdLayout {
     checksum: U32,
 }
 
-/// Appends a frame with this word.
+/// Appends a `PeerKept` frame with the message `says` to `out`.
 pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
     let head = Layout {
         envelope: envelope.into(),
@@ -100,10 +108,10 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
     frame.finish();
 }
 
-/// Reads a frame's body.
+/// Decodes the body of a `PeerKept` frame.
 ///
 /// # Errors
-/// When it is cut off, or says what this version does not know.
+/// Fails if the body is malformed, or if this version does not know the type of the message.
 pub fn kept(body: &[u8]) -> Result<(Envelope, KeptSays<'_>), WireError> {
     let (head, remainder) = layout::take::<Layout>(WHAT, body)?;
     let number = U64::read_from_bytes(remainder)

@@ -1,9 +1,16 @@
-//! What replicas tell each other to find out whether their logs have one history.
+//! Encodes and decodes the messages with which replicas compare their *lineages*, the lists of the terms in their logs.
+//!
+//! After a disk rollback, two replicas may have committed different entries at the same index. Comparing the lineages
+//! reveals that.
 //!
 //! ```text
 //!   0       4      6    8      12     13     16
-//!   │ group │ from │ to │ term │ says │ zero │ nothing, a lineage, or index u64 and term u32 at the sender's start
+//!   │ group │ from │ to │ term │ says │ zero │ content ...
 //! ```
+//!
+//! `says` selects the variant of `LineageBody`. The content is empty for `Request`, and an encoded lineage for `Leader`
+//! and `Committed`. For `Started`, it is the last index (`u64`) and the term (`u32`) that the sender found on its disk
+//! at startup.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -16,7 +23,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 const WHAT: &str = "a message about a lineage";
 
-/// The bytes, as drawn above.
+/// The fixed part at the start of the body.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -40,7 +47,7 @@ const LEADER: u8 = 2;
 const COMMITTED: u8 = 3;
 const STARTED: u8 = 4;
 
-/// Appends a frame with this message.
+/// Appends a `PeerLineage` frame with `message` to `out`.
 pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMessage) {
     let (says, rest) = match &message.body {
         LineageBody::Request => (ASK, Vec::new()),
@@ -66,10 +73,10 @@ pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMes
     frame.finish();
 }
 
-/// Reads a frame's body.
+/// Decodes the body of a `PeerLineage` frame.
 ///
 /// # Errors
-/// When it is cut off or damaged, or says what this version does not know.
+/// Fails if the body is malformed, or if this version does not know the type of the message.
 pub fn lineage(body: &[u8]) -> Result<(Envelope, LineageMessage), WireError> {
     let (head, rest) = layout::take::<Layout>(WHAT, body)?;
     layout::zeros(WHAT, &head.zero)?;

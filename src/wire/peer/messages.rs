@@ -1,12 +1,14 @@
-//! Many small messages of many groups in one frame.
+//! Packs the small Raft messages of many groups into one frame, and unpacks them. This avoids a frame header for each
+//! vote, heartbeat or response.
 //!
 //! ```text
 //!   0       4      6    8      9      12     16
-//!   │ group │ from │ to │ kind │ zero │ term │ struct of the kind: a multiple of 8 bytes
+//!   │ group │ from │ to │ kind │ zero │ term │ body of that kind (see `bodies`): a multiple of 8 bytes
 //! ```
 //!
-//! Every kind has one struct of one size, so a reader needs no lengths; a kind that it does not know ends the
-//! connection, which cannot happen between versions that agreed on a protocol.
+//! The body of each kind has a fixed size, so the messages need no length fields. As a result, a reader cannot skip a
+//! kind that it does not know, and loses the rest of the frame. That cannot happen between versions that have agreed on
+//! a protocol.
 
 use super::bodies::{
     AppendRefusedBody, HeartbeatBody, HeartbeatResponseBody, ReadIndexBody, ReadIndexResponseBody,
@@ -28,7 +30,7 @@ use margay_types::Term;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// In front of every message.
+/// The head that precedes the body of every message.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Head {
@@ -40,10 +42,10 @@ struct Head {
 
 const _: () = assert!(size_of::<Head>() == 16, "bodies begin at a multiple of 8");
 
-/// Largest message: its head and the largest struct.
+/// The size of the largest message, including its head.
 const MESSAGE_BYTES_MAX: usize = size_of::<Head>() + size_of::<AppendRefusedBody>();
 
-/// What an item of the frame is.
+/// The kind of a message, as it is encoded in its head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Kind {
@@ -94,29 +96,29 @@ impl Kind {
     }
 }
 
-/// Gathers messages for one peer into frames at the end of a buffer.
+/// Collects the Raft messages for one peer into `PeerMessages` frames at the end of a buffer.
 ///
-/// Between the first `push` and `close` nobody else appends to that buffer.
+/// Between the first `push` and `close`, nothing else may be appended to that buffer.
 #[derive(Debug, Default)]
 pub struct MessagesWriter {
-    /// Where the open frame began.
+    /// The offset of the unfinished frame in the buffer, if there is one.
     open: Option<usize>,
 }
 
 impl MessagesWriter {
-    /// No frame is open.
+    /// Creates a writer that has no unfinished frame.
     #[must_use]
     pub const fn new() -> Self {
         Self { open: None }
     }
 
-    /// Is a frame open that `close` must end?
+    /// Returns whether there is an unfinished frame that `close` must complete.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.open.is_some()
     }
 
-    /// Appends one message, opening a frame where none is open, and another where this one is full.
+    /// Appends one message to `out`. Starts a new frame if there is no unfinished frame, or if that frame is full.
     pub fn push(&mut self, out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
         if self
             .open
@@ -131,7 +133,7 @@ impl MessagesWriter {
         write(out, envelope, message);
     }
 
-    /// Ends the open frame, if one is open.
+    /// Completes the unfinished frame, if there is one.
     pub fn close(&mut self, out: &mut [u8]) {
         if let Some(start) = self.open.take() {
             frame::close(out, start, FrameKind::PeerMessages.any(), 0);
@@ -220,7 +222,7 @@ fn write_append_response(response: &AppendResponse, put: &mut impl FnMut(Kind, T
     }
 }
 
-/// The messages by which members find out who forgot something.
+/// Encodes the messages that detect and handle a replica that has lost votes or entries.
 fn write_healing(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
     match message {
         Message::Recall(it) => put(Kind::Recall, it.term, &[]),
@@ -276,13 +278,14 @@ impl Head {
     }
 }
 
-/// Reads the body of a [`FrameKind::PeerMessages`] frame, message by message; an error is the last item.
+/// Returns an iterator that decodes the messages in the body of a [`FrameKind::PeerMessages`] frame. The iterator ends
+/// after the first error.
 #[must_use]
 pub const fn messages(body: &[u8]) -> Messages<'_> {
     Messages { rest: body }
 }
 
-/// The messages of one frame, in the order in which they were pushed.
+/// An iterator over the messages of one frame, in the order in which they were written.
 #[derive(Debug)]
 pub struct Messages<'a> {
     rest: &'a [u8],

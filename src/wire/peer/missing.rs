@@ -1,15 +1,16 @@
-//! Entries that a damaged replica lacks. Any member may have them, so this needs no leader.
+//! Encodes and decodes the messages with which a damaged replica fetches the log entries that it lacks. Any member may
+//! have the entries, so no leader is needed.
+//!
+//! The request describes the entries with a `Missing`. The response repeats that description, and adds the records.
 //!
 //! ```text
-//!   damaged ── entries from `first` on, of a log with `last` ──> member ── the same words, and records ──> damaged
-//!
-//!   0       4      8       16      24        32      40
-//!   │ group │ term │ first │ index │ created │ stamp │ records as they stand in the log ...
-//!           └─ of `last` ──────────┘
+//!   0       4           8       16           24        32      40
+//!   │ group │ last term │ first │ last index │ created │ stamp │ in a response: log records ...
 //! ```
 //!
-//! The replica may not know its own number. So the entry of group 0 that created the group, and its stamp, say which
-//! group is meant.
+//! A damaged replica may not know its own replica number, so these messages have no envelope. They identify the group
+//! by its id and two more values. `created` is the index of the entry that created the group, in the log of the
+//! cluster's metadata group. `stamp` is the generation number that distinguishes groups with the same id.
 
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
@@ -19,20 +20,20 @@ use margay_types::{GroupId, Index, Stamp, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Which entries are missing.
+/// Describes the log entries that a damaged replica lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
     /// The group of the replica.
     pub group: GroupId,
-    /// The entry of group 0 that created the group, and the group's stamp.
+    /// The index of the metadata group's entry that created the group, and the group's generation number.
     pub origin: (Index, Stamp),
-    /// Index of the first missing entry.
+    /// The index of the first missing entry.
     pub first: Index,
-    /// An entry at or behind the last missing one. A log that has it is the same up to there.
+    /// The position of the last missing entry, or of a later entry. Any log that contains this entry is identical to
+    /// the replica's log up to there.
     pub last: Position,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -46,7 +47,7 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 40, "as drawn above");
 
-/// Appends a frame that asks for entries, or brings them: then `records` is not empty.
+/// Appends a `PeerMissing` frame to `out`. The frame is a request if `records` is empty, and a response otherwise.
 pub fn write_missing(out: &mut Vec<u8>, missing: &Missing, records: &[u8]) {
     let (created, stamp) = missing.origin;
     let layout = Layout {
@@ -63,10 +64,11 @@ pub fn write_missing(out: &mut Vec<u8>, missing: &Missing, records: &[u8]) {
     frame.finish();
 }
 
-/// Reads a frame's body: which entries are meant, and their records, if it brings them.
+/// Decodes the body of a `PeerMissing` frame. Returns the description of the entries, and their records. The records
+/// are empty in a request.
 ///
 /// # Errors
-/// When it is cut off, or names no entries.
+/// Fails if the body is too short, or if `first` is 0 or greater than the index of `last`.
 pub fn missing(body: &[u8]) -> Result<(Missing, &[u8]), WireError> {
     const WHAT: &str = "a word about missing entries";
     let (head, records) = layout::take::<Layout>(WHAT, body)?;

@@ -1,29 +1,32 @@
-//! The messages between nodes: appends with their records, and small messages of many groups.
+//! Defines the messages between nodes: Raft's messages, and those for repairs and membership changes.
 //!
-//! Each append has a frame of its own, because its records are sent directly from the batch of the log. The other
-//! messages are small, so one frame contains all that a shard sends to a peer in a turn:
+//! Each append has its own frame, because its records are sent directly from the log's buffers. The other Raft messages
+//! are small, so a shard packs those for one peer into a shared frame in each iteration of its event loop.
 //!
 //! ```text
-//!   PeerAppend     │ header 24 │ append head 64 │ records as they stand in the log ... │
-//!   PeerMessages   │ header 24 │ head 16 │ fixed struct │ head 16 │ fixed struct │ ...
-//!   PeerChains     │ header 24 │ fixed struct │ fixed struct │ ...
-//!   PeerRoom       │ header 24 │ fixed struct │
-//!   PeerRest       │ header 24 │ fixed struct │ ...
-//!   PeerInvitation │ header 24 │ fixed struct │ machine │ description │
-//!   PeerStamps     │ header 24 │ fixed struct │ ...
-//!   PeerHistory    │ header 24 │ encoded word │
-//!   PeerPleas      │ header 24 │ fixed struct │ fixed struct │ ...
-//!   PeerStream     │ header 24 │ fixed struct │ a chunk, or nothing
-//!   PeerNodes      │ header 24 │ encoded word │
-//!   PeerPlaces     │ header 24 │ encoded list │
-//!   PeerSteps      │ header 24 │ encoded word │
-//!   PeerRemovals   │ header 24 │ encoded word │
-//!   PeerMissing    │ header 24 │ fixed struct │ records as they stand in the log, or nothing
-//!   PeerKept       │ header 24 │ fixed struct │ ids of entries, or their records
-//!   PeerLineage    │ header 24 │ fixed struct │ terms of a log, or where it ended, or nothing
+//!   kind           module          body, after the frame's header of 24 bytes
+//!   PeerAppend     append          head of 64 bytes, then records as they are stored in the log
+//!   PeerMessages   messages        for each message: head of 16 bytes, fixed struct
+//!   PeerChains     chains          list of fixed structs
+//!   PeerRoom       free_space      fixed struct
+//!   PeerRest       quiescence      list of fixed structs, which may be empty
+//!   PeerInvitation invitation      fixed struct, name of the state machine, description of the group
+//!   PeerStamps     stamps          list of fixed structs
+//!   PeerHistory    histories       postcard
+//!   PeerPleas      repair_request  list of fixed structs
+//!   PeerStream     stream          fixed struct, then a chunk of a checkpoint or nothing
+//!   PeerNodes      nodes           postcard
+//!   PeerPlaces     replaced_nodes  postcard
+//!   PeerSteps      steps           postcard
+//!   PeerRemovals   removal         postcard
+//!   PeerMissing    missing         fixed struct, then log records or nothing
+//!   PeerKept       kept            fixed struct, then ids of entries, log records, a number or nothing
+//!   PeerLineage    lineage         fixed struct, then the terms of a log, a position or nothing
+//!   PeerAudit      admin::audit    postcard
 //! ```
 //!
-//! The hello of the connection names both nodes, and the [`Envelope`] of each message names the replicas.
+//! The hello (the handshake of the connection) identifies the two nodes. A message between two replicas identifies them
+//! in its [`Envelope`].
 
 mod append;
 mod bodies;

@@ -1,7 +1,9 @@
-//! What the first shards of two nodes tell each other about the table of nodes.
+//! Encodes and decodes the messages about the *node table*, the list of the cluster's nodes. They are sent between the
+//! first shards of two nodes.
 //!
-//! Two nodes of one cluster that refuse each other's hello still exchange their tables, in one frame each way behind
-//! the hellos. So a node that was away learns who has joined, and one that is gone learns that.
+//! A node with an outdated table would refuse nodes that have joined since. So two nodes of one cluster exchange their
+//! tables even if one refuses the other's hello (the handshake). Each sends one frame after the hellos. In this way, a
+//! node that was down learns which nodes have joined, and a node that was removed learns of its removal.
 
 use crate::admin::{MachineOffer, NodeTable, decode, encode};
 use crate::error::WireError;
@@ -9,20 +11,21 @@ use crate::frame::{AnyKind, FrameWriter};
 use margay_types::Revision;
 use serde::{Deserialize, Serialize};
 
-/// The body of a frame `PeerNodes`.
+/// A message about the cluster's nodes. It is the body of a `PeerNodes` frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeWord {
-    /// The sender's copy of the table.
+    /// The sender's copy of the node table.
     Table(NodeTable),
-    /// The sender is leaving by the table of this revision, and holds no replica but that of group 0.
+    /// Reports that the sender is leaving the cluster according to this revision of the table, and has no replicas left
+    /// except that of the metadata group.
     Empty(Revision),
-    /// The machines of the sender's binary.
+    /// The state machines that the sender's binary supports.
     Machines(Vec<MachineOffer>),
 }
 
 impl NodeWord {
-    /// The whole frame. Empty if the word cannot be encoded.
+    /// Returns this message as a complete frame. Returns an empty vector if the message cannot be encoded.
     #[must_use]
     pub fn frame(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -34,10 +37,10 @@ impl NodeWord {
         out
     }
 
-    /// Reads the body of a frame.
+    /// Decodes the body of a `PeerNodes` frame.
     ///
     /// # Errors
-    /// When it is no such word.
+    /// Fails if the body is malformed.
     pub fn decode(body: &[u8]) -> Result<Self, WireError> {
         decode("word about nodes", body)
     }

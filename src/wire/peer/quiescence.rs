@@ -1,8 +1,16 @@
-//! Groups at rest: what their leaders say once, and the beats of two shards that stand for all their heartbeats.
+//! Encodes and decodes the messages for *quiescence* (called "rest" in the names here), in which an idle group stops
+//! sending Raft heartbeats.
+//!
+//! With many groups, heartbeats alone would keep a shard busy. So the leader of an idle group announces once that the
+//! group is quiescent. From then on, one *shard heartbeat* between two shards replaces the heartbeats of all their
+//! quiescent groups.
+//!
+//! A `PeerRest` frame contains any number of the following messages. A shard heartbeat is such a frame without
+//! messages.
 //!
 //! ```text
-//!   0       4      6    8      12     13    16
-//!   │ group │ from │ to │ term │ says │ zero │ last │      a beat has none of these
+//!   0       4      6    8      12     13     16
+//!   │ group │ from │ to │ term │ says │ zero │ last │
 //!   │ u32   │ u16  │ u16│ u32  │ u8   │ 3    │ u64  │
 //! ```
 
@@ -13,30 +21,30 @@ use margay_types::{Index, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// What a word about rest says.
+/// The type of a message about quiescence, the state in which an idle group sends no Raft heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum RestSays {
-    /// Everybody has everything up to `last`: beats stand for my heartbeats from now on.
+    /// The leader announces that all members have the log up to `last`, and that shard heartbeats replace its Raft
+    /// heartbeats from now on.
     Rest = 1,
-    /// Something happened: do not rely on beats any more.
+    /// The sender is not quiescent, so the receiver must stop relying on shard heartbeats for this group.
     Wake = 2,
 }
 
-/// One word of a replica to another of its group.
+/// A message between two replicas that begins or ends their group's quiescence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestWord {
-    /// From whom, to whom.
+    /// The group, the sender and the receiver.
     pub envelope: Envelope,
     /// The sender's term.
     pub term: Term,
-    /// The last entry of the sender.
+    /// The index of the sender's last log entry.
     pub last: Index,
-    /// What it says.
+    /// The type of the message.
     pub says: RestSays,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -49,7 +57,7 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 24, "as drawn above");
 
-/// Appends a frame with these words; without any it is a beat.
+/// Appends a `PeerRest` frame with `messages` to `out`. Without messages, the frame is a shard heartbeat.
 pub fn write_rest(out: &mut Vec<u8>, messages: &[RestWord]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerRest, 0);
     for message in messages {
@@ -65,10 +73,10 @@ pub fn write_rest(out: &mut Vec<u8>, messages: &[RestWord]) {
     frame.finish();
 }
 
-/// Reads the words of a frame's body.
+/// Decodes the body of a `PeerRest` frame. Messages of an unknown type are skipped.
 ///
 /// # Errors
-/// When it holds no whole number of them. A word that says what this version does not know is left out.
+/// Fails if the length of the body is not a multiple of the size of a message.
 pub fn rest(body: &[u8]) -> Result<impl Iterator<Item = RestWord>, WireError> {
     let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "words about rest",

@@ -1,10 +1,13 @@
-//! A node asks the leaders of some groups for new replicas, because those that it has are damaged.
+//! Encodes and decodes the requests with which a node asks the leaders of groups to replace its damaged replicas. One
+//! frame may contain many requests:
 //!
 //! ```text
 //!   0       4         6      8
-//!   │ group │ replica │ zero │      replica 0: its number is lost, too
+//!   │ group │ replica │ zero │
 //!   │ u32   │ u16     │ u16  │
 //! ```
+//!
+//! `replica` is 0 if the damage has also destroyed the replica's number.
 
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
@@ -12,16 +15,15 @@ use margay_types::{GroupId, ReplicaNumber};
 use zerocopy::little_endian::{U16, U32};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// A damaged replica of the sender.
+/// A repair request, which asks a group's leader to replace the sender's damaged replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plea {
-    /// Its group.
+    /// The group of the damaged replica.
     pub group: GroupId,
-    /// Its number, if that is known.
+    /// The number of the damaged replica, if the sender still knows it.
     pub replica: Option<ReplicaNumber>,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -32,7 +34,7 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 8, "as drawn above");
 
-/// Appends a frame with these pleas.
+/// Appends a `PeerPleas` frame with these repair requests to `out`.
 pub fn write_pleas(out: &mut Vec<u8>, requests: &[Plea]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerPleas, 0);
     for request in requests {
@@ -46,10 +48,10 @@ pub fn write_pleas(out: &mut Vec<u8>, requests: &[Plea]) {
     frame.finish();
 }
 
-/// Reads the pleas of a frame's body.
+/// Decodes the repair requests in the body of a `PeerPleas` frame.
 ///
 /// # Errors
-/// When it holds no whole number of them.
+/// Fails if the length of the body is not a multiple of the size of a request.
 pub fn pleas(body: &[u8]) -> Result<impl Iterator<Item = Plea>, WireError> {
     let requests = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "pleas for new replicas",

@@ -1,17 +1,18 @@
-//! Nodes tell each other which of them have another data directory than at first.
+//! Encodes and decodes the list of the nodes whose data directories were replaced since the cluster was formed.
 //!
-//! A node that starts knows this only from its last checkpoint of group 0. It would refuse the new ones, and one of
-//! them may lead group 0. So a third node tells it. The body is the encoded list.
+//! A node that has just started knows only the replacements in its last checkpoint of the metadata group. It would
+//! refuse connections from nodes that were replaced later. One of those may lead the metadata group, so the node could
+//! not catch up. Therefore the other nodes send it the list. The body of the frame is that list, encoded with postcard.
 
 use crate::admin::system::Placed;
 use crate::admin::{decode, encode};
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
 
-/// Appends a frame with these places.
+/// Appends a `PeerPlaces` frame with these node replacements to `out`.
 ///
 /// # Errors
-/// When they cannot be encoded. Nothing is appended then.
+/// Fails if the list cannot be encoded. Nothing is appended in that case.
 pub fn write_places(out: &mut Vec<u8>, replacements: &[Placed]) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerPlaces, 0);
     match encode(frame.body(), &replacements) {
@@ -24,10 +25,10 @@ pub fn write_places(out: &mut Vec<u8>, replacements: &[Placed]) -> Result<(), Wi
     Ok(())
 }
 
-/// Reads the body of a frame.
+/// Decodes the node replacements in the body of a `PeerPlaces` frame.
 ///
 /// # Errors
-/// When it is no list of places.
+/// Fails if the body is malformed.
 pub fn places(body: &[u8]) -> Result<Vec<Placed>, WireError> {
     decode("places of nodes", body)
 }

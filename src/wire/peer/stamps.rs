@@ -1,4 +1,8 @@
-//! Which groups a shard means by their numbers: the stamp of each group that it shares with the peer.
+//! Encodes and decodes the messages with which two shards exchange the *stamps* of the groups that they have in common.
+//!
+//! If an operator recovers the cluster's metadata group by force, it may assign a group id a second time. A stamp is a
+//! generation number that distinguishes such groups, so that their replicas do not accept each other's messages. One
+//! frame may contain many stamps:
 //!
 //! ```text
 //!   0       4      8       16
@@ -12,18 +16,17 @@ use margay_types::{GroupId, Stamp};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The stamp of a group, as a shard tells it to a peer.
+/// A message in which a shard reports the stamp (generation number) of one group to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StampWord {
-    /// The number of the group.
+    /// The id of the group.
     pub group: GroupId,
-    /// The stamp that it has at the sender.
+    /// The stamp of the sender's group with that id.
     pub stamp: Stamp,
-    /// Whether the sender does not know the peer's stamp, and asks for it.
+    /// Whether the sender asks for the receiver's stamp, because it does not know it.
     pub asks: bool,
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -34,7 +37,8 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
 
-/// Appends a frame with these words. The caller limits their number.
+/// Appends a `PeerStamps` frame with `messages` to `out`. The caller must limit their number, so that they fit into a
+/// frame.
 pub fn write_stamps(out: &mut Vec<u8>, messages: &[StampWord]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerStamps, 0);
     for message in messages {
@@ -48,10 +52,10 @@ pub fn write_stamps(out: &mut Vec<u8>, messages: &[StampWord]) {
     frame.finish();
 }
 
-/// Reads the words of a frame's body.
+/// Decodes the body of a `PeerStamps` frame.
 ///
 /// # Errors
-/// When it holds no whole number of them.
+/// Fails if the length of the body is not a multiple of the size of a message.
 pub fn stamps(body: &[u8]) -> Result<impl Iterator<Item = StampWord>, WireError> {
     let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "stamps of groups",

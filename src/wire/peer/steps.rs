@@ -1,12 +1,21 @@
-//! What group 0 wants of the members of a group, and what the group answers.
+//! Encodes and decodes the messages that coordinate membership changes.
+//!
+//! Group 0, the cluster's metadata group, decides on which nodes each group should have replicas. But only a group's
+//! own leader can change its Raft configuration. So the leader of group 0 sends a `Step` with the desired members, and
+//! the group's leader reports its committed configuration:
 //!
 //! ```text
-//!   leader of group 0 ── Step ──> a member ── Hint ──>      if it does not lead
-//!                                 the leader ── Report ──>  <── Noted ── once group 0 has it
+//!   leader of group 0 ── Step ───> a node with a member of the group
+//!                     <── Hint ─── if that node is not the group's leader
+//!                     <── Report ─ if it is the leader
+//!                     ── Noted ──> once group 0 has recorded the reported configuration
 //! ```
 //!
-//! These words go between the first shards of two nodes, because only those are always connected. The body is one
-//! encoded [`StepWord`].
+//! These messages travel between the first shards of two nodes, because only those shards are always connected. The
+//! body of a frame is one [`StepWord`], encoded with postcard.
+//!
+//! A `Revision` is a log index together with the group's *history*. The history lists the forced recoveries, in which
+//! an operator let the group continue without its quorum.
 
 use crate::admin::{decode, encode};
 use crate::error::WireError;
@@ -15,25 +24,27 @@ use core::fmt;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Revision, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// The members that group 0 wants a group to have.
+/// A request for a membership change: the members that group 0 (the metadata group) wants a group to have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wishes {
-    /// The entry of group 0 that last changed these wishes. It is the same each time that they are repeated.
+    /// The version of this request, which is the entry of group 0 that last changed it. It stays the same when the
+    /// request is repeated.
     pub wanted_at: Revision,
-    /// The configuration that they were made for: [`Report::actual`]. Wishes that the group has taken already may
-    /// name an earlier one of the same history.
+    /// The configuration for which this request was made, as reported in [`Report::actual`]. If the group has already
+    /// accepted the request, a repetition may name an earlier configuration of the same history.
     pub expected: Revision,
-    /// The nodes that shall vote.
+    /// The nodes that should have a voting replica.
     pub voters: Vec<NodeId>,
-    /// The nodes that shall have a replica without a vote.
+    /// The nodes that should have a non-voting replica.
     pub passive: Vec<NodeId>,
-    /// Nodes that have another data directory now. Each gets a new replica, unless its member answers.
+    /// The nodes whose data directories were replaced. Each gets a new replica, unless its existing member still
+    /// responds.
     pub renew: Vec<NodeId>,
 }
 
 impl Wishes {
-    /// These voters, and nobody else.
+    /// Creates a request for exactly these voters, without non-voting replicas.
     #[must_use]
     pub fn new(wanted_at: Revision, expected: Revision, voters: Vec<NodeId>) -> Self {
         Self {
@@ -45,20 +56,20 @@ impl Wishes {
     }
 }
 
-/// Asks the leader of a group to work towards some members, and to report.
+/// Asks a group's leader to work towards the desired members, and to report its configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Step {
-    /// The group.
+    /// The id of the group.
     pub group: GroupId,
-    /// Its stamp.
+    /// The generation number that distinguishes groups with the same id.
     pub stamp: Stamp,
-    /// `None` only asks for a report.
+    /// The desired members, or `None` to ask only for a report.
     pub wishes: Option<Wishes>,
 }
 
 impl Step {
-    /// A step for this group.
+    /// Creates a step from its fields.
     #[must_use]
     pub const fn new(group: GroupId, stamp: Stamp, wishes: Option<Wishes>) -> Self {
         Self {
@@ -69,39 +80,39 @@ impl Step {
     }
 }
 
-/// A replica that is being filled.
+/// The progress of a learner, a new replica that is catching up before it may vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Filling {
-    /// Its number.
+    /// The learner's replica number.
     pub replica: ReplicaNumber,
-    /// Its node.
+    /// The learner's node.
     pub node: NodeId,
-    /// What it has received of the group's state.
+    /// An estimate of how many bytes of the group's state the learner has received.
     pub done_bytes: u64,
-    /// What it still lacks, as an estimate.
+    /// An estimate of how many bytes the learner still lacks.
     pub left_bytes: u64,
 }
 
-/// Why a group does not get nearer to the members that are wanted.
+/// The reason why a group makes no progress towards the desired members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Hold {
-    /// The wishes were made for another configuration than the reported one.
+    /// The request was made for a different configuration than the reported one.
     Unexpected,
-    /// The group has taken newer wishes, or wishes of another history of group 0.
+    /// The group has accepted a newer request, or the request comes from a different history of group 0.
     Outdated,
-    /// The wishes name no voter, too many, or a node twice.
+    /// The request names no voter, too many voters or members, or the same node twice.
     Invalid,
-    /// The group has used up the numbers for its replicas.
+    /// The group has used up its replica numbers.
     NoNumbers,
-    /// The replica on this node does not answer, or was not created yet.
+    /// The replica on this node does not respond, or has not been created yet.
     Silent(NodeId),
-    /// Too few of the next voters are up to date.
+    /// Too few voters of the next configuration are up to date.
     NoQuorum {
-        /// The number of those that are.
+        /// The number of voters that are up to date.
         up_to_date: u16,
-        /// The number that the group needs.
+        /// The number of up-to-date voters that the group needs.
         needed: u16,
     },
 }
@@ -122,72 +133,76 @@ impl fmt::Display for Hold {
     }
 }
 
-/// The committed configuration of a group, from its leader.
+/// A leader's report of its group's committed configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
-    /// The group.
+    /// The id of the group.
     pub group: GroupId,
-    /// Its stamp.
+    /// The generation number that distinguishes groups with the same id.
     pub stamp: Stamp,
-    /// The group's history, and the index of the configuration. The first one has index 0.
+    /// The version of the configuration: the group's history, and the configuration's log index. The initial
+    /// configuration has index 0.
     pub actual: Revision,
-    /// The last wishes that the configuration has taken.
+    /// The version (`Wishes::wanted_at`) of the last request that the configuration reflects.
     pub wanted_at: Revision,
-    /// The node that leads.
+    /// The node of the group's leader.
     pub leader: NodeId,
-    /// All who vote, also those who are about to leave.
+    /// All voters, including those that are about to leave.
     pub voters: Vec<(ReplicaNumber, NodeId)>,
-    /// The voters are changing, so `voters` has the old and the new ones.
+    /// Whether the group is in joint consensus. If so, `voters` contains both the old and the new voters.
     pub is_joint: bool,
-    /// The members that never vote.
+    /// The members that are meant to stay non-voting.
     pub passive: Vec<(ReplicaNumber, NodeId)>,
-    /// The members that shall vote once they are filled.
+    /// The members that are meant to vote once they have caught up.
     pub learners: Vec<Filling>,
-    /// The wishes of `wanted_at` are fulfilled. A leader says so once for each step, and then forgets them.
+    /// Whether the request with the version `wanted_at` is fulfilled. A leader reports this once for each `Step`, and
+    /// then forgets the request.
     pub is_settled: bool,
-    /// Why they are not, unless the group is on its way.
+    /// The reason why the request is not being fulfilled. `None` if it is fulfilled, or if the group is making
+    /// progress.
     pub hold: Option<Hold>,
 }
 
-/// The answer to a step from a node that does not lead the group.
+/// The response to a `Step` from a node that is not the group's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Hint {
-    /// The group.
+    /// The id of the group.
     pub group: GroupId,
-    /// The node that leads. `None` if the sender knows none, or has no replica.
+    /// The node of the group's leader. `None` if the sender knows no leader, or has no replica of the group.
     pub leader: Option<NodeId>,
 }
 
 impl Hint {
-    /// This node leads the group, as far as the sender knows.
+    /// Creates a hint that names the leader of `group`, as far as the sender knows it.
     #[must_use]
     pub const fn new(group: GroupId, leader: Option<NodeId>) -> Self {
         Self { group, leader }
     }
 }
 
-/// The body of a frame `PeerSteps`.
+/// A message about a membership change. It is the body of a `PeerSteps` frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StepWord {
-    /// To a member of the group.
+    /// A request from the leader of group 0 (the metadata group) to a member of a group.
     Step(Step),
-    /// To the leader of group 0.
+    /// A report from a group's leader to the leader of group 0.
     Report(Report),
-    /// To the leader of group 0.
+    /// Tells the leader of group 0 that the sender is not the group's leader.
     Hint(Hint),
-    /// To the leader of this group: group 0 has this configuration, and needs no further report of it.
+    /// Tells a group's leader that group 0 has recorded this configuration, and needs no further report of it.
     Noted(GroupId, Revision),
-    /// To the leader of group 0: this group has invited the sender, whose log can hold no more groups.
+    /// Tells the leader of group 0 that this group has asked the sender to create a replica, but the sender's log
+    /// cannot hold any more groups.
     NoSlot(GroupId),
 }
 
-/// Appends a frame with this word.
+/// Appends a `PeerSteps` frame with `message` to `out`.
 ///
 /// # Errors
-/// When it cannot be encoded. Nothing is appended then.
+/// Fails if the message cannot be encoded. Nothing is appended in that case.
 pub fn write_step_word(out: &mut Vec<u8>, message: &StepWord) -> Result<(), WireError> {
     write_encoded(out, AnyKind::PeerSteps, message)
 }
@@ -208,10 +223,10 @@ pub(super) fn write_encoded(
     Ok(())
 }
 
-/// Reads the body of a frame.
+/// Decodes the body of a `PeerSteps` frame.
 ///
 /// # Errors
-/// When it is no such word.
+/// Fails if the body is malformed.
 pub fn step_word(body: &[u8]) -> Result<StepWord, WireError> {
     decode("a word about members", body)
 }

@@ -1,5 +1,8 @@
-//! A checkpoint on its way to a member that needs the state: its leader has released the next entries, or its machine
-//! has stopped.
+//! Encodes and decodes the messages of a *stream*, the transfer of a checkpoint (a snapshot) from a leader to a member.
+//! This is Margay's form of Raft's InstallSnapshot.
+//!
+//! A member needs the checkpoint if the leader has discarded the entries that the member needs next, or if the member's
+//! state machine has stopped. The leader offers the checkpoint, and the member requests a few chunks at a time.
 //!
 //! ```text
 //!   leader ── Offer ──> member ── Ask, some chunks at a time ──> leader ── Chunk ──> ...
@@ -10,7 +13,9 @@
 //!   │ bytes in all │ hash of the whole     │ effect chain     │ bytes of a chunk ...
 //! ```
 //!
-//! An offer says how many chunks there are (`count`). A member that knows of none asks for the state at 0.
+//! All three messages have this layout, and leave the fields that they do not need zero. `says` is the type of the
+//! message. The `index` and the second `term` are the position of the checkpoint. In an `Offer`, `count` is the total
+//! number of chunks. In a `Chunk`, `first` is the chunk's number and `crc` is its checksum.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -23,54 +28,54 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 const WHAT: &str = "a word about a stream";
 
-/// One word of a replica to another of its group.
+/// One message in the transfer of a checkpoint between two replicas of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamWord<'a> {
-    /// From whom, to whom.
+    /// The group, the sender and the receiver.
     pub envelope: Envelope,
     /// The sender's term.
     pub term: Term,
-    /// The position of the checkpoint.
+    /// The position of the last log entry that the checkpoint includes.
     pub at: Position,
-    /// What it says.
+    /// The type and the content of the message.
     pub says: StreamSays<'a>,
 }
 
-/// What a word about a stream says.
+/// The content of a message in the transfer of a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamSays<'a> {
-    /// The leader has this checkpoint for a member that needs it.
+    /// The leader offers a checkpoint to a member that needs it.
     Offer(StreamOffer),
-    /// The member wants `count` chunks from `first` on.
+    /// The member requests `count` chunks, starting at `first`.
     Ask {
         /// The number of the first chunk.
         first: u32,
-        /// How many.
+        /// The number of chunks. A request for 0 chunks only keeps the transfer alive.
         count: u32,
     },
-    /// One chunk.
+    /// The leader sends one chunk of the checkpoint.
     Chunk {
-        /// Its number.
+        /// The number of the chunk.
         number: u32,
-        /// Its bytes.
+        /// The content of the chunk.
         bytes: &'a [u8],
     },
 }
 
-/// What a member must know of a checkpoint before it takes it.
+/// The description of a checkpoint, which a member needs before it accepts the transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamOffer {
-    /// Number of chunks.
+    /// The number of chunks.
     pub chunks: u32,
-    /// Bytes of all chunks.
+    /// The total size of all chunks.
     pub bytes: u64,
-    /// 128-bit hash of all chunks.
+    /// The 128-bit hash of all chunks.
     pub hash: [u8; 16],
-    /// The effect chain at the checkpoint.
+    /// The effect chain at the checkpoint. This is the running hash of the state machine's results, with which replicas
+    /// detect that they have diverged.
     pub effect_chain: [u8; 16],
 }
 
-/// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {
@@ -94,7 +99,7 @@ const OFFER: u8 = 1;
 const ASK: u8 = 2;
 const CHUNK: u8 = 3;
 
-/// Appends a frame with this word.
+/// Appends a `PeerStream` frame with `message` to `out`.
 pub fn write_stream(out: &mut Vec<u8>, message: &StreamWord<'_>) {
     let mut layout = Layout {
         envelope: message.envelope.into(),
@@ -136,10 +141,11 @@ pub fn write_stream(out: &mut Vec<u8>, message: &StreamWord<'_>) {
     frame.finish();
 }
 
-/// Reads a frame's body.
+/// Decodes the body of a `PeerStream` frame.
 ///
 /// # Errors
-/// When it is cut off or damaged, or says what this version does not know.
+/// Fails if the body has the wrong length, if a chunk does not match its checksum, or if this version does not know the
+/// type of the message.
 pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
     let (head, remainder) = layout::take::<Layout>(WHAT, body)?;
     let says = match head.says {

@@ -1,23 +1,28 @@
 //! Margay is a server for replicated state machines on bare-metal Linux.
 //!
-//! Use this crate to build a server with your own machines: see [`Server`]. The crate `margay-machine` explains how to
-//! write a machine, and `margay-client` connects programs to a cluster.
+//! Use this crate to build a server with your own state machines: see [`Server`]. The crate `margay-machine` explains
+//! how to write a machine, and `margay-client` connects programs to a cluster.
 //!
 //! # How it works
 //!
-//! A *group* is one replicated log with its machine. A *shard* is one core of a node with all its groups. Each part of
-//! a shard has one task:
+//! A *node* is one server process. A *group* is one Raft log together with its state machine. A *shard* is one core of
+//! a node, with the replicas of groups that run on that core. Each part of a shard has one task:
 //!
 //! | part | task |
 //! | --- | --- |
-//! | `margay-raft` | decides which entries are committed |
-//! | `margay-machine` | applies them |
-//! | [`storage`] | makes them durable: one log per shard |
-//! | [`shard`] | connects the three for one core |
-//! | [`runtime`] | talks to Linux: I/O drivers, sockets, cores |
+//! | `margay-raft` | decides which log entries are committed |
+//! | `margay-machine` | applies the committed entries |
+//! | [`storage`] | makes entries durable, in one log per shard |
+//! | [`shard`] | connects Raft, the machines and the storage on one core |
+//! | [`runtime`] | interfaces with Linux: I/O drivers, sockets, cores |
 //!
-//! The simulator replaces only [`runtime`]. The modules of this crate are public for Margay's own tests and simulator;
-//! programs should use [`Server`] only.
+//! These invariants hold:
+//!
+//! * Each shard has its own connections, replicas and log, and shares them with no other shard.
+//! * The deterministic simulator runs the same code as a real node, and replaces only [`runtime`].
+//!
+//! The modules `admin`, `codes`, `config`, `limits`, `runtime`, `shard` and `storage` are public for Margay's own tests
+//! and simulator. Programs should use only [`Server`], the allocator, and `testing` in their tests.
 
 mod server;
 mod service;
@@ -27,8 +32,9 @@ pub mod testing;
 pub use margay_engine::admin::recovery::decisions as recovery;
 pub use margay_engine::{admin, codes, limits, shard, storage};
 pub use margay_node::{config, runtime};
-/// The allocator of the `margay` binary. Many small buffers are made on one core and freed on it again, which is what
-/// it is best at. A library cannot choose the allocator of a program, so name it in your server:
+/// The memory allocator of the `margay` binary. It is fastest for small buffers that are allocated and freed on the
+/// same core, and Margay uses many of those. A library cannot choose a program's allocator, so declare it in your
+/// server:
 ///
 /// ```no_run
 /// #[global_allocator]
@@ -41,22 +47,23 @@ pub use margay_node::{config, runtime};
 pub use runtime::host::allocator::Allocator;
 pub use server::Server;
 
-/// The examples of the README compile.
+/// Compiles the examples in the README as doc tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-/// The machines of the manual run. Its clients need a server: see `tests/cluster/manual.rs`.
+/// Runs the example machines of the manual as doc tests. The manual's example clients need a server, so
+/// `tests/cluster/manual.rs` tests them.
 #[cfg(doctest)]
 #[doc = include_str!("manual/machines.md")]
 struct MachinesChapter;
 
-/// The manual's map with expiry runs.
+/// Runs the manual's example of a map with expiry as a doc test.
 #[cfg(doctest)]
 #[doc = include_str!("manual/keeping.md")]
 struct KeepingChapter;
 
-/// The manual's machine with two versions runs.
+/// Runs the manual's example of a machine with two versions as a doc test.
 #[cfg(doctest)]
 #[doc = include_str!("manual/changing.md")]
 struct ChangingChapter;

@@ -1,4 +1,6 @@
-//! The `margay` binary: the server with the machines that come with Margay, and the operators' commands.
+//! The `margay` binary: the server with the built-in state machines, and the command line for operators.
+//!
+//! It uses only the public API of the crate `margay`, like a server with custom machines.
 
 #[global_allocator]
 static ALLOCATOR: margay::Allocator = margay::Allocator;

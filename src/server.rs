@@ -1,6 +1,6 @@
-//! A Margay server with its whole command line, for binaries with your own machines.
+//! Builds a server binary with Margay's complete command line and your own state machines.
 //!
-//! The `margay` binary contains the machines that come with Margay. A binary with your own takes three lines:
+//! The `margay` binary contains only the built-in machines. A binary with your own machine takes three lines:
 //!
 //! ```no_run
 //! use margay_resources::bench::Bench;
@@ -10,7 +10,7 @@
 //! }
 //! ```
 //!
-//! For the speed of the `margay` binary, also name its [`Allocator`](crate::Allocator).
+//! To be as fast as the `margay` binary, also make [`Allocator`](crate::Allocator) the global allocator.
 
 use crate::service;
 use margay_command::Program;
@@ -26,7 +26,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-/// A server binary: the command line, and the machines that groups can run.
+/// A builder for a server binary. It combines Margay's command line with the state machines that the server's Raft
+/// groups can run.
 #[derive(Clone, Default)]
 pub struct Server {
     machines: Registry,
@@ -35,17 +36,20 @@ pub struct Server {
 }
 
 impl Server {
-    /// A server without machines.
+    /// Creates a server without any machines.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a machine. Keyspaces refer to it by this name. If it is described, as the crate `margay-json` explains, the
-    /// command line and the gateway can call it.
+    /// Registers the state machine `M` under `name`. A keyspace (a named set of groups) selects its machine by this
+    /// name.
+    ///
+    /// If the machine has a JSON description, as the crate `margay-json` explains, the command line and the JSON
+    /// gateway can call it.
     ///
     /// # Panics
-    /// If the name is already taken.
+    /// Panics if the name is already taken.
     #[must_use]
     pub fn machine<M: Operations>(self, name: &'static str) -> Self {
         Self {
@@ -55,7 +59,7 @@ impl Server {
         }
     }
 
-    /// Adds the machines that come with Margay.
+    /// Registers the built-in machines, such as `kv`, `map`, `lock` and `queue`.
     #[must_use]
     pub fn ready_machines(self) -> Self {
         Self {
@@ -65,21 +69,21 @@ impl Server {
         }
     }
 
-    /// Sets the version of the application, which `--version` prints before Margay's.
+    /// Sets the version of the application, which `--version` prints before Margay's version.
     #[must_use]
     pub fn version(self, version: &'static str) -> Self {
         let version = Some(version);
         Self { version, ..self }
     }
 
-    /// Runs the command in the arguments of the process, and returns its exit code.
+    /// Parses the process's command line, runs the subcommand, and returns the exit code.
     #[must_use]
     pub fn main(self) -> ExitCode {
         allocator::tune();
         self.execute(std::env::args_os()).into()
     }
 
-    /// Does what these arguments say; the first is the name of the program.
+    /// Runs the subcommand that `arguments` specify. The first argument is the name of the program.
     pub(crate) fn execute(self, arguments: impl IntoIterator<Item = OsString>) -> Exit {
         let machines = self.machines.machine::<System>(system::MACHINE);
         let inspected = LazyLock::new(|| machines.clone().inspect());

@@ -1,8 +1,12 @@
-//! Runs a node, from the start of its shards to their end.
+//! Runs a node: starts one shard (a thread with its own log and replicas) per core, and waits until the shards have
+//! stopped.
 //!
 //! ```text
-//!   disk probed ──> shards' threads ──> the first: manifest ──> each: boot (recovery, restart batch) ──> serve
+//!   probe the disk ──> start the threads ──> shard 0: update the manifest ──> each shard: recover its log ──> serve
 //! ```
+//!
+//! The *manifest* is the file with the node's identity and the list of its logs. The other shards wait for shard 0 to
+//! update it, as `preparation` describes.
 
 mod disk;
 mod preparation;
@@ -42,7 +46,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-/// What every shard of a node needs to start.
+/// The data that every shard of a node needs in order to start.
 #[derive(Clone)]
 struct BootPlan {
     data: PathBuf,
@@ -54,10 +58,11 @@ struct BootPlan {
     lacks_security_mode: bool,
 }
 
-/// Runs the shards of a node until it is told to stop. Returns the reason if a shard stopped by itself.
+/// Runs the shards of a node until they stop. Returns the error code if a shard stopped by itself, and `None` if the
+/// node was asked to stop.
 ///
 /// # Errors
-/// If the operating system refuses something, or a shard cannot start.
+/// Fails if the operating system refuses a resource, if a shard cannot start, or if the data directory disappears.
 pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Code>, RuntimeError> {
     let PreparedNode {
         mut config,
@@ -77,7 +82,7 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
     watch_memory(&config, &shards)?;
     let (limits, reserved) = (resource_limits::process_limits(), config.http_descriptors());
     let shares = resource_limits::descriptor_shares_reserving(limits, shards.len(), reserved)?;
-    // It comes before the first write, so that it answers if the disk does not.
+    // Open the HTTP port before the first disk write, so that it answers probes even if the disk hangs.
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
     let (disk, driver) = disk::prepare(&config)?;
     let [boot_id, seed, secret] = draw()?;
@@ -139,6 +144,7 @@ fn executor_config(config: &Config, shards: Vec<ShardPlacement>) -> ExecutorConf
     }
 }
 
+/// Turns busy-polling off, with a warning, if it is configured but unsuitable for the shards' cores.
 fn review_polling(config: &mut Config, shards: &[ShardPlacement]) {
     if config.poll_us > 0
         && let Some(reason) = HostCores::detect().reason_not_to_poll(shards)
@@ -159,7 +165,8 @@ fn watch_memory(config: &Config, shards: &[ShardPlacement]) -> Result<(), Runtim
     })
 }
 
-/// Groups that exist go on with a flawed type.
+/// Logs a warning for each flaw that the inspection has found in the types of a state machine. A flaw does not prevent
+/// the start, because existing groups continue to run with the flawed type.
 fn warn_of_flaws(machines: &Registry) {
     for machine in machines.names() {
         for flaw in machines
@@ -172,7 +179,7 @@ fn warn_of_flaws(machines: &Registry) {
     }
 }
 
-/// Starts the threads that TLS needs.
+/// Starts the threads that perform TLS handshakes and reload renewed certificates.
 fn secure(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
     let (handshakes, shards) = (Arc::downgrade(&security.handshakes), shards.to_vec());
     let started = thread::Builder::new()
@@ -188,7 +195,7 @@ fn secure(security: &Security, shards: &[ShardPlacement]) -> Result<(), RuntimeE
     certificates::watch(&security.store)
 }
 
-/// Whom the HTTP port serves. `None` if it has no TLS.
+/// Returns the TLS policy of the HTTP port, or `None` if the port has no TLS.
 fn protection(config: &Config, security: &Security) -> Option<HttpTlsPolicy> {
     let http = config.security.as_ref()?.http;
     Some(HttpTlsPolicy {
@@ -199,7 +206,7 @@ fn protection(config: &Config, security: &Security) -> Option<HttpTlsPolicy> {
     })
 }
 
-/// Opens the HTTP port, if there is to be one.
+/// Opens the HTTP port for metrics and probes, if `http.listen` is set.
 fn monitor(
     config: &Config,
     security: Option<&Security>,
@@ -220,8 +227,9 @@ fn monitor(
     config.http_listen.map(start).transpose()
 }
 
-/// Stops all shards if the data directory disappears. The watch starts with the first shard, because the logs are
-/// created before that. If the kernel refuses a thread for it, the node runs without.
+/// Starts a thread that stops all shards if the data directory disappears. Its checks begin only once shard 0 is
+/// running, because the log files may not exist before that. Returns `None` if the thread cannot be started, and the
+/// node then runs without it.
 fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option<DirectoryWatch> {
     let code = Code::DirectoryGone;
     let all = shards.clone();
@@ -235,13 +243,14 @@ fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option
     let log_count = u32::try_from(shards.ids().count()).ok()?;
     let watch = DirectoryWatch::start(data, lock, log_count, give_up).ok()?;
     let begin = watch.start_trigger();
-    // Nothing else is in a mailbox of a shard that has just been started.
+    // `visit` fails if the mailbox is full, but the mailbox of a shard that has just been started is empty.
     let _ = shards.visit(ShardId::FIRST, Box::new(move |_| begin()));
     Some(watch)
 }
 
 impl BootPlan {
-    /// Makes a shard, on its own thread. Steps that block come first, before the loop runs.
+    /// Creates a shard. Called on the shard's own thread, before its event loop runs. The blocking wait for shard 0
+    /// therefore happens here, and not in the returned future.
     fn make(
         self,
         preparation: &Preparation,
@@ -274,7 +283,7 @@ impl BootPlan {
             }
             ShardRole::Other(Some(manifest)) => (manifest, None),
             ShardRole::Other(None) => {
-                // Shard 0 reports the reason and tells the others to stop, which ends the pause.
+                // Shard 0 reports its error and asks the other shards to stop, which ends this pause early.
                 let _ = environment.disk.pause(STOP_AWAITED).await;
                 return Err(RuntimeError::Core {
                     message: "the first shard of this node did not start".to_owned(),
@@ -314,7 +323,8 @@ impl BootPlan {
     }
 }
 
-/// Refuses a log that has more segments than the process may open. It would reach the limit later, at a worse moment.
+/// Fails if a log has more segment files than its share of the file descriptors allows. Without this check, the node
+/// would reach the limit later, at a worse moment.
 fn require_descriptors(
     segments: usize,
     segments_max: usize,
@@ -327,22 +337,23 @@ fn require_descriptors(
     let available = resource_limits::process_limits().descriptors;
     Err(RuntimeError::TooFewDescriptors {
         available,
-        // Half of the additional descriptors of a shard are for segments.
+        // A shard uses only half of any additional descriptors for segments, so it needs two for each missing one.
         needed: available + 2 * missing * u64::from(shards),
     })
 }
 
-/// How a shard gets the manifest of the node.
+/// How a shard obtains the node's manifest.
 enum ShardRole {
-    /// It prepares the node and publishes the manifest.
+    /// Shard 0, which reads and updates the manifest, and publishes it to the other shards.
     First(Publisher),
-    /// It has the manifest from the first shard; `None` if that did not start.
+    /// Another shard, with the manifest that shard 0 has published. `None` if shard 0 failed to start.
     Other(Option<NodeManifest>),
 }
 
-/// How long a shard waits to be told to stop if the first one did not start.
+/// How long a shard waits for the request to stop after shard 0 has failed to start.
 const STOP_AWAITED: Duration = Duration::from_secs(10);
 
+/// Converts the error of a shard that could not start to the error that the node reports.
 fn not_booted(error: &BootError) -> RuntimeError {
     let code = match error {
         BootError::Storage(error) | BootError::Recovery(RecoveryError::Storage(error)) => {
@@ -381,7 +392,8 @@ fn storage_code(error: &StorageError) -> Code {
     }
 }
 
-/// Missing permissions and a read-only file system are not failures of the device.
+/// Returns a directory error if `error` is caused by missing permissions or a read-only file system. These must not be
+/// reported as failures of the device.
 fn refused_file(error: &StorageError) -> Option<RuntimeError> {
     let StorageError::Io { path, cause, .. } = error else {
         return None;
@@ -450,7 +462,8 @@ fn facts(
     }
 }
 
-/// Draws three random numbers: the id of this process, a seed, and a secret.
+/// Returns three random numbers from the kernel: the boot id (which identifies this run of the process), the seed for
+/// election timeouts, and the secret from which the ids of new logs are derived.
 fn draw() -> Result<[u64; 3], RuntimeError> {
     let mut bytes = [[0; 8]; 3];
     let wanted = bytes.as_flattened_mut();

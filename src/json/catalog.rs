@@ -1,9 +1,10 @@
-//! The descriptions of the machines of a binary.
+//! Lists the state machines of a server binary, so that their JSON descriptions can be looked up by name.
 
 use crate::description::Description;
 use margay_machine::Operations;
 
-/// The machines of a binary, by the names under which it registers them. A description is made when it is asked for.
+/// The state machines of a binary, by the names under which the binary registers them. Each lookup builds the machine's
+/// `Description` anew.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog(Vec<Entry>);
 
@@ -15,14 +16,14 @@ struct Entry {
 }
 
 impl Catalog {
-    /// Adds a machine of the binary's author. It takes the place of a ready machine with this name.
+    /// Adds a machine that the binary's author wrote. It replaces a built-in machine of the same name.
     #[must_use]
     pub fn own<M: Operations>(mut self, name: &'static str) -> Self {
         self.0.retain(|entry| entry.name != name);
         self.with::<M>(name, true)
     }
 
-    /// Adds a machine that comes with Margay, unless its name is taken.
+    /// Adds a built-in machine, which comes with Margay. Does nothing if the name is already taken.
     #[must_use]
     pub fn ready<M: Operations>(self, name: &'static str) -> Self {
         match self.0.iter().any(|entry| entry.name == name) {
@@ -41,28 +42,34 @@ impl Catalog {
         self
     }
 
-    /// The names of all machines, described or not.
+    /// Returns the names of all machines, including those that have no description.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.0.iter().map(|entry| entry.name)
     }
 
-    /// Whether the binary's author has registered a machine by this name.
+    /// Returns whether a machine of this name was added with `own`, and so is not built in.
     #[must_use]
     pub fn is_own(&self, name: &str) -> bool {
         self.0.iter().any(|it| it.name == name && it.is_own)
     }
 
-    /// The description of the machine that this binary registers by this name.
+    /// Returns the description of the machine that this binary registers under `name`, or `None` if there is no such
+    /// machine or it has no description.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<Description> {
         (self.0.iter().find(|entry| entry.name == name)?.describe)()
     }
 
-    /// The description of a group's machine, which its nodes have `registered` by one name and which has its
-    /// `Machine::NAME`. Their binary may be another, and a command of the wrong machine may decode and destroy data.
+    /// Returns the description of the machine that a group runs. `registered` is the name under which the group's nodes
+    /// have registered the machine, and `name` is its `Machine::NAME`.
+    ///
+    /// The nodes may run a different binary, in which `registered` stands for a different machine. A command for the
+    /// wrong machine could decode successfully and destroy data. The description must therefore match `name`. If the
+    /// machine that is registered here as `registered` does not match, and `name` is given, the other machines are
+    /// searched.
     ///
     /// # Errors
-    /// Why this binary has none.
+    /// Returns a message for the user if this binary lacks the machine, or if the machine has no description.
     pub fn find(&self, registered: &str, name: Option<&str>) -> Result<Description, String> {
         let is_it = |it: &Description| it.name() == name;
         let others = self.0.iter().filter(|_| name.is_some());

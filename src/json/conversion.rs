@@ -1,4 +1,4 @@
-//! Converts the values of one Rust type between JSON and the bytes of the machine's codec.
+//! Converts the values of a Rust type between JSON and the binary encoding that the state machine uses.
 
 use crate::mistake::Mistake;
 use crate::tree::Tree;
@@ -7,30 +7,31 @@ use margay_machine::{Decode, Encode, Never};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-/// A type that has a JSON form. Those that derive `Serialize`, `Deserialize` and `JsonSchema` are their own form.
+/// A type that can be represented in JSON, through another type that is called its *form*. A type that derives
+/// `Serialize`, `Deserialize` and `JsonSchema` implements this trait automatically, and is its own form.
 ///
-/// Implement `Json<'a, ByHand>` for a type that has a codec of its own instead of serde's.
+/// Implement `Json<'a, ByHand>` for a type that has a custom codec and does not use serde.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no JSON form",
     note = "the types of a described machine need `#[derive(Serialize, Deserialize, JsonSchema)]`"
 )]
 pub trait Json<'a, By>: Sized {
-    /// The type that stands for this one in JSON.
+    /// The type that represents `Self` in JSON.
     type Form: Serialize + Deserialize<'a> + JsonSchema;
 
-    /// The value that the form stands for.
+    /// Converts the JSON form to the value that it represents.
     fn from_form(form: Self::Form) -> Self;
 
-    /// The form of this value.
+    /// Converts this value to its JSON form.
     fn into_form(self) -> Self::Form;
 }
 
-/// Marks the implementation of [`Json`] that types get from their derives.
+/// Marks the automatic implementation of [`Json`], for types that derive `Serialize`, `Deserialize` and `JsonSchema`.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct BySerde;
 
-/// Marks all other implementations of [`Json`].
+/// Marks a manual implementation of [`Json`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ByHand;
@@ -47,7 +48,7 @@ impl<'a, T: Serialize + Deserialize<'a> + JsonSchema> Json<'a, BySerde> for T {
     }
 }
 
-/// The form of [`Never`].
+/// The JSON form of [`Never`]. It has no values, so its schema is `false`.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NoValue {}
 
@@ -77,7 +78,8 @@ impl Json<'_, ByHand> for Never {
     }
 }
 
-/// The functions of this file for one type. A macro makes them, because the type may borrow from its input.
+/// The functions `name`, `schema`, `encode` and `decode`, instantiated for one type. The macro `describe!` builds this
+/// struct. A generic function could not, because the type may borrow from its input and so differs for each lifetime.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Conversion {

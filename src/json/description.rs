@@ -1,4 +1,6 @@
-//! All that is known of a machine's operations, events and options, without their Rust types.
+//! Describes the operations, events and options of a state machine, so that a caller can use the machine without
+//! knowing its Rust types. A description holds a JSON schema for each type, and functions that convert between JSON and
+//! the machine's binary encoding.
 
 use crate::conversion::Conversion;
 use crate::mistake::Mistake;
@@ -11,7 +13,8 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value};
 use std::any::Any;
 
-/// A machine as the shell and other languages see it.
+/// The interface of a state machine, for the command line and for programs in other languages. It has the JSON schemas
+/// of the machine's operations, events and options, and converts between JSON and their binary encoding.
 #[derive(Debug)]
 pub struct Description {
     name: Option<&'static str>,
@@ -19,22 +22,22 @@ pub struct Description {
     operations: Vec<Operation>,
     event: Type,
     options: Type,
-    /// Encodes the options of a version as the newest one does.
+    /// Converts options that the given version of the machine encoded to the encoding of the newest version.
     newest_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
     definitions: Definitions,
 }
 
-/// Whether an operation changes the state.
+/// Whether an operation may change the machine's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
-    /// It may, and it goes through the log.
+    /// An operation that may change the state. It goes through the replicated log.
     Command,
-    /// It only looks.
+    /// An operation that only reads the state.
     Query,
 }
 
-/// A command or a query.
+/// The description of one command or query of a state machine.
 #[derive(Debug)]
 pub struct Operation {
     kind: Kind,
@@ -53,7 +56,7 @@ struct Type {
 }
 
 impl Kind {
-    /// `command` or `query`.
+    /// Returns the name of the kind: `command` or `query`.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -64,43 +67,46 @@ impl Kind {
 }
 
 impl Operation {
-    /// Whether it is a command or a query.
+    /// Returns whether the operation is a command or a query.
     #[must_use]
     pub const fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// Its number on the wire.
+    /// Returns the number that identifies the operation on the wire.
     #[must_use]
     pub const fn id(&self) -> OperationId {
         self.id
     }
 
-    /// The name of its type, as `serde(rename)` leaves it. A name that an earlier operation has gets the id appended.
+    /// Returns the name of the operation's input type, after any `serde(rename)`. If an earlier operation of the same
+    /// kind has that name, this operation's id is appended.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether the role `read` is enough: for a query, and for one of [`Machine::COMMANDS_FOR_READERS`].
+    /// Returns whether a client with the role `read` may send the operation. This is true for queries, and for the
+    /// commands in [`Machine::COMMANDS_FOR_READERS`].
     #[must_use]
     pub const fn is_for_readers(&self) -> bool {
         self.is_for_readers
     }
 
-    /// Whether it holds something until its session ends: see [`Machine::COMMANDS_THAT_HOLD`].
+    /// Returns whether the operation acquires something, such as a lock, that is held until the client's session ends.
+    /// See [`Machine::COMMANDS_THAT_HOLD`].
     #[must_use]
     pub const fn holds_for_session(&self) -> bool {
         self.holds_for_session
     }
 
-    /// The schema of its input.
+    /// Returns the JSON schema of the operation's input.
     #[must_use]
     pub const fn input(&self) -> &Value {
         &self.input.schema
     }
 
-    /// The schema of its output.
+    /// Returns the JSON schema of the operation's output.
     #[must_use]
     pub const fn output(&self) -> &Value {
         &self.output.schema
@@ -108,55 +114,57 @@ impl Operation {
 }
 
 impl Description {
-    /// The description of a machine; `None` unless it is `described by margay_json`.
+    /// Returns the description of the machine `M`, or `None` if its `operations!` macro lacks the line
+    /// `described by margay_json;`.
     #[must_use]
     pub fn of<M: Operations>() -> Option<Self> {
         Some(*M::description()?.downcast().ok()?)
     }
 
-    /// See [`Machine::NAME`].
+    /// Returns the machine's [`Machine::NAME`].
     #[must_use]
     pub const fn name(&self) -> Option<&'static str> {
         self.name
     }
 
-    /// See [`Machine::VERSION`].
+    /// Returns the machine's [`Machine::VERSION`].
     #[must_use]
     pub const fn version(&self) -> u32 {
         self.version
     }
 
-    /// The commands and queries, as they are listed.
+    /// Returns the commands and queries, in the order in which the machine's `operations!` macro lists them.
     #[must_use]
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    /// The schema of the events; `false` if there are none.
+    /// Returns the JSON schema of the machine's events. The schema is `false` if the machine has no events.
     #[must_use]
     pub const fn event(&self) -> &Value {
         &self.event.schema
     }
 
-    /// The schema of the options.
+    /// Returns the JSON schema of the machine's options.
     #[must_use]
     pub const fn options(&self) -> &Value {
         &self.options.schema
     }
 
-    /// The types that schemas refer to as `#/$defs/NAME`.
+    /// Returns the schemas of the named types, to which other schemas refer as `#/$defs/NAME`.
     #[must_use]
     pub const fn definitions(&self) -> &Map<String, Value> {
         &self.definitions
     }
 
-    /// The schema itself, or the one that it refers to.
+    /// Follows the `$ref` of `schema` to the definition of the type. Returns `schema` itself if it is not a reference.
     #[must_use]
     pub fn resolve<'a>(&'a self, schema: &'a Value) -> &'a Value {
         schema::resolve(&self.definitions, schema)
     }
 
-    /// What the author says about a type; empty if nothing. A wrapper speaks before the type in it.
+    /// Returns the documentation of a type, or an empty string if there is none. If the type wraps another type, the
+    /// wrapper's documentation takes precedence.
     #[must_use]
     pub fn about<'a>(&'a self, schema: &'a Value) -> &'a str {
         let referred = |it: &&'a Value| self.definitions.get(schema::referred(it)?);
@@ -167,16 +175,17 @@ impl Description {
             .unwrap_or_default()
     }
 
-    /// What the author says about each field or variant of a type, and about the fields of the variants.
+    /// Returns the name and documentation of each documented field or variant of a type. The fields of variants are
+    /// included, as `Variant.field`.
     #[must_use]
     pub fn about_parts(&self, schema: &Value) -> Vec<(String, String)> {
         outline::parts(self.resolve(schema))
     }
 
-    /// Finds an operation.
+    /// Finds an operation by its kind and name.
     ///
     /// # Errors
-    /// There is none of this kind and name. The reason has the nearest name.
+    /// Fails if there is no operation of this kind and name. The error suggests a similar name, if there is one.
     pub fn operation(&self, kind: Kind, name: &str) -> Result<&Operation, Mistake> {
         let of_kind = || self.operations.iter().filter(|it| it.kind == kind);
         of_kind().find(|it| it.name == name).ok_or_else(|| {
@@ -190,10 +199,11 @@ impl Description {
         })
     }
 
-    /// Encodes an operation. For one that needs no fields, `null` and `{}` are the same.
+    /// Encodes the JSON input of an operation in the machine's binary encoding. For an operation without required
+    /// fields, `null` and `{}` are equivalent.
     ///
     /// # Errors
-    /// The input is not one of this operation.
+    /// Fails if `input` is not a valid input of this operation.
     pub fn encode(&self, operation: &Operation, input: &Value) -> Result<Vec<u8>, Mistake> {
         let (empty, kind) = (
             Value::from(Map::new()),
@@ -207,8 +217,9 @@ impl Description {
         self.encode_as(&operation.input, input)
     }
 
-    /// The key that chooses the group for this input, if the author has marked a field of text or bytes with
-    /// `#[schemars(extend("x-routing-key" = true))]`.
+    /// Returns the routing key of `input`, which selects the group that the operation is sent to. The machine's author
+    /// marks a text or bytes field as the key with `#[schemars(extend("x-routing-key" = true))]`. Returns `None` if the
+    /// input has no such key.
     #[must_use]
     pub fn routing_key(&self, operation: &Operation, input: &Value) -> Option<Vec<u8>> {
         let fields = self.resolve(operation.input())["properties"].as_object()?;
@@ -225,43 +236,45 @@ impl Description {
         Some(key.into_owned())
     }
 
-    /// The JSON of an operation's output.
+    /// Converts the encoded output of an operation to JSON text.
     ///
     /// # Errors
-    /// The bytes are not such an output, or JSON cannot express it.
+    /// Fails if the bytes are not an output of this operation, or if JSON cannot represent the output.
     pub fn output_json(&self, operation: &Operation, bytes: &[u8]) -> Result<String, Mistake> {
         self.json_of(&operation.output, bytes)
     }
 
-    /// The JSON of an event.
+    /// Converts an encoded event to JSON text.
     ///
     /// # Errors
-    /// As [`Self::output_json`].
+    /// Fails if the bytes are not an event of this machine, or if JSON cannot represent the event.
     pub fn event_json(&self, bytes: &[u8]) -> Result<String, Mistake> {
         self.json_of(&self.event, bytes)
     }
 
-    /// The JSON of options that this version of the machine wrote. No bytes stand for the defaults.
+    /// Converts options that were encoded by the given `version` of the machine to JSON. Empty `bytes` stand for the
+    /// default options.
     ///
     /// # Errors
-    /// As [`Self::output_json`].
+    /// Fails if `version` is newer than the machine's, if the bytes are not options of that version, or if JSON cannot
+    /// represent the options.
     pub fn options_json(&self, version: u32, bytes: &[u8]) -> Result<Value, Mistake> {
         let bytes = (self.newest_options)(version, bytes);
         let bytes = bytes.ok_or_else(|| Mistake::new("these are not options of the machine"))?;
         reading::parse(self.json_of(&self.options, &bytes)?.as_bytes())
     }
 
-    /// Encodes options for the newest version. Fields that are not given get their defaults.
+    /// Encodes JSON options for the newest version of the machine. Fields that `given` omits get their default values.
     ///
     /// # Errors
-    /// These are not options of the machine.
+    /// Fails if `given` does not match the machine's options.
     pub fn encode_options(&self, given: &Value) -> Result<Vec<u8>, Mistake> {
         let mut whole = self.options_json(self.version, &[])?;
         self.merge(self.options(), &mut whole, given);
         self.encode_as(&self.options, &whole)
     }
 
-    /// Structs are merged field by field, at any depth. Everything else is replaced.
+    /// Merges `given` into `whole`. Structs are merged field by field, at any depth. All other values are replaced.
     fn merge(&self, schema: &Value, whole: &mut Value, given: &Value) {
         let schema = self.resolve(schema);
         let schema = schema::optional(schema).map_or(schema, |it| self.resolve(it));
@@ -279,7 +292,7 @@ impl Description {
         }
     }
 
-    /// An input that the operation's schema allows.
+    /// Returns an example input for the operation, which is generated from its schema.
     #[must_use]
     pub fn example(&self, operation: &Operation) -> Value {
         outline::example(&self.definitions, operation.input(), 0)
@@ -295,7 +308,7 @@ impl Description {
     }
 }
 
-/// Collects the operations of a machine.
+/// Builds a [`Description`] from the operations of a machine. Used by the macro `describe!`.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Builder {

@@ -1,7 +1,8 @@
-//! Lets a machine describe itself, so that the shell and programs in other languages can call it with JSON.
+//! Lets a state machine describe itself, so that the command line and programs in other languages can call it with
+//! JSON.
 //!
-//! Add the line `described by margay_json;` to the machine's operations, and derive `JsonSchema` for its commands,
-//! queries, outputs, events and options. Their documentation becomes part of the description.
+//! Add the line `described by margay_json;` to the machine's `operations!` macro, and derive `JsonSchema` for its
+//! commands, queries, outputs, events and options. Their doc comments become part of the description.
 //!
 //! ```
 //! use margay_machine::{Apply, Commit, Context, Machine, Never, operations};
@@ -36,19 +37,22 @@
 //! assert_eq!(mistake.to_string(), "numbr: no such field; did you mean `number`?");
 //! ```
 //!
-//! The JSON of a type is serde's, except for what JavaScript would damage:
+//! A type has the JSON representation that serde gives it, except for values that JavaScript would corrupt:
 //!
 //! | type | JSON |
 //! | --- | --- |
-//! | an integer beyond ±(2^53 - 1) | a string of its digits; any integer of 64 bits or more may be sent so |
-//! | `Vec<u8>`, `&[u8]` | a string if the bytes are UTF-8, and otherwise `{"base64": ".."}`; either may be sent |
-//!
-//! JSON is converted in the client. The log and the machine see the same bytes as from a program in Rust.
+//! | an integer beyond ±(2^53 - 1) | a string of digits; an input may use this for any integer of 64 bits or more |
+//! | `Vec<u8>`, `&[u8]` | a string if the bytes are UTF-8, and otherwise `{"base64": ".."}`; an input may use either |
 //!
 //! ```text
-//!   JSON ── reading: checked against the schema ──> tree ── serde ──> command ── Encode ──> bytes
+//!   JSON ── reading: checked against the schema ──> Tree ── serde ──> command ── Encode ──> bytes
 //!   JSON <── writing ─────────────────────────────────────── serde ── output <── Decode ─── bytes
 //! ```
+//!
+//! The crate keeps two invariants:
+//!
+//! * JSON is converted in the client. The log and the machine see the same bytes as from a Rust client.
+//! * An input is validated against the same schema that the description publishes.
 
 mod catalog;
 mod conversion;
@@ -75,7 +79,7 @@ pub mod macros {
     pub use margay_machine::{Command, Machine, Query};
 }
 
-/// Called by `operations!`.
+/// Builds the description of a machine. Called by `operations!`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! describe {

@@ -1,22 +1,22 @@
-//! What is wrong with an input, and where.
+//! The error type of this crate, which says what is wrong with a JSON value and in which field.
 
 use std::fmt::{self, Display};
 
-/// A longer name or value is cut when it is repeated in a message.
+/// The maximum number of characters of a name or value that an error message quotes.
 const QUOTED_CHARACTERS_MAX: usize = 60;
 
-/// An input that a machine does not take.
+/// An error in an input for a state machine, or in the conversion of a machine's output to JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Mistake {
-    /// The path to the value, such as `jobs[2].priority`. It is empty for the input as a whole.
+    /// The path to the faulty value, such as `jobs[2].priority`. It is empty if the error concerns the whole input.
     pub field: String,
-    /// What is wrong there.
+    /// A description of the error.
     pub reason: String,
 }
 
 impl Mistake {
-    /// A mistake in the input as a whole.
+    /// Creates an error that concerns the whole input.
     pub fn new(reason: impl Display) -> Self {
         Self {
             field: String::new(),
@@ -24,7 +24,8 @@ impl Mistake {
         }
     }
 
-    /// `typed` is none of the `known` names of its kind. The reason has the nearest one, or all.
+    /// Creates the error for a name, `typed`, that is not among the `known` names. `kind` says what is named, such as
+    /// "field". The message suggests the most similar name, or lists all names if none is similar enough.
     pub fn unknown<'a>(kind: &str, typed: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
         let known: Vec<&str> = known.into_iter().collect();
         let typed = abbreviate(typed).to_lowercase();
@@ -39,7 +40,7 @@ impl Mistake {
         })
     }
 
-    /// The same mistake, seen from the object that has the value in this field.
+    /// Prepends the field `name` to the error's path. Call this when the error occurred inside that field of an object.
     #[must_use]
     pub fn in_field(self, name: &str) -> Self {
         self.with_path_prefix(abbreviate(name))
@@ -58,7 +59,7 @@ impl Mistake {
     }
 }
 
-/// The beginning of a text.
+/// Truncates `text` to `QUOTED_CHARACTERS_MAX` characters, and appends `..` if it was longer.
 pub(crate) fn abbreviate(text: &str) -> String {
     match text.char_indices().nth(QUOTED_CHARACTERS_MAX) {
         Some((end, _)) => format!("{}..", &text[..end]),

@@ -1,13 +1,15 @@
-//! Schemas for people: a type in one line, and an input to begin with.
+//! Presents JSON schemas to people: as a one-line summary of a type, as an example input, or as a list of documented
+//! fields.
 
 use crate::schema::{self, BYTES, Definitions, has_type, names};
 use serde_json::{Map, Value};
 
-/// A type may contain itself. Deeper than this, an example has `null`.
+/// The maximum nesting depth of an example. Deeper values are `null`. The limit is needed because types may be
+/// recursive.
 const EXAMPLE_DEPTH_MAX: usize = 8;
 
-/// A type in one line, in the style of TypeScript: `{name: string, wait?: Duration | null}`. Named types are not
-/// expanded.
+/// Formats a JSON schema as one line in the style of TypeScript, such as `{name: string, wait?: Duration | null}`.
+/// Named types are not expanded.
 #[must_use]
 pub fn outline(schema: &Value) -> String {
     if let Some(name) = schema::referred(schema) {
@@ -91,7 +93,8 @@ pub(crate) fn example(definitions: &Definitions, schema: &Value, depth: usize) -
     }
 }
 
-/// The names of the fields or variants that have a description, each with that.
+/// Returns the name and description of each field or variant that has a description. A field of a variant is named
+/// `Variant.field`.
 pub(crate) fn parts(schema: &Value) -> Vec<(String, String)> {
     let about = |name: &str, it: &Value| {
         Some((

@@ -1,4 +1,5 @@
-//! Checks an input against its schema, so that a mistake is told with its field and its cause.
+//! Parses a JSON input and validates it against its schema, so that an error can name the faulty field and the cause.
+//! The result is a `Tree`, from which serde deserialises the Rust value.
 
 use crate::mistake::{Mistake, abbreviate};
 use crate::schema::{self, BASE64, BYTES, Definitions, SAFE_MAX, has_type, names};
@@ -9,10 +10,10 @@ use serde_json::{Map, Value};
 
 type ReadResult<'a> = Result<Tree<'a>, Mistake>;
 
-/// Parses JSON that is nested at most 127 deep. An empty text is `null`.
+/// Parses JSON text. Text that is empty or only whitespace is parsed as `null`.
 ///
 /// # Errors
-/// Where the text is not such JSON.
+/// Fails if the text is not valid JSON, or is nested more than 127 levels deep. The error gives the position.
 pub fn parse(text: &[u8]) -> Result<Value, Mistake> {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     if text.trim_ascii().is_empty() {
@@ -29,6 +30,7 @@ pub fn parse(text: &[u8]) -> Result<Value, Mistake> {
     })
 }
 
+/// Validates `value` against `schema`, and converts it to a `Tree`.
 pub(crate) fn read<'a>(
     definitions: &Definitions,
     schema: &Value,
@@ -232,7 +234,7 @@ fn object<'a>(
             let known = known.as_object().into_iter().flat_map(Map::keys);
             return Err(Mistake::unknown("field", name, known.map(String::as_str)));
         };
-        // The keys of JSON are strings, even where those of the map are numbers.
+        // The keys of a JSON object are always strings, so the integer keys of a map have to be parsed.
         let key = match schema.get("patternProperties") {
             Some(_) => {
                 digits(name).ok_or_else(|| Mistake::new("expected a whole number as key"))?

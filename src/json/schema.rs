@@ -1,28 +1,32 @@
-//! The schemas of a machine. `schemars` makes them; here they get the forms that survive JavaScript. Reading and
-//! writing go by the result, so what is published is what is checked.
+//! Adapts and inspects the JSON schemas of a state machine's types.
+//!
+//! `schemars` generates the schemas, but JavaScript rounds large integers, and byte strings would be lists of numbers.
+//! `adapt` therefore lets a large integer be a string of digits, and makes bytes a string or a base64 object. The
+//! modules `reading` and `writing` use the adapted schemas, so inputs are validated against the same schemas that are
+//! published.
 
 use schemars::Schema;
 use serde_json::{Map, Value, json};
 
-/// The greatest integer that a double tells from its neighbours.
+/// The greatest integer that a double can distinguish from its neighbours (JavaScript's `Number.MAX_SAFE_INTEGER`).
 pub(crate) const SAFE_MAX: i64 = (1 << 53) - 1;
 
-/// The `format` of byte strings.
+/// The value of `format` in the schema of a byte string.
 pub(crate) const BYTES: &str = "bytes";
 
-/// The only field of bytes that are not text.
+/// The name of the only field in `{"base64": ".."}`, the representation of bytes that are not UTF-8.
 pub(crate) const BASE64: &str = "base64";
 
-/// Marks the field of an input that chooses the group.
+/// The schema keyword that marks the field of an input whose value selects the group to send the operation to.
 pub(crate) const ROUTING_KEY: &str = "x-routing-key";
 
-/// What a reference has before the name of its type.
+/// The prefix of a `$ref`, which is followed by the name of a type.
 pub(crate) const DEFINITIONS: &str = "#/$defs/";
 
-/// The named types of a machine.
+/// The schemas of a machine's named types, by name.
 pub(crate) type Definitions = Map<String, Value>;
 
-/// Changes one schema, but not those in it.
+/// Adapts one schema to Margay's JSON representation. Does not recurse into nested schemas.
 pub(crate) fn adapt(schema: &mut Schema) {
     let Some(own) = schema.as_object_mut() else {
         return;
@@ -33,7 +37,7 @@ pub(crate) fn adapt(schema: &mut Schema) {
     } else if is_byte_list(&value) {
         value = bytes(&value);
     } else if has_type(&value, "object") && value.get("additionalProperties").is_none() {
-        // A misspelt field that is optional would be lost without a word.
+        // Reject unknown fields. Otherwise a misspelt optional field would be ignored silently.
         value["additionalProperties"] = false.into();
     }
     if let Value::Object(adapted) = value {
@@ -41,6 +45,7 @@ pub(crate) fn adapt(schema: &mut Schema) {
     }
 }
 
+/// Limits an integer's bounds to `±SAFE_MAX`. If its range reaches that far, a string of digits is allowed as well.
 fn adapt_integer(schema: &mut Value) {
     let (least, most) = range(schema);
     let least = i64::try_from(least).map_or(-SAFE_MAX, |it| it.max(-SAFE_MAX));
@@ -56,7 +61,8 @@ fn adapt_integer(schema: &mut Value) {
     }
 }
 
-/// Arrays of a fixed length and sets stay lists of numbers.
+/// Returns whether `schema` describes a list of `u8` that is represented as a byte string. Fixed-length arrays and sets
+/// are excluded, and remain lists of numbers.
 fn is_byte_list(schema: &Value) -> bool {
     let is_fixed = schema["maxItems"].is_u64() && schema["maxItems"] == schema["minItems"];
     schema["items"]["format"] == "uint8"
@@ -65,6 +71,7 @@ fn is_byte_list(schema: &Value) -> bool {
         && schema.get("uniqueItems").is_none()
 }
 
+/// Converts the schema of a list of `u8` to the schema of a byte string.
 fn bytes(list: &Value) -> Value {
     let null = has_type(list, "null").then_some("null");
     let types: Vec<&str> = ["string", "object"].into_iter().chain(null).collect();
@@ -88,7 +95,8 @@ fn bytes(list: &Value) -> Value {
     bytes
 }
 
-/// The least and the greatest integer, by the type and by the author's bounds. The bounds of JavaScript do not count.
+/// Returns the minimum and maximum of an integer, from its Rust type and from the bounds that the machine's author has
+/// set. Ignores the `±SAFE_MAX` bounds that `adapt_integer` adds, because a string of digits may exceed them.
 pub(crate) fn range(schema: &Value) -> (i128, u128) {
     let format = schema["format"].as_str().unwrap_or("int64");
     let digits = format.trim_start_matches(char::is_alphabetic);
@@ -123,12 +131,13 @@ pub(crate) fn has_type(schema: &Value, name: &str) -> bool {
     types(schema).any(|it| it == name)
 }
 
-/// The name of the type that a schema refers to.
+/// Returns the name of the type that the `$ref` of `schema` refers to, or `None` if it is not a reference.
 pub(crate) fn referred(schema: &Value) -> Option<&str> {
     schema.get("$ref")?.as_str()?.strip_prefix(DEFINITIONS)
 }
 
-/// Follows references. There are at most as many steps as names, unless a type is defined as itself.
+/// Follows references until it reaches a schema that is not a reference. It takes at most one step per definition, so
+/// that it also ends for a type that is defined as itself.
 pub(crate) fn resolve<'a>(definitions: &'a Definitions, mut schema: &'a Value) -> &'a Value {
     for _ in 0..definitions.len() {
         match referred(schema).and_then(|name| definitions.get(name)) {
@@ -139,7 +148,8 @@ pub(crate) fn resolve<'a>(definitions: &'a Definitions, mut schema: &'a Value) -
     schema
 }
 
-/// The `T` of an `Option<T>`, where null is an alternative and not one of the schema's types.
+/// Returns the schema of `T` if `schema` is an `Option<T>` in the form `anyOf: [T, null]`. Returns `None` for the other
+/// form, in which `null` is listed in the schema's `type`.
 pub(crate) fn optional(schema: &Value) -> Option<&Value> {
     match items(schema.get("anyOf")?) {
         [some, none] if none["type"] == "null" => Some(some),
@@ -147,7 +157,7 @@ pub(crate) fn optional(schema: &Value) -> Option<&Value> {
     }
 }
 
-/// The variants of an enum. Those with data have the schema of that.
+/// Returns the variants of an enum. Each has its name, and the schema of its data if it has data.
 pub(crate) fn variants(schema: &Value) -> Vec<(&str, Option<&Value>)> {
     let mut variants = Vec::new();
     for one in items(&schema["oneOf"]).iter().chain([schema]) {
@@ -166,13 +176,13 @@ pub(crate) fn is_enum(schema: &Value) -> bool {
     keys.iter().any(|key| schema.get(key).is_some())
 }
 
-/// The schema of an item of a list or a tuple.
+/// Returns the schema of the item at `index` of a list or tuple.
 pub(crate) fn item(schema: &Value, index: usize) -> &Value {
     let of_tuple = schema["prefixItems"].get(index);
     of_tuple.unwrap_or(&schema["items"])
 }
 
-/// The schema of the values of a map.
+/// Returns the schema of the values of a map, or `None` if `schema` does not describe a map.
 pub(crate) fn values(schema: &Value) -> Option<&Value> {
     let by_number = schema["patternProperties"].as_object();
     let by_number = by_number.and_then(|it| it.values().next());

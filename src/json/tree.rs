@@ -1,4 +1,5 @@
-//! An input that was checked, for serde to read. Unlike JSON it has bytes and integers of any size, and it lends them.
+//! A JSON input after its validation, in a form from which serde can deserialise a Rust value. Unlike a JSON value, a
+//! `Tree` has byte strings and 128-bit integers. The deserialised value may borrow strings and bytes from the tree.
 
 use crate::mistake::Mistake;
 use serde::de::value::{
@@ -36,7 +37,8 @@ impl<'de> Deserializer<'de> for &'de Tree<'de> {
         match self {
             Tree::Null => visitor.visit_unit(),
             Tree::Bool(value) => visitor.visit_bool(*value),
-            // The visitors of narrow types know no others.
+            // Use the 64-bit methods where possible, because the visitors of narrower integer types do not implement
+            // the 128-bit methods.
             Tree::Natural(wide) => match u64::try_from(*wide) {
                 Ok(narrow) => visitor.visit_u64(narrow),
                 Err(_) => visitor.visit_u128(*wide),
@@ -55,7 +57,7 @@ impl<'de> Deserializer<'de> for &'de Tree<'de> {
         }
     }
 
-    /// `Vec<u8>` asks for its bytes one by one.
+    /// Also presents a byte string as a sequence, because `Vec<u8>` deserialises its bytes one at a time.
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
         if let Tree::Bytes(bytes) = self {
             return SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor);

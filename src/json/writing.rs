@@ -1,4 +1,7 @@
-//! Writes outputs, events and options as JSON.
+//! Writes the outputs, events and options of a state machine as JSON.
+//!
+//! This takes two steps, because serde presents a `Vec<u8>` as a list of numbers. `write` serialises the value.
+//! `Written::finish` then uses the schema to find the lists that are byte strings, and replaces them.
 
 use crate::mistake::Mistake;
 use crate::schema::{self, BASE64, BYTES, Definitions, SAFE_MAX};
@@ -10,16 +13,18 @@ use serde_json::{Value, json};
 use std::fmt::Display;
 use std::io::{self, Write};
 
-/// JSON in which a `Vec<u8>` is still a list of numbers: serde does not say that it is bytes, and only the schema can.
+/// JSON text in which each `Vec<u8>` is still a list of numbers. serde does not mark such a list as bytes, so only the
+/// schema can identify it.
 #[derive(Debug)]
 pub struct Written {
     text: String,
     has_list: bool,
 }
 
-/// Writes large integers and bytes in their forms.
+/// A formatter that writes large integers as strings of digits, and bytes as a string or as `{"base64": ".."}`.
 struct JsonFormatter<'a> {
-    /// A number that is the key of a map has its quotes already.
+    /// Whether a string is open. An integer that is the key of a map is written inside a string, and needs no further
+    /// quotes.
     is_in_string: bool,
     has_list: &'a mut bool,
 }
@@ -37,6 +42,7 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Written, Mistake> {
 }
 
 impl Written {
+    /// Returns the final JSON text, with the lists that `schema` declares as bytes replaced by byte strings.
     pub(crate) fn finish(
         self,
         definitions: &Definitions,
@@ -46,7 +52,7 @@ impl Written {
             return Ok(self.text);
         }
         let mut value = crate::reading::parse(self.text.as_bytes())?;
-        // Otherwise the fields keep the order of their type.
+        // If nothing was replaced, return the original text, whose fields are in the order of the Rust type.
         Ok(match join_bytes(definitions, schema, &mut value) {
             0 => self.text,
             _ => value.to_string(),
@@ -54,7 +60,8 @@ impl Written {
     }
 }
 
-/// Replaces the lists that are bytes, and counts them.
+/// Replaces each list of numbers that the schema declares as bytes by a byte string. Returns the number of replaced
+/// lists.
 fn join_bytes(definitions: &Definitions, schema: &Value, value: &mut Value) -> usize {
     let schema = schema::resolve(definitions, schema);
     if let Some(some) = schema::optional(schema) {

@@ -1,16 +1,27 @@
-//! What runs the engine on Linux: the settings of a node, its cores, rings and sockets, and its HTTP port.
+//! Runs Margay's engine on Linux. The engine (the crate `margay-engine`) contains the server's logic, and leaves all
+//! access to the operating system to this crate, so that it can also run in a simulator.
 //!
-//! This crate is a part of the server. Programs use the crate `margay`.
+//! * `config` reads and validates the settings of a node.
+//! * `runtime` provides the per-core threads, the I/O through io_uring or epoll, and the sockets.
+//! * `monitor` serves the HTTP port with metrics, health probes and a status page.
+//!
+//! The crate keeps these invariants:
+//!
+//! * No setting weakens durability.
+//! * The HTTP port is read-only, and has its own thread, so it answers even while a core's thread hangs.
+//!
+//! This crate is an internal part of the server. Programs use the crate `margay`.
 
 pub mod config;
 #[doc(hidden)]
 pub mod monitor;
 pub mod runtime;
 
-/// Is this a release build? The others are for trying and testing, and their speed says nothing about Margay.
+/// Whether this is a release build. Other builds are for experiments and tests, and their speed is not representative.
 pub const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 
-/// The version that a node tells. That of an unoptimised build has a mark, which `status` shows and `loadgen` reads.
+/// The version that a node reports. An unoptimised build has the suffix `+unoptimised`, which `margay status` shows and
+/// the load generator checks for.
 pub const VERSION: &str = match IS_OPTIMISED {
     true => env!("CARGO_PKG_VERSION"),
     false => concat!(env!("CARGO_PKG_VERSION"), "+unoptimised"),

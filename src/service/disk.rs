@@ -1,4 +1,4 @@
-//! Prepares the disk of a node that starts, and puts what was found into the form in which the node reports it.
+//! Probes and prepares the disk of a starting node, and warns about properties of the disk that are a risk.
 
 use margay_engine::codes::Code;
 use margay_engine::limits::WRITE_UNIT_BYTES;
@@ -8,7 +8,8 @@ use margay_node::runtime::disk_probe::{self, DiskFacts};
 use margay_node::runtime::host::copy_on_write;
 use margay_wire::admin::IoReport;
 
-/// Probes the disk, and logs all that an operator should know about it.
+/// Probes the disk, tries to turn off copy-on-write for the data directory, and logs warnings for the operator. Returns
+/// the results of the probe, and the I/O report that the node shows in its status.
 pub(super) fn prepare(config: &Config) -> Result<(DiskFacts, IoReport), RuntimeError> {
     let disk = disk_probe::probe_each(&config.data, |it| disk_probe::probe(it, config.direct_io))?;
     if let Some(hazard) = disk.hazard {

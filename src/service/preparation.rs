@@ -1,12 +1,14 @@
-//! The shards of a starting node wait here for the first one, which reads and updates the manifest of the node.
+//! Makes the shards (the per-core threads) of a starting node wait for shard 0, which first reads and updates the
+//! node's manifest. The manifest is the file with the node's identity and the list of its logs, and every shard needs
+//! it to boot.
 //!
 //! ```text
 //!   shard 0    prepare ──> publish ──────┐
 //!   others     wait, before their loop ──┴──> boot
 //! ```
 //!
-//! A shard waits on its own thread before its loop runs, so the wait blocks nothing. If shard 0 ends without publishing
-//! the manifest, the others are told.
+//! A shard waits on its own thread, before its event loop runs, so blocking there delays nothing else. If shard 0 fails
+//! without publishing the manifest, the other shards are woken up and get `None`.
 
 use margay_engine::storage::node_manifest::NodeManifest;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -19,26 +21,27 @@ enum Stage {
     GivenUp,
 }
 
-/// Shared by the shards of a starting node.
+/// The state that the shards of a starting node share, in order to wait for shard 0.
 #[derive(Clone, Debug)]
 pub(crate) struct Preparation(Arc<(Mutex<Stage>, Condvar)>);
 
-/// Shard 0's side. If it is dropped before it publishes, the others are told that shard 0 gave up.
+/// The handle through which shard 0 publishes the manifest. Dropping it before that notifies the other shards that
+/// shard 0 has failed.
 #[derive(Debug)]
 pub(crate) struct Publisher(Preparation);
 
 impl Preparation {
-    /// Nothing is prepared.
+    /// Creates the shared state, in which the manifest is not published yet.
     pub(crate) fn new() -> Self {
         Self(Arc::new((Mutex::new(Stage::Waiting), Condvar::new())))
     }
 
-    /// For shard 0.
+    /// Returns the handle with which shard 0 publishes the manifest.
     pub(crate) fn publisher(&self) -> Publisher {
         Publisher(self.clone())
     }
 
-    /// Blocks until shard 0 has the manifest; `None` when it gave up.
+    /// Blocks until shard 0 has published the manifest, and returns it. Returns `None` if shard 0 has failed.
     pub(crate) fn wait(&self) -> Option<NodeManifest> {
         let (stage, changed) = &*self.0;
         let guard = stage.lock().unwrap_or_else(PoisonError::into_inner);
@@ -62,7 +65,7 @@ impl Preparation {
 }
 
 impl Publisher {
-    /// Everything that others need is durable.
+    /// Passes the manifest to the waiting shards. Call this only when everything that they need to boot is durable.
     pub(crate) fn publish(&self, manifest: &NodeManifest) {
         self.0.set(Stage::Published(manifest.clone()));
     }

@@ -1,4 +1,4 @@
-//! A cluster that belongs to a test.
+//! Starts a cluster of local server processes for a test, and lets the test control its nodes.
 
 use super::node::{Node, REQUEST_TIMEOUT};
 use super::process::{POLL_INTERVAL, WAIT_TIMEOUT};
@@ -13,54 +13,60 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::PathBuf;
 
-/// What each cluster is called.
+/// The name of every test cluster.
 const NAME: &str = "test";
-/// Succeeds once nothing is wrong.
+/// The arguments of the command that waits until the cluster is healthy.
 const HEALTH_WAIT_ARGUMENTS: [&str; 2] = ["health", "--wait"];
-/// How long a command of an operator may take: the machine may be busy with other tests.
+/// The timeout of each `margay` command. It is generous, because the host may be busy with other tests.
 const TIMEOUT: &str = "60s";
 
-/// Nodes on this machine that form one cluster, until this is dropped. See [the module](super).
+/// A cluster of server processes on this host, which run until this value is dropped. See [the module](super) for
+/// examples.
 ///
-/// Nodes are called by their numbers, from 1. All functions panic when the cluster does not do what the test asks for:
-/// then the test fails, and the logs of the nodes are printed.
+/// Nodes are identified by their numbers, starting at 1. All methods panic if the cluster does not do what they
+/// request. The test then fails, and the end of each node's log is printed.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
     program: Program,
-    // Removed after the nodes have ended: fields are dropped in this order.
+    // Declared last, so that the folder is removed after the nodes have been killed. Fields are dropped in order.
     folder: TestFolder,
 }
 
 impl Cluster {
-    /// Starts a cluster of this many nodes, one to seven. They run the server that
-    /// [`server!`](crate::testing::server) names. Returns when all is well. [`add_node`](Self::add_node) gives more.
+    /// Starts a cluster with the given number of nodes, from one to seven, and waits until it is healthy. The nodes run
+    /// the server that was passed to [`server!`](crate::testing::server). Use [`add_node`](Self::add_node) to start
+    /// more nodes.
     #[must_use]
     #[track_caller]
     pub fn start(nodes: u16) -> Self {
         Self::form(Program::OfTests, nodes)
     }
 
-    /// The same with nodes that run this binary, which has the command line of `margay`.
+    /// Starts a cluster whose nodes run `binary`, and waits until it is healthy. The binary must have the command line
+    /// of `margay`. The number of nodes must be from one to seven.
     #[must_use]
     #[track_caller]
     pub fn of(binary: impl Into<PathBuf>, nodes: u16) -> Self {
         Self::form(Program::Built(binary.into()), nodes)
     }
 
-    /// The addresses of all nodes, as `Client::connect`, `--endpoints` and `MARGAY_ENDPOINTS` take them.
+    /// Returns the comma-separated addresses of all nodes, in the form that `Client::connect`, `--endpoints` and
+    /// `MARGAY_ENDPOINTS` accept.
     #[must_use]
     pub fn endpoints(&self) -> String {
         self.addresses().join(",")
     }
 
-    /// Creates a keyspace of this many groups with this machine, and waits until they can be used.
+    /// Creates a keyspace, which is a named set of `groups` Raft groups that run the state machine `machine`. Waits
+    /// until the groups can be used.
     #[track_caller]
     pub fn create_keyspace(&self, name: &str, machine: &str, groups: u32) {
         self.create_keyspace_with(name, machine, &["--groups", &groups.to_string()]);
     }
 
-    /// The same with any arguments of `keyspace create`, such as `["--options", "length_max=100"]`.
+    /// Creates a keyspace that runs `machine`, and waits until it can be used. `arguments` are passed to
+    /// `margay keyspace create`, for example `["--options", "length_max=100"]`.
     #[track_caller]
     pub fn create_keyspace_with(&self, name: &str, machine: &str, arguments: &[&str]) {
         self.margay(
@@ -73,13 +79,13 @@ impl Cluster {
         self.wait_until_healthy();
     }
 
-    /// Waits until nothing is wrong: all nodes run, and each group has a leader and all of its members.
+    /// Waits until the cluster is healthy: all nodes are running, and each group has a leader and all of its members.
     #[track_caller]
     pub fn wait_until_healthy(&self) {
         self.margay(&HEALTH_WAIT_ARGUMENTS);
     }
 
-    /// Runs a command of `margay` against the cluster, such as `["group", "list"]`, and gives what it prints.
+    /// Runs a `margay` command against the cluster, such as `["group", "list"]`, and returns its standard output.
     #[track_caller]
     pub fn margay(&self, arguments: &[&str]) -> String {
         let endpoints = self.endpoints();
@@ -87,14 +93,14 @@ impl Cluster {
         self.program.run(&[&options[..], arguments].concat())
     }
 
-    /// A node, to look at it or to pause it.
+    /// Returns a node, for example to inspect or pause it.
     #[must_use]
     #[track_caller]
     pub fn node(&self, number: usize) -> &Node {
         &self.nodes[self.index(number)]
     }
 
-    /// A node, to wipe it or to give it another address or binary.
+    /// Returns a node mutably, for example to wipe it or to change its address or binary.
     #[must_use]
     #[track_caller]
     pub fn node_mut(&mut self, number: usize) -> &mut Node {
@@ -102,8 +108,10 @@ impl Cluster {
         &mut self.nodes[index]
     }
 
-    /// Starts one more node, and gives its number here. It is blank, and among the [`endpoints`](Self::endpoints). It
-    /// becomes a member when a command says so, such as `node replace`; [`Node::number`] then tells as which.
+    /// Starts an additional node, and returns the number by which this `Cluster` identifies it.
+    ///
+    /// The node is included in the [`endpoints`](Self::endpoints), but it is blank: it becomes a member only through a
+    /// command such as `node replace`. [`Node::number`] then returns its number in the cluster, which may be different.
     #[track_caller]
     pub fn add_node(&mut self) -> usize {
         let mut node = self.next_node();
@@ -113,13 +121,14 @@ impl Cluster {
         self.nodes.len()
     }
 
-    /// Kills a node with SIGKILL. Its data stays, including what a power cut would lose.
+    /// Kills a node with SIGKILL. Its data is kept, including unsynced writes that a power cut would lose.
     #[track_caller]
     pub fn kill_node(&mut self, number: usize) {
         self.node_mut(number).kill();
     }
 
-    /// Stops a node in good order: first it hands over what it leads.
+    /// Stops a node gracefully, so that it first hands over the leadership of its groups. Does nothing if the node was
+    /// already stopped or killed.
     #[track_caller]
     pub fn stop_node(&mut self, number: usize) {
         let node = self.node_mut(number);
@@ -129,13 +138,13 @@ impl Cluster {
         }
     }
 
-    /// Starts a node that was killed or stopped, with the data that it had, and waits until it answers.
+    /// Restarts a node that was killed or stopped, with its existing data, and waits until it answers.
     #[track_caller]
     pub fn start_node(&mut self, number: usize) {
         self.node_mut(number).start();
     }
 
-    /// The number of the node that leads a keyspace; of one with several groups, the first group.
+    /// Returns the number of the node that leads the keyspace's first group. Waits until that group has a leader.
     #[must_use]
     #[track_caller]
     pub fn leader(&self, keyspace: &str) -> usize {
@@ -155,7 +164,7 @@ impl Cluster {
         }
     }
 
-    /// All that a node has printed so far.
+    /// Returns everything that a node has logged so far.
     #[must_use]
     #[track_caller]
     pub fn log(&mut self, number: usize) -> String {
@@ -186,8 +195,11 @@ impl Cluster {
         cluster
     }
 
-    /// Makes the directories of the nodes. Older binaries number nodes by their incarnations, whatever the list says.
-    /// So the nodes get their names here in that order: node 1 is the same in the test and in what any Margay prints.
+    /// Formats the data directories, and creates a node for each.
+    ///
+    /// Older binaries number the nodes by their incarnations (the random ids of their data directories), and ignore the
+    /// order of `--nodes`. The directories are therefore assigned in the order of their incarnations, so that a node
+    /// has the same number in the test and in the output of every release.
     #[track_caller]
     fn format(&mut self, count: u16) {
         let mut blank = Vec::new();
@@ -228,7 +240,8 @@ impl Cluster {
         self.nodes.iter().map(Node::address).collect()
     }
 
-    /// The node that leads a group: of several that say so, the one of the greatest term.
+    /// Returns the number of the node that leads `group`. If several nodes claim to lead it, the one with the greatest
+    /// term is chosen.
     fn leader_of(&self, group: GroupId) -> Option<usize> {
         let request = StatusRequest {
             from_group: group,

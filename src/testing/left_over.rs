@@ -1,20 +1,21 @@
-//! Directories of runs that were killed outright: the next run removes them.
+//! Removes the temporary directories that killed test runs have left behind. A killed process cannot clean up, so the
+//! next run does it.
 //!
-//! A run holds a lock on a file in its directory, which the kernel takes back with the process. So a directory with
-//! such a file that nobody holds belongs to nobody.
+//! Each run holds a lock on a file in its directory. The kernel releases the lock when the process ends. So if a
+//! directory has that file and the file is not locked, the directory is abandoned.
 
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-/// The file that the owner of a directory holds.
+/// The name of the file that the owner of a directory keeps locked.
 const OWNER: &str = "owner";
 
-/// What it is called until it is held.
+/// The name of the lock file until it is locked. Another run must not find it unlocked under its final name.
 const OWNER_NEW: &str = "owner.new";
 
-/// Makes a new directory this process's own, for as long as the file is open.
+/// Marks a new directory as owned by this process, for as long as the returned file stays open.
 pub(crate) fn own(directory: &Path) -> io::Result<File> {
     let new = directory.join(OWNER_NEW);
     let owner = File::create_new(&new)?;
@@ -23,8 +24,8 @@ pub(crate) fn own(directory: &Path) -> io::Result<File> {
     Ok(owner)
 }
 
-/// Removes the directories of that prefix whose owner has ended. What cannot be removed stays: it is somebody else's,
-/// and no run depends on it.
+/// Removes the abandoned directories in `parent` whose names start with `prefix`. Errors are ignored: a directory that
+/// cannot be removed belongs to another user, and no run depends on its removal.
 pub(crate) fn remove_left_over(parent: &Path, prefix: &str) {
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
     let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));

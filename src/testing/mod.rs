@@ -1,4 +1,4 @@
-//! Clusters for the tests of applications: real nodes that live as long as a test.
+//! Runs clusters of real server processes for the tests of applications. The processes end with the test.
 //!
 //! ```
 //! use margay::testing::Cluster;
@@ -16,14 +16,15 @@
 //! }
 //! ```
 //!
-//! A cluster of three nodes takes a second to start. It uses free ports of this machine and a temporary folder, so
-//! many tests can run at once, each with its own. Tests can also share one in a `static`. When a test fails, the end
-//! of each node's log is printed. However the tests end, the nodes end with them. Their folder is removed, at the
-//! latest by the next run.
+//! A cluster of three nodes takes about a second to start. It uses free ports of this host and a temporary folder, so
+//! many tests can run concurrently, each with its own cluster. Tests can also share a cluster in a `static`.
+//!
+//! When a test fails, the end of each node's log is printed. The nodes end with the tests, even if the test process is
+//! killed. Their folder is removed, at the latest by the next run.
 //!
 //! # Faults and changes
 //!
-//! [`Cluster`] kills, stops and starts a node by its number. The rest is on the [`Node`]:
+//! [`Cluster`] can kill, stop and start a node by its number. The other faults and changes are methods of [`Node`]:
 //!
 //! ```no_run
 //! # let mut cluster = margay::testing::Cluster::start(3);
@@ -43,20 +44,20 @@
 //! let fourth = cluster.add_node(); // blank, until a command makes it a member
 //! ```
 //!
-//! [`Node::new`] makes a node by itself, for a test that forms the cluster in its own way. [`Process`] runs any other
-//! program until the test ends, and [`Port`] finds a port for it.
+//! [`Node::new`] creates a standalone node, for a test that forms the cluster in its own way. [`Process`] runs any
+//! other program until the test ends, and [`Port`] finds a free port for such a program.
 //!
 //! # What the nodes run
 //!
-//! Each node is a process, as in production, so [`Cluster::kill_node`] is a real kill. Starting one takes
-//! about three milliseconds.
+//! Each node is a separate process, as in production, so [`Cluster::kill_node`] really kills it. Starting a process
+//! takes about three milliseconds.
 //!
-//! The processes run the program of the tests itself: Cargo has already built it, with your machines in it, in whatever
-//! package the tests are. [`server!`] adds a test named `margay_server` to the program. In an ordinary run it does
-//! nothing. In the process of a node it becomes the server, and never returns.
+//! The nodes run the test executable itself. Cargo has already built that executable, and it contains your state
+//! machines, whichever package the tests are in. [`server!`] adds a test named `margay_server` to the executable. In an
+//! ordinary test run, that test does nothing. In a node's process, it runs the server and never returns.
 //!
-//! To test the very binary that you deploy, name it. Cargo builds the binaries of a package for the tests in its folder
-//! `tests`:
+//! To test the exact binary that you deploy, pass its path. Cargo builds a package's binaries for the tests in the
+//! package's `tests` folder:
 //!
 //! ```no_run
 //! # macro_rules! env { ($name:literal) => { $name }; }
@@ -65,7 +66,8 @@
 //!
 //! # What the host needs
 //!
-//! Linux, and a local file system. The nodes live in `target/tmp`, or below `TMPDIR` if that is set.
+//! The tests need Linux and a local file system. The nodes keep their data in `target/tmp`, or below `TMPDIR` if that
+//! is set.
 
 #![allow(
     clippy::test_attr_in_doctest,
@@ -90,8 +92,8 @@ pub use process::Process;
 #[doc(hidden)]
 pub use program::become_server;
 
-/// Makes the program of these tests the server that the nodes of [`Cluster::start`] run. Write it once, beside the
-/// tests; the argument is the [`Server`](crate::Server) with your machines.
+/// Lets the test executable act as the server that the nodes of [`Cluster::start`] run. Invoke this macro once in each
+/// test executable, next to the tests. The argument is the [`Server`](crate::Server) with your state machines.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! testing_server {

@@ -1,4 +1,5 @@
-//! One node: its directory as long as it lives, its process for now.
+//! Controls one server node in a test. A `Node` keeps its data directory and settings, while its process can be
+//! started, paused, stopped and killed repeatedly.
 
 use super::port::Port;
 use super::process::{self, POLL_INTERVAL, Process, WAIT_TIMEOUT};
@@ -16,27 +17,28 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
-/// How long a pause waits for all threads to stop. One that hangs in the kernel never does.
+/// How long `pause` waits for all threads of the process to stop. A thread that hangs in the kernel never stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One question to a node.
+/// The timeout of one request to a node.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Replicas in one answer.
+/// The maximum number of replicas to request in one status response.
 const PAGE_GROUPS: u32 = 1_000;
-/// Lines of a log that a failing test shows.
+/// The number of log lines that are printed for each node when a test fails.
 const LINES_SHOWN: usize = 40;
 
-/// A node on this machine, of a [`Cluster`](super::Cluster) or by itself. Its process is killed when this is dropped;
-/// if the test is failing, the end of its log is printed first.
+/// A server node on this host, either standalone or part of a [`Cluster`](super::Cluster). Dropping it kills its
+/// process. If the test is failing at that time, the end of the node's log is printed first.
 ///
-/// A change of its binary, address, cores or settings takes effect at its next start. All functions panic when the node
-/// does not do what the test asks for.
+/// A change of the binary, address, cores or settings takes effect at the node's next start. The methods panic if the
+/// node does not do what they request, unless they return a `Result`.
 #[derive(Debug)]
 pub struct Node {
     program: Program,
     data: PathBuf,
     address: String,
-    /// Those that it had before stay claimed: other nodes may still dial them, and it may return to one.
+    /// All ports that were drawn for the node. Earlier ports stay reserved, because other nodes may still connect to
+    /// them, and the node may return to one of them.
     ports: Vec<Port>,
     cores: String,
     settings: Vec<String>,
@@ -45,9 +47,11 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that runs this binary on the directory `data`, with one shard, the profile `laptop` and a free port of
-    /// loopback. Its log is the file beside the directory, with `.log` added. Nothing is formatted or started yet, and
-    /// the caller removes both.
+    /// Creates a node that runs `binary` with the data directory `data`. The node has one shard, the profile `laptop`
+    /// and a free loopback port. It logs to a file whose path is `data` with `.log` appended.
+    ///
+    /// The directory is not formatted and the process is not started yet. The caller is responsible for removing the
+    /// directory and the log file.
     #[must_use]
     #[track_caller]
     pub fn new(binary: impl Into<PathBuf>, data: impl Into<PathBuf>) -> Self {
@@ -70,19 +74,19 @@ impl Node {
         node
     }
 
-    /// Its data directory.
+    /// Returns the node's data directory.
     #[must_use]
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Where it listens.
+    /// Returns the address on which the node listens.
     #[must_use]
     pub fn address(&self) -> String {
         self.address.clone()
     }
 
-    /// Gives it a new address: another free port of loopback.
+    /// Gives the node a new address, with another free loopback port.
     #[track_caller]
     pub fn change_port(&mut self) {
         let port = Port::draw(1).expect("a port is free").remove(0);
@@ -90,33 +94,33 @@ impl Node {
         self.ports.push(port);
     }
 
-    /// Gives it this address, such as one that it had before.
+    /// Sets the node's address, for example to an address that it had before.
     pub fn set_address(&mut self, address: &str) {
         address.clone_into(&mut self.address);
     }
 
-    /// Lets it run another binary, as in an upgrade.
+    /// Sets the binary that the node runs, for example to test an upgrade.
     pub fn set_binary(&mut self, binary: impl Into<PathBuf>) {
         self.program = Program::Built(binary.into());
     }
 
-    /// Sets `--cores`: `anywhere:3` gives it three shards.
+    /// Sets the node's `--cores` option. For example, `anywhere:3` gives the node three shards.
     pub fn set_cores(&mut self, cores: &str) {
         cores.clone_into(&mut self.cores);
     }
 
-    /// Adds a `--set`, such as `log.segment_bytes=4MiB`.
+    /// Adds a setting that is passed with `--set`, such as `log.segment_bytes=4MiB`.
     pub fn add_setting(&mut self, setting: &str) {
         self.settings.push(setting.to_owned());
     }
 
-    /// Puts these words in front of its command line, in place of earlier ones. They name a program that becomes the
-    /// server and does not fork, such as `prlimit --nofile=600`.
+    /// Sets a wrapper command that is put in front of the node's command line, such as `prlimit --nofile=600`. It
+    /// replaces any earlier wrapper. The wrapper must `exec` the server, and must not fork.
     pub fn start_through(&mut self, wrapper: Vec<String>) {
         self.wrapper = wrapper;
     }
 
-    /// Makes its directory.
+    /// Creates and formats the node's data directory.
     #[track_caller]
     pub fn format(&self) {
         let words = ["format", "--data"].map(OsStr::new);
@@ -124,7 +128,8 @@ impl Node {
             .run(&[&words[..], &[self.data.as_os_str()]].concat());
     }
 
-    /// Kills it, and gives it a new, blank directory, as if its disk was replaced. It keeps its address and its log.
+    /// Kills the node and gives it a new, blank data directory, as if its disk had been replaced. The node keeps its
+    /// address and its log file.
     #[track_caller]
     pub fn wipe(&mut self) {
         self.kill();
@@ -135,26 +140,27 @@ impl Node {
         self.format();
     }
 
-    /// Starts it, and waits until it answers.
+    /// Starts the node, and waits until it answers requests.
     #[track_caller]
     pub fn start(&mut self) {
         self.spawn();
         self.wait_until_it_answers();
     }
 
-    /// Starts it, and waits for nothing.
+    /// Starts the node's process, without waiting until it answers.
     #[track_caller]
     pub fn spawn(&mut self) {
         assert!(!self.is_running(), "node {} runs already", self.name());
         let mut command = self.command();
-        // Ctrl-C is for the tests, and their nodes end with them.
+        // A separate process group keeps Ctrl-C from reaching the node. It reaches the tests, and the node ends with
+        // them.
         command.process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         self.process = Some(self.program.starter().start(command, &self.log_file()));
     }
 
-    /// The command line that runs it, for a test that starts the process itself. That process ends with the thread
-    /// that starts it.
+    /// Returns the command that runs the node, for a test that spawns the process itself. That process ends when the
+    /// thread that spawned it ends.
     #[must_use]
     pub fn command(&self) -> Command {
         let parent = getpid().as_raw_nonzero().to_string();
@@ -167,7 +173,7 @@ impl Node {
         self.program.command(&self.wrapper, &words)
     }
 
-    /// Waits until it answers, after [`spawn`](Self::spawn).
+    /// Waits until the node answers requests. Call this after [`spawn`](Self::spawn).
     #[track_caller]
     pub fn wait_until_it_answers(&self) {
         let (deadline, name) = (Deadline::after(WAIT_TIMEOUT), self.name());
@@ -182,27 +188,30 @@ impl Node {
         }
     }
 
-    /// Stops its time, as a machine that hangs: its connections stay open, and nothing is answered.
+    /// Suspends the node with SIGSTOP, to simulate a host that hangs. Its connections stay open, but it answers
+    /// nothing.
     #[track_caller]
     pub fn pause(&self) {
         self.process().send(Signal::STOP);
-        // The signal reaches one thread, and the others go on until that one gets a processor.
+        // The signal is delivered to one thread, and the other threads keep running until that thread is scheduled. So
+        // wait until all have stopped.
         let deadline = Deadline::after(STOP_TIMEOUT);
         while self.process().has_running_thread() && deadline.pause(POLL_INTERVAL) {}
     }
 
-    /// Lets it go on after a [`pause`](Self::pause).
+    /// Lets the node continue after a [`pause`](Self::pause).
     #[track_caller]
     pub fn resume(&self) {
         self.process().send(Signal::CONT);
     }
 
-    /// Kills it with SIGKILL. Does nothing if it is not running.
+    /// Kills the node with SIGKILL. Does nothing if the node is not running.
     pub fn kill(&mut self) {
         self.process = None;
     }
 
-    /// Tells it to end in good order, also if it is paused, and gives what it ended with.
+    /// Stops the node gracefully with SIGTERM, even if it is paused. Waits until it has exited, and returns its exit
+    /// status.
     #[track_caller]
     pub fn stop(&mut self) -> ExitStatus {
         self.process().send(Signal::TERM);
@@ -210,7 +219,7 @@ impl Node {
         self.wait()
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits until the node exits by itself, and returns its exit status.
     #[track_caller]
     pub fn wait(&mut self) -> ExitStatus {
         let status = self.process().wait();
@@ -218,13 +227,13 @@ impl Node {
         status
     }
 
-    /// Whether it was started and has not ended. A paused node counts as running.
+    /// Returns whether the node was started and has not exited. A paused node counts as running.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.process.as_ref().is_some_and(|it| it.ended().is_none())
     }
 
-    /// Its process, from its start until it is killed, stopped or waited for.
+    /// Returns the node's process. Panics if the node was not started, or has since been killed, stopped or waited for.
     #[must_use]
     #[track_caller]
     pub fn process(&self) -> &Process {
@@ -234,10 +243,10 @@ impl Node {
         process
     }
 
-    /// What it says of itself, with all of its replicas.
+    /// Requests the node's status, including all of its replicas.
     ///
     /// # Errors
-    /// Why it does not answer.
+    /// Returns the reason if the node does not answer.
     pub fn status(&self) -> Result<Status, String> {
         let page = |from_group| {
             let request = StatusRequest {
@@ -255,7 +264,8 @@ impl Node {
         Ok(status)
     }
 
-    /// Its number in its cluster, as the verbs of `margay` take it. It must run.
+    /// Returns the node's number in its cluster, by which `margay` commands refer to it. The node must be running, and
+    /// must be a member of a cluster.
     #[must_use]
     #[track_caller]
     pub fn number(&self) -> NodeId {
@@ -266,13 +276,14 @@ impl Node {
         }
     }
 
-    /// All that it has printed, in all of its lives.
+    /// Returns everything that the node has logged, across all of its restarts.
     #[must_use]
     pub fn log(&self) -> String {
         process::read(&self.log_file())
     }
 
-    /// Whether it was started, and neither killed, stopped nor waited for since. It may have ended by itself.
+    /// Returns whether the node was started, and has not been killed, stopped or waited for since. Its process may have
+    /// exited by itself.
     pub(super) fn has_process(&self) -> bool {
         self.process.is_some()
     }

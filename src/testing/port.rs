@@ -1,8 +1,9 @@
-//! Ports that no other run can be given: below the range that the kernel draws from, and claimed while they are held.
+//! Reserves TCP ports for tests, so that concurrent test runs never choose the same port.
 //!
-//! A claim is a socket in the kernel's abstract name space: it ends with the process, however that ends, so a killed
-//! run leaves nothing behind, and two runs can never hold the same one. A claimed port is then probed, because
-//! strangers do not know of claims.
+//! Ports are drawn at random from below the kernel's default range of ephemeral ports. A port is *claimed* by binding a
+//! Unix socket that is named after the port, in the abstract namespace. Only one socket can have that name, and the
+//! kernel releases it when the process ends, so a killed run leaves nothing behind. Other programs know nothing of
+//! these claims, so a claimed port is also probed to check that it is free.
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -11,14 +12,16 @@ use std::net::SocketAddr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as Name, UnixListener};
 
-/// First port that is drawn.
+/// The lowest port that may be drawn.
 const PORT_MIN: u16 = 10_000;
-/// Ports from here on are given to outgoing connections.
+/// The start of the kernel's default range of ephemeral ports, which it assigns to outgoing connections. Drawn ports
+/// are below this.
 const PORT_END: u16 = 32_768;
-/// Draws before a host counts as having no free port.
+/// The number of attempts after which `Port::draw` gives up.
 const DRAWS_MAX: usize = 1_000;
 
-/// A free port of loopback. While this is held, no other test on this machine is given it, and no outgoing connection.
+/// A reserved, free port on the loopback interface. While this value exists, no other test on this host draws the same
+/// port. The port is also below the range that the kernel assigns to outgoing connections by default.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
@@ -26,10 +29,10 @@ pub struct Port {
 }
 
 impl Port {
-    /// Claims this many consecutive free ports.
+    /// Reserves `count` consecutive free ports.
     ///
     /// # Errors
-    /// Why the last attempt failed, when none of many finds any.
+    /// Returns the error of the last attempt if many random attempts all fail.
     pub fn draw(count: u16) -> io::Result<Vec<Self>> {
         let mut last = io::Error::other("none was tried");
         for _ in 0..DRAWS_MAX {
@@ -42,7 +45,7 @@ impl Port {
         Err(last)
     }
 
-    /// Its number.
+    /// Returns the port number.
     #[must_use]
     pub fn number(&self) -> u16 {
         self.number
@@ -59,8 +62,10 @@ impl Port {
     }
 }
 
-/// Fails if somebody listens at this port. It does not listen itself: a child that another thread is starting has
-/// copies of all sockets for a moment, and a copy that listens would keep the node from its port.
+/// Fails if another socket listens on this port.
+///
+/// The probe only binds, and does not listen. A child process that another thread is spawning briefly has copies of all
+/// sockets, and a listening copy would prevent the node from binding the port.
 fn probe(number: u16) -> io::Result<()> {
     let socket = socket_with(
         AddressFamily::INET,
@@ -72,7 +77,7 @@ fn probe(number: u16) -> io::Result<()> {
     Ok(bind(&socket, &SocketAddr::from(([127, 0, 0, 1], number)))?)
 }
 
-/// The first of so many ports.
+/// Returns the first port of a random range of `count` consecutive ports.
 fn random_first_port(count: u16) -> io::Result<u16> {
     let choices = (PORT_END - PORT_MIN).saturating_sub(count);
     if choices == 0 {

@@ -1,6 +1,6 @@
-//! A child process with a log, which does not outlive its owner.
+//! A handle to a child process that writes to a log file. Dropping the handle kills the process.
 //!
-//! The load generator compiles this file, too.
+//! The load generator also compiles this file.
 
 use margay_client::operator::Deadline;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -10,16 +10,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
 use std::time::Duration;
 
-/// How long anything may take that a healthy node does within a second: the machine may be busy with other tests.
+/// The timeout for anything that a healthy node does within a second. It is generous, because the host may be busy with
+/// other tests.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two looks at a process.
+/// The pause between two polls of a process.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The bit of a wait status that says that a core was dumped.
+/// The bit of a wait status that indicates a core dump.
 const CORE_DUMPED: i32 = 0x80;
 
-/// A process that is killed when this is dropped: that of a node, or a program that a test runs beside its cluster.
+/// A child process that is killed when this value is dropped. It is the process of a node, or any program that a test
+/// runs next to its cluster.
 ///
-/// It is not reaped before that. So its id stays its own after it has ended, and no signal reaches another process.
+/// The process is reaped only when this value is dropped. So its process id is not reused even after it has exited, and
+/// a signal can never reach an unrelated process.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -27,28 +30,28 @@ pub struct Process {
 }
 
 impl Process {
-    /// Takes a child that prints into this file.
+    /// Takes ownership of a child process that writes to the file `log`.
     pub(super) fn of(child: Child, log: &Path) -> Self {
         let log = log.to_owned();
         Self { child, log }
     }
 
-    /// Its id.
+    /// Returns the process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Sends it the signal of this number, such as `libc::SIGTERM`.
+    /// Sends a signal to the process, such as `libc::SIGTERM`.
     ///
     /// # Panics
-    /// If there is no such signal.
+    /// Panics if there is no signal with this number.
     #[track_caller]
     pub fn signal(&self, number: i32) {
         self.send(Signal::from_named_raw(number).expect("there is a signal of this number"));
     }
 
-    /// How it has ended; `None` while it runs or is paused.
+    /// Returns the exit status, or `None` while the process is running or paused.
     #[must_use]
     pub fn ended(&self) -> Option<ExitStatus> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
@@ -61,10 +64,10 @@ impl Process {
         Some(ExitStatus::from_raw(status))
     }
 
-    /// Waits until it has ended.
+    /// Waits until the process has exited, and returns its exit status.
     ///
     /// # Panics
-    /// If it has not after a minute.
+    /// Panics if the process has not exited after a minute.
     #[track_caller]
     pub fn wait(&self) -> ExitStatus {
         let deadline = Deadline::after(WAIT_TIMEOUT);
@@ -80,20 +83,20 @@ impl Process {
         }
     }
 
-    /// All that its log has so far.
+    /// Returns the current content of the process's log file.
     #[must_use]
     pub fn log(&self) -> String {
         read(&self.log)
     }
 
-    /// Has it a thread that is neither stopped nor ended?
+    /// Returns whether the process has a thread that has neither stopped nor exited.
     pub(super) fn has_running_thread(&self) -> bool {
         let threads = fs::read_dir(format!("/proc/{}/task", self.id()))
             .into_iter()
             .flatten()
             .flatten();
         let mut states = threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
-        // The workers of io_uring stop for no signal, and run none of the program's code.
+        // Ignore the worker threads of io_uring. Signals do not stop them, and they run none of the program's code.
         states.any(|it| {
             !it.contains("(iou-")
                 && it
@@ -103,7 +106,8 @@ impl Process {
     }
 
     pub(super) fn send(&self, signal: Signal) {
-        // Nothing can fail: the process is ours, and one that has ended takes signals until it is reaped.
+        // This cannot fail: the process is a child of this one, and accepts signals until it is reaped, even after it
+        // has exited.
         let _ = kill_process(Pid::from_child(&self.child), signal);
     }
 }
@@ -111,17 +115,17 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.send(Signal::KILL);
-        // Nobody is left who could ask how it ended.
+        // Reap the process. Its exit status is no longer of interest.
         let _ = self.child.wait();
     }
 }
 
-/// The text of a log; none if nothing has run yet.
+/// Returns the content of a log file, or an empty string if the file cannot be read, as before the first start.
 pub(super) fn read(log: &Path) -> String {
     String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned()
 }
 
-/// The end of a log.
+/// Returns the last `count` lines of `log`.
 pub(super) fn last_lines(log: &str, count: usize) -> String {
     let lines: Vec<&str> = log.lines().collect();
     let from = lines.len().saturating_sub(count);

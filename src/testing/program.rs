@@ -1,4 +1,8 @@
-//! What the nodes run, and its command lines.
+//! Builds and runs the command lines of the server program that test nodes use.
+//!
+//! The program is either a separate binary or the test executable itself. The test executable's command line belongs to
+//! the test harness. So the executable is started with a filter for the test `margay_server`, and gets the server's
+//! arguments through an environment variable. That test then calls `become_server`.
 
 use super::starter::{self, Starter};
 use crate::Server;
@@ -8,32 +12,34 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// The test that [`server!`](super::server) writes.
+/// The name of the test that [`server!`](super::server) generates.
 const TEST: &str = "margay_server";
-/// Holds the command line of the server that this test is to become. It must not look like a setting.
+/// The environment variable that passes the server's arguments to the test executable. Its name must not look like that
+/// of a setting.
 const VARIABLE: &str = "BECOME_MARGAY";
-/// Stands between the words of that command line.
+/// The byte that separates the arguments in `VARIABLE`.
 const SEPARATOR: u8 = 0x1f;
-/// Ends what the harness of the tests prints before the server begins.
+/// The marker that separates the output of the test harness from the subsequent output of the server.
 const START_MARKER: &str = "\u{2}";
-/// What the variables begin with that a server reads.
+/// The prefix of the environment variables that a server reads.
 const SETTINGS: &[u8] = b"MARGAY_";
-/// What is wrong when the program of the tests did not become a server.
+/// The panic message for a test executable that did not run a server when it was asked to.
 const NO_SERVER: &str = "no test of this program is a server for the nodes; write this beside your tests:\n\n    \
     margay::testing::server!(margay::Server::new().ready_machines());\n";
 
-/// A program with the command line of a server.
+/// A program that has the command line of `margay`.
 #[derive(Clone, Debug)]
 pub(super) enum Program {
-    /// The program of these tests, by the test that [`server!`](super::server) wrote.
+    /// The test executable itself, which runs the server in the test that [`server!`](super::server) generates.
     OfTests,
-    /// A server that was built.
+    /// The server binary at this path.
     Built(PathBuf),
 }
 
 impl Program {
-    /// This command line behind the words of a wrapper, without variables of whoever runs the tests that would change
-    /// what it does.
+    /// Returns a command that runs the program with `arguments`, prefixed by the command in `wrapper`. All `MARGAY_*`
+    /// variables are removed, so that the environment of the user who runs the tests cannot change the server's
+    /// behaviour.
     pub(super) fn command(&self, wrapper: &[String], arguments: &[impl AsRef<OsStr>]) -> Command {
         let path = self.path();
         let mut words = wrapper.iter().map(OsStr::new).chain([path.as_os_str()]);
@@ -53,7 +59,7 @@ impl Program {
         command
     }
 
-    /// Runs a command line to its end, demands that it succeeds, and gives what it printed.
+    /// Runs the program to completion, and returns its standard output. Panics if the program fails.
     #[track_caller]
     pub(super) fn run(&self, arguments: &[impl AsRef<OsStr>]) -> String {
         let output = match self.command(&[], arguments).stdin(Stdio::null()).output() {
@@ -73,7 +79,7 @@ impl Program {
         panic!("margay {words}\n{}\n{printed}{stderr}", output.status)
     }
 
-    /// What starts its nodes.
+    /// Returns the thread that spawns the processes of nodes that run this program.
     pub(super) fn starter(&self) -> &'static Starter {
         match self {
             Self::Built(_) => &starter::PLAIN,
@@ -88,7 +94,8 @@ impl Program {
         }
     }
 
-    /// What the server itself has printed; `None` when the program has not become one.
+    /// Returns the part of the standard output `all` that the server printed, without the output of the test harness.
+    /// Returns `None` if the test executable did not run a server.
     fn printed<'a>(&self, all: &'a str) -> Option<&'a str> {
         match self {
             Self::Built(_) => Some(all),
@@ -97,13 +104,14 @@ impl Program {
     }
 }
 
-/// Becomes the server if this process was started for that, and never returns then.
+/// Runs the server and exits the process, if this process was started as a server. Returns immediately in an ordinary
+/// test run.
 pub fn become_server(server: impl FnOnce() -> Server) {
     let Some(arguments) = std::env::var_os(VARIABLE) else {
         return;
     };
     let mut output = io::stdout();
-    // Whoever started this process sees that it is not there.
+    // A failure to write is ignored here, because the parent process notices that the marker is missing.
     let _ = write!(output, "{START_MARKER}").and_then(|()| output.flush());
     let words = arguments.as_bytes().split(|byte| *byte == SEPARATOR);
     let words = words.map(|word| OsString::from_vec(word.to_vec()));

@@ -1,7 +1,8 @@
-//! Threads that start the processes of all tests, and never end.
+//! Spawns the child processes of all tests from dedicated threads that never exit.
 //!
-//! The kernel ties a process that was given `--parent` to the *thread* that started it. The thread of a test ends with
-//! the test, while a cluster may serve several of them.
+//! A server that is given `--parent` asks the kernel to end it when its parent ends. For the kernel, the parent is the
+//! *thread* that spawned the process. A test's thread ends with the test, but several tests may share one cluster, so a
+//! test's thread must not spawn the nodes.
 
 use super::process::Process;
 use margay_node::runtime::Signals;
@@ -13,30 +14,32 @@ use std::sync::LazyLock;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
-/// Starts processes that take signals as they do from a shell.
+/// Spawns processes that receive signals normally, as if they were started from a shell.
 pub(super) static PLAIN: LazyLock<Starter> = LazyLock::new(|| Starter::after(|| ()));
-/// Starts processes in which SIGTERM and SIGINT are blocked. A test that becomes a server is not the first thread of
-/// its process, and could not block them for the others.
+/// Spawns processes in which SIGTERM and SIGINT are blocked from the start. A server needs them blocked in all of its
+/// threads. A server inside the test executable does not run on the main thread, so it could not block them for the
+/// threads that already exist.
 pub(super) static BLOCKING: LazyLock<Starter> = LazyLock::new(|| Starter::after(Signals::block));
 
-/// The way to one such thread.
+/// A handle to a thread that spawns processes on request.
 pub(super) struct Starter(Sender<(Command, Sender<io::Result<Child>>)>);
 
 impl Starter {
-    /// Processes inherit what `prepare` does to the thread.
+    /// Starts a thread that runs `prepare`, and then spawns the requested processes. The processes inherit the changes
+    /// that `prepare` makes to the thread, such as its signal mask.
     fn after<T: 'static>(prepare: fn() -> T) -> Self {
         let (orders, taken) = channel::<(Command, Sender<_>)>();
         thread::spawn(move || {
             let _prepared = prepare();
             for (mut command, started) in taken {
-                // Whoever gave the order waits for it.
+                // Sending cannot fail, because the requester waits for the result.
                 let _ = started.send(command.spawn());
             }
         });
         Self(orders)
     }
 
-    /// As [`Process::start`].
+    /// Spawns `command` from this starter's thread. Otherwise behaves like [`Process::start`].
     #[track_caller]
     pub(super) fn start(&self, command: Command, log: &Path) -> Process {
         let program = command.get_program().to_owned();
@@ -60,10 +63,11 @@ impl Starter {
 }
 
 impl Process {
-    /// Starts a command. Its standard error is appended to the file `log`; its other streams are as it says.
+    /// Spawns `command`. Its standard error is appended to the file `log`. Its standard input and output remain as
+    /// configured in `command`.
     ///
     /// # Panics
-    /// If the log cannot be opened, or the program cannot be run.
+    /// Panics if the log file cannot be opened, or if the program cannot be run.
     #[must_use]
     #[track_caller]
     pub fn start(command: Command, log: impl AsRef<Path>) -> Self {

@@ -1,4 +1,5 @@
-//! Where the nodes of a cluster live: a folder that goes with the test, however the test ends.
+//! The temporary folder that holds the data of a test cluster. It is removed when the test ends, or by a later run if
+//! the test process is killed.
 
 use super::left_over::{own, remove_left_over};
 use std::fs::{self, File};
@@ -6,12 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-/// How the folders are called.
+/// The prefix of the folders' names.
 const PREFIX: &str = "margay-test-";
-/// The folder of Cargo in which the programs of tests lie: `<target>/<profile>/deps`.
+/// The name of the folder in which Cargo puts test executables: `<target>/<profile>/deps`.
 const PROGRAMS: &str = "deps";
 
-/// A folder that is removed when this is dropped, or by a later test if this process is killed.
+/// A temporary folder that is removed when this value is dropped, or by a later test if this process is killed.
 #[derive(Debug)]
 pub(super) struct TestFolder {
     folder: TempDir,
@@ -19,10 +20,10 @@ pub(super) struct TestFolder {
 }
 
 impl TestFolder {
-    /// Makes a folder below `parent`.
+    /// Creates a folder below `parent`. First removes the folders there that killed test runs have left behind.
     ///
     /// # Errors
-    /// What the file system refuses.
+    /// Fails if the folder or its lock file cannot be created.
     pub(super) fn make(parent: &Path) -> io::Result<Self> {
         fs::create_dir_all(parent)?;
         remove_left_over(parent, PREFIX);
@@ -34,14 +35,16 @@ impl TestFolder {
         })
     }
 
-    /// The folder.
     pub(super) fn path(&self) -> &Path {
         self.folder.path()
     }
 }
 
-/// Where folders are made: `TMPDIR` if somebody set it, else `<target>/tmp`, which Cargo gives to tests. The system's
-/// own place is often memory, and a node warns of that.
+/// Returns the directory in which test folders are created: `TMPDIR` if it is set, and otherwise `<target>/tmp`, which
+/// Cargo provides for tests.
+///
+/// The system's temporary directory is used only if the test executable is not in Cargo's folder. It is often in
+/// memory, which makes a node log a warning.
 pub(super) fn parent() -> PathBuf {
     let system = std::env::temp_dir();
     if std::env::var_os("TMPDIR").is_some() {

@@ -1,12 +1,14 @@
-//! Why a connection was refused, in words that say which side must change something.
+//! Translates the errors and alerts of rustls into messages that tell an operator what is wrong, and on which side of
+//! the connection.
 
 use crate::certificate::{Certificate, date};
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
-/// How the text of every failure of TLS begins.
+/// The prefix of the message of every TLS `Failure`.
 pub const PREFIX: &str = "TLS: ";
 
-/// Faults that the library tells only by these names.
+/// Certificate errors that can be recognised only by a name in their `Debug` output. Each name is paired with an
+/// explanation that continues the words "the certificate".
 const FAULTS: [(&str, &str); 5] = [
     (
         "UnsupportedCertVersion",
@@ -30,13 +32,13 @@ const FAULTS: [(&str, &str); 5] = [
     ),
 ];
 
-/// Why a connection with TLS cannot go on.
+/// The reason why a TLS connection failed, as a message for an operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{PREFIX}{0}")]
 pub struct Failure(pub(crate) String);
 
 impl Failure {
-    /// The failure for an error of the library. `own` is the certificate that this side shows.
+    /// Creates the failure that explains a rustls error. `own` is the certificate that this side presents.
     #[must_use]
     pub fn of(error: &Error, own: &Certificate) -> Self {
         Self(if let Error::InvalidCertificate(fault) = error {
@@ -55,7 +57,7 @@ impl Failure {
     }
 }
 
-/// The rest of a sentence about a certificate.
+/// Describes a certificate error as a phrase that continues the words "the certificate", such as "has expired on ...".
 pub(crate) fn fault_of(fault: &CertificateError) -> String {
     use CertificateError as Fault;
     if let Fault::ExpiredContext { not_after, .. } = fault {
@@ -73,7 +75,7 @@ pub(crate) fn fault_of(fault: &CertificateError) -> String {
     } else {
         let text = format!("{fault:?}");
         let known = FAULTS.iter().find(|(name, _)| text.contains(name));
-        // After its name, a fault may list many bytes.
+        // Keep only the error's name, because the `Debug` output may continue with long lists of bytes.
         let name = text.split(['{', '[']).next().unwrap_or_default().trim();
         known.map_or_else(
             || format!("is not valid: {name}"),
@@ -82,7 +84,8 @@ pub(crate) fn fault_of(fault: &CertificateError) -> String {
     }
 }
 
-/// An alert has no details, so this side adds what it knows.
+/// Explains a TLS alert from the other side. An alert carries no details, so the message adds what is known about
+/// `own`, the certificate of this side.
 fn explain_alert(alert: AlertDescription, own: &Certificate) -> String {
     use AlertDescription as Alert;
     let refuses = "the other side refuses the certificate of this one";

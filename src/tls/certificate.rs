@@ -1,4 +1,5 @@
-//! What a certificate says: who has it, for which hosts, and how long.
+//! Parses an X.509 certificate, and extracts the holder's name, the hosts that the certificate is valid for, and its
+//! validity period. The holder's name is called the *principal*, and is the identity to which Margay grants roles.
 
 use core::net::IpAddr;
 use rustls::client::verify_server_name;
@@ -8,19 +9,21 @@ use std::time::{Duration, UNIX_EPOCH};
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// How the organisational unit of a node's certificate begins. The name of its cluster follows.
+/// The prefix of the organisational unit (`OU`) that marks the certificate of a node. The name of the node's cluster
+/// follows the prefix.
 pub const NODE_UNIT: &str = "margay-node:";
 
-/// The same for an authority that `issue` has made.
+/// The prefix of the organisational unit of a certificate authority that the module `issue` has created. The name of
+/// the cluster follows the prefix.
 pub(crate) const AUTHORITY_UNIT: &str = "margay-authority:";
 
-/// The longest name of a principal.
+/// The maximum length of a principal's name.
 const NAME_BYTES_MAX: usize = 128;
 
-/// The last second that has a date of four digits.
+/// The last second of the year 9999, in seconds since 1970. Later times cannot be formatted as a date.
 const SECONDS_MAX: u64 = 253_402_300_799;
 
-/// The time that certificates are checked against, in seconds since 1970.
+/// Returns the current time in seconds since 1970, from the clock that certificates are checked against.
 #[must_use]
 pub fn unix_seconds() -> u64 {
     UnixTime::now().as_secs()
@@ -31,16 +34,16 @@ pub(crate) fn date(seconds: u64) -> String {
     humantime::format_rfc3339_seconds(time).to_string()
 }
 
-/// The host of `host:port`, as a certificate must name it.
+/// Returns the host part of `host:port`, in the form in which it is matched against a certificate.
 pub(crate) fn host_of(address: &str) -> Option<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    // A zone, as in `fe80::1%eth0`, means nothing to other machines.
+    // Drop an IPv6 zone, as in `fe80::1%eth0`, because it has no meaning on other hosts.
     let host = host.split('%').next().unwrap_or(host);
     ServerName::try_from(host.to_owned()).ok()
 }
 
-/// The last common name in a certificate. etcd knows a user by that alone.
+/// Returns the last common name in the subject of a DER-encoded certificate. etcd identifies a user by this name alone.
 #[must_use]
 pub fn common_name(der: &[u8]) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(der).ok()?;
@@ -56,7 +59,7 @@ pub fn common_name(der: &[u8]) -> Option<String> {
     }
 }
 
-/// A certificate that was read. It says nothing about who has signed it.
+/// A parsed X.509 certificate. Parsing does not verify the signature, so the certificate is not necessarily trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     der: CertificateDer<'static>,
@@ -65,11 +68,11 @@ pub struct Certificate {
     hosts: Vec<String>,
     subject: Vec<u8>,
     issuer: Vec<u8>,
-    /// The first and the last second in which it is valid.
+    /// The first and the last second of the validity period, in seconds since 1970.
     valid: (u64, u64),
-    /// Whether its extended key usage, if it has one, allows a server.
+    /// Whether the extended key usage is absent, or allows server authentication.
     is_for_servers: bool,
-    /// Whether its key usage, if it has one, allows a TLS handshake.
+    /// Whether the key usage is absent, or allows a TLS handshake.
     allows_handshakes: bool,
 }
 
@@ -81,11 +84,12 @@ impl Certificate {
         let hosts: Vec<String> = alternatives.filter_map(alternative_name).collect();
         let subject = parsed.subject();
         let common: Vec<_> = subject.iter_common_name().collect();
-        // With several names, the authority may have looked at another one than we would.
+        // Several common names are ambiguous: the authority may have verified a different one than Margay would use.
+        // Such a certificate gets no name.
         let name = match common[..] {
             [] => hosts.first().map(String::as_str),
             [only] => only.as_str().ok(),
-            // Active Directory puts each account into such a container.
+            // The exception is Active Directory, which puts the name of such a container before the account's name.
             [container, own] if matches!(container.as_str(), Ok("Users" | "Computers")) => {
                 own.as_str().ok()
             }
@@ -117,13 +121,18 @@ impl Certificate {
         })
     }
 
-    /// The name of its principal: its common name, or else its first alternative name.
+    /// Returns the name of the principal (the identity to which roles are granted). This is the common name, or the
+    /// first subject alternative name if there is no common name.
+    ///
+    /// Returns `None` if there is no such name, if there are several common names (except in the form that Active
+    /// Directory uses), or if the name is empty, is longer than 128 bytes or has a control character.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
     }
 
-    /// A number for that name, for which nobody can find another name.
+    /// Returns a 64-bit hash of the principal's name. It is taken from SHA-256, so that it is impractical to find
+    /// another name with the same hash.
     #[must_use]
     pub fn name_hash(&self) -> u64 {
         let name = self.name().unwrap_or_default();
@@ -131,7 +140,7 @@ impl Certificate {
         u64::from_le_bytes(*digest.as_ref().first_chunk().expect("it has 32 bytes"))
     }
 
-    /// The name of its cluster, if it is the certificate of a node.
+    /// Returns the name of the node's cluster, or `None` if this is not the certificate of a node.
     #[must_use]
     pub fn cluster(&self) -> Option<&str> {
         self.unit(NODE_UNIT)
@@ -141,13 +150,14 @@ impl Certificate {
         self.units.iter().find_map(|it| it.strip_prefix(prefix))
     }
 
-    /// Its alternative names.
+    /// Returns the subject alternative names: DNS names, URIs and IP addresses.
     #[must_use]
     pub fn hosts(&self) -> &[String] {
         &self.hosts
     }
 
-    /// Whether it names the host of this `host:port`.
+    /// Returns whether the certificate is valid for the host in `address`, which has the form `host:port`. Only the
+    /// name is checked.
     #[must_use]
     pub fn is_for(&self, address: &str) -> bool {
         let known = ParsedCertificate::try_from(&self.der).ok();
@@ -155,26 +165,27 @@ impl Certificate {
         both.is_some_and(|(parsed, host)| verify_server_name(&parsed, &host).is_ok())
     }
 
-    /// The last second in which it is valid, since 1970.
+    /// Returns the last second of the validity period, in seconds since 1970.
     #[must_use]
     pub const fn expiry_seconds(&self) -> u64 {
         self.valid.1
     }
 
-    /// The same as a date.
+    /// Returns the end of the validity period as an RFC 3339 timestamp.
     #[must_use]
     pub fn expiry(&self) -> String {
         date(self.valid.1)
     }
 
-    /// Returns whether a server may use this certificate. Clients refuse one whose extended key usage excludes that.
+    /// Returns whether the extended key usage allows a server to use this certificate. Clients refuse a server whose
+    /// certificate does not allow that.
     #[must_use]
     pub const fn is_for_servers(&self) -> bool {
         self.is_for_servers
     }
 
-    /// Returns why clients would refuse this certificate from a server, as the rest of a sentence about the
-    /// certificate. Does not check the dates, the issuer, or which hosts are named.
+    /// Returns the reason why clients would refuse this certificate from a server, as a phrase that continues the words
+    /// "the certificate". Does not check the dates, the issuer, or which hosts are named.
     #[must_use]
     pub const fn server_fault(&self) -> Option<&'static str> {
         if !self.is_for_servers {
@@ -188,13 +199,14 @@ impl Certificate {
         }
     }
 
-    /// For how many seconds it was issued.
+    /// Returns the length of the validity period in seconds.
     #[must_use]
     pub const fn lifetime_seconds(&self) -> u64 {
         self.valid.1.saturating_sub(self.valid.0)
     }
 
-    /// What is wrong with its dates at present, if anything.
+    /// Returns `None` if the current time is within the validity period. Otherwise returns a phrase that continues the
+    /// words "the certificate", such as "has expired on ...".
     pub(crate) fn validity_fault(&self) -> Option<String> {
         let (now, (from, until)) = (unix_seconds(), self.valid);
         if now < from {

@@ -1,4 +1,6 @@
-//! A certificate with its key, and the authorities that one side trusts: read, checked, and ready for connections.
+//! Loads the TLS credentials of one side of a connection: its certificate, its private key, and the certificate
+//! authorities (CAs) that it trusts. The files are validated when they are read, and are turned into rustls
+//! configurations for clients and servers.
 
 use crate::causes::fault_of;
 use crate::certificate::{Certificate, NODE_UNIT, unix_seconds};
@@ -16,20 +18,22 @@ use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocol
 use std::path::Path;
 use std::sync::Arc;
 
-/// An expiry is told so long before. But at most one part in [`NOTICE_DIVISOR`] of the certificate's life is left by
-/// then: one for a day, which is renewed twice a day, is no problem.
+/// How long before a certificate expires the warning begins. For a short-lived certificate, the time is reduced to its
+/// lifetime divided by [`NOTICE_DIVISOR`]. So a one-day certificate that is renewed twice a day causes no warning.
 const NOTICE_SECONDS: u64 = 14 * 24 * 3_600;
 const NOTICE_DIVISOR: u64 = 4;
 
-/// What credentials are for. It says how much is checked when they are read.
+/// The purpose of a set of credentials, which determines how strictly they are validated when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Usage {
-    /// Only servers can say whether they accept it.
+    /// Credentials of a client. The certificate needs a name. Its dates and issuer are not checked, because only the
+    /// server can decide whether it accepts them.
     Client,
-    /// It must be valid at present.
+    /// Credentials of a server. The certificate needs a name, and must be within its validity period.
     Server,
-    /// It must also name a cluster, and pass as a client and as a server with its own authorities.
+    /// Credentials of a node. The certificate must meet the requirements of `Server`, and name a cluster and a host.
+    /// The node's own trusted authorities must accept it both as a client and as a server certificate.
     Node,
 }
 
@@ -37,28 +41,30 @@ pub enum Usage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClientCertificates {
-    /// Each needs one that the authorities have signed. Without authorities, none is asked.
+    /// Each client needs a certificate that a trusted authority has signed. If the server has no CA file, it asks for
+    /// no certificate.
     Required,
-    /// None is asked.
+    /// The server does not ask clients for certificates.
     Ignored,
 }
 
-/// What one side needs for its connections. It never changes.
+/// The certificate, private key and trusted certificate authorities of one side of TLS connections. Credentials are
+/// immutable, so reloading the files creates new credentials.
 #[derive(Debug)]
 pub struct Credentials {
-    /// Its own certificate first.
+    /// The certificate chain, starting with this side's own certificate.
     chain: Vec<Certificate>,
     authorities: Vec<Certificate>,
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) server: Arc<ServerConfig>,
     no_client_auth_server: Arc<ServerConfig>,
-    /// Like `server`, and it speaks TLS 1.2, too.
+    /// Like `server`, but also accepts TLS 1.2.
     tls12_server: Arc<ServerConfig>,
     trust: Trust,
     pub(crate) epoch: u64,
 }
 
-/// The authorities, in the forms in which they check servers and clients.
+/// The trusted authorities, as the roots that verify servers and as the verifier for clients.
 #[derive(Debug)]
 struct Trust {
     roots: Arc<RootCertStore>,
@@ -66,10 +72,10 @@ struct Trust {
 }
 
 impl Credentials {
-    /// Reads and checks the files.
+    /// Reads the files, and validates them for the given usage.
     ///
     /// # Errors
-    /// The first file that is not fit for this usage.
+    /// Returns the error of the first file that cannot be read, or is not valid for this usage.
     pub fn read(files: &Files, usage: Usage) -> Result<Self, FileError> {
         Self::new(files, &files.read()?, usage)
     }
@@ -91,7 +97,8 @@ impl Credentials {
             .expect("the provider has TLS 1.3")
             .with_root_certificates(Arc::clone(&trust.roots))
             .with_client_cert_resolver(Arc::clone(&own) as _);
-        // A resumed session would outlive the trust in its authority.
+        // Disable session resumption, because a resumed session would still work after its authority is no longer
+        // trusted.
         client.resumption = Resumption::disabled();
         let server = |verifier, versions: &[&'static SupportedProtocolVersion]| {
             let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -115,24 +122,25 @@ impl Credentials {
         })
     }
 
-    /// Its own certificate.
+    /// Returns this side's own certificate.
     #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.chain[0]
     }
 
-    /// The authorities that it trusts.
+    /// Returns the certificates of the trusted authorities.
     #[must_use]
     pub fn authorities(&self) -> &[Certificate] {
         &self.authorities
     }
 
-    /// The certificate that expires first, of its own and those that vouch for it.
+    /// Returns the certificate that expires first, among this side's own certificate and its chain of issuers.
     #[must_use]
     pub fn first_to_expire(&self) -> &Certificate {
         let mut link = self.certificate();
         let mut first = link;
-        // An authority that was renewed may still be there in its old form.
+        // The files may still contain the old certificate of a renewed authority. So at each step, follow the issuer
+        // that expires last.
         for _ in 0..self.chain.len() {
             let all = self.authorities.iter().chain(&self.chain);
             let issuers = all.filter(|it| it.is_issuer_of(link));
@@ -145,7 +153,7 @@ impl Credentials {
     }
 
     /// Returns a warning if [`Self::first_to_expire`] expires soon or has expired, or else if all trusted authorities
-    /// have expired. Nodes, doors and `check config` all go by this.
+    /// have expired. Nodes, proxies and `margay check config` all use this warning.
     #[must_use]
     pub fn expiry_warning(&self) -> Option<String> {
         let first = self.first_to_expire();
@@ -160,8 +168,11 @@ impl Credentials {
         }
     }
 
-    /// A door may trust other authorities than the issuer of its own certificate, and `first_to_expire` ignores those.
-    /// Bundles often keep an expired authority beside its successor, so only the last one to expire counts.
+    /// Returns a warning if all trusted authorities have expired. CA bundles often keep an expired authority next to
+    /// its successor, so only the last one to expire counts.
+    ///
+    /// `first_to_expire` does not cover this case, because a server such as the etcd proxy may trust authorities other
+    /// than the issuer of its own certificate.
     fn expired_authorities_warning(&self) -> Option<String> {
         let last = self
             .authorities
@@ -175,7 +186,8 @@ impl Credentials {
         })
     }
 
-    /// Do these authorities vouch for the other side of a connection that earlier ones have let in?
+    /// Returns whether the authorities of these credentials accept `chain`, as that of a client or of a server. An
+    /// empty chain is accepted. Use this after a reload, to verify a connection that earlier credentials have accepted.
     #[must_use]
     pub fn trusts(&self, chain: &Chain) -> bool {
         let Some((own, intermediates)) = chain.certificates.split_first() else {
@@ -198,14 +210,15 @@ impl Credentials {
             })
     }
 
-    /// How often a [`Store`](crate::Store) had lost an authority when it read these. A connection of an earlier epoch
-    /// may rest on one that is trusted no more.
+    /// Returns the number of reloads in which the [`Store`](crate::Store) has lost a trusted authority, up to these
+    /// credentials. A connection that was opened in an earlier epoch may rely on an authority that is no longer
+    /// trusted.
     #[must_use]
     pub const fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// The configuration of a server that speaks one of these protocols inside of TLS.
+    /// Returns the rustls configuration of a TLS 1.3 server that offers the given application protocols through ALPN.
     #[must_use]
     pub fn server(&self, clients: ClientCertificates, protocols: &[&str]) -> Arc<ServerConfig> {
         let server = match clients {
@@ -215,7 +228,8 @@ impl Credentials {
         with_alpn(server, protocols)
     }
 
-    /// The same with [`ClientCertificates::Required`], also for clients that have only TLS 1.2.
+    /// Returns the rustls configuration of a server that accepts TLS 1.2 as well as TLS 1.3, and offers the given
+    /// application protocols through ALPN. It treats clients as [`ClientCertificates::Required`] describes.
     #[must_use]
     pub fn server_from_tls12(&self, protocols: &[&str]) -> Arc<ServerConfig> {
         with_alpn(&self.tls12_server, protocols)
@@ -228,7 +242,7 @@ fn with_alpn(server: &ServerConfig, protocols: &[&str]) -> Arc<ServerConfig> {
     Arc::new(server)
 }
 
-/// AES-128 comes first, because it is the fastest.
+/// Returns the cryptography provider, with AES-128 as the preferred cipher because it is the fastest.
 #[allow(
     deprecated,
     reason = "`ring` has no post-quantum key exchange; the manual says so"
@@ -246,7 +260,8 @@ pub(crate) fn read_certificates(path: &Path, bytes: &[u8]) -> Result<Vec<Certifi
     all.ok_or_else(|| FileError::new(path, "a certificate in it is damaged"))
 }
 
-/// The certificates with that of the key in front: some tools write the authority first.
+/// Reads the certificate chain and the private key. The certificate that matches the key is moved to the front, because
+/// some tools write the authority first.
 fn read_chain(
     files: &Files,
     contents: &Contents,
@@ -284,7 +299,8 @@ fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
     certificates.iter().map(|it| it.der().clone()).collect()
 }
 
-/// Finds what the others would refuse. The error is the rest of a sentence about the certificate.
+/// Checks the certificate for faults that would make the other side refuse it. The error is a phrase that continues the
+/// words "the certificate".
 fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), String> {
     let own = &chain[0];
     if own.name().is_none() {
@@ -318,11 +334,11 @@ fn fault_in(error: &Error) -> String {
     }
 }
 
-/// Why a server with these authorities would refuse a client with this certificate, as the rest of a sentence about the
-/// certificate. `None` if it would let the client in.
+/// Checks whether a server that trusts the CA file `authorities` would accept a client with the file `certificate`.
+/// Returns `None` if so. Otherwise returns the reason, as a phrase that continues the words "the certificate".
 ///
 /// # Errors
-/// A file cannot be read, or has no certificate.
+/// Fails if a file cannot be read, or contains no valid certificate.
 pub fn client_fault(authorities: &Path, certificate: &Path) -> Result<Option<String>, FileError> {
     let (provider, read) = (Arc::new(provider()), |path| {
         read_certificates(path, &files::read(path)?)
@@ -362,6 +378,7 @@ impl Trust {
         Ok(Self { roots, verifier })
     }
 
+    /// Verifies that the trusted authorities accept `own` both as a client and as a server certificate.
     fn verify(&self, own: &Certificate, intermediates: &[CertificateDer<'_>]) -> Result<(), Error> {
         let (now, algorithms) = (
             UnixTime::now(),

@@ -1,4 +1,7 @@
-//! Reads files of certificates and keys, as `openssl` and Windows write them.
+//! Reads PEM files with certificates and private keys.
+//!
+//! Such files come from many tools, including `openssl` and those of Windows, so the reader tolerates differences in
+//! text encoding and line endings. For common wrong formats, the error says how to convert the file.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -6,13 +9,14 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// The largest file. All authorities that a browser trusts take a quarter of it.
+/// The maximum size of a file. A bundle of all authorities that a browser trusts takes about a quarter of this.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The first byte of a certificate or key in binary form.
+/// The first byte of a certificate or key in the binary DER format.
 const DER_SEQUENCE: u8 = 0x30;
 
-/// Where PEM needs a line end, and what may stand for one.
+/// Replacements that restore the line breaks that PEM requires. They turn the escape sequences `\r` and `\n` into line
+/// breaks, and put the `BEGIN` and `END` markers on lines of their own.
 const LINE_ENDS: [(&str, &str); 6] = [
     ("\\r", "\n"),
     ("\\n", "\n"),
@@ -22,18 +26,19 @@ const LINE_ENDS: [(&str, &str); 6] = [
     ("KEY-----", "KEY-----\n"),
 ];
 
-/// How `-----BEGIN` begins in base64, as in a secret of Kubernetes.
+/// The start of `-----BEGIN` in base64. It identifies a PEM file that is still base64-encoded, as in a Kubernetes
+/// secret.
 const ENCODED_BEGIN: &str = "LS0tLS1CRUdJ";
 const ENCODED: &str = "it is PEM in base64: convert it with `base64 -d`";
 
-/// Why a file cannot be used.
+/// The reason why a certificate or key file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
 #[non_exhaustive]
 pub struct FileError {
-    /// The file.
+    /// The path of the file.
     pub path: PathBuf,
-    /// What is wrong with it. It never has a part of a key.
+    /// A description of the problem. It never contains any part of a private key.
     pub reason: String,
 }
 
@@ -46,19 +51,20 @@ impl FileError {
     }
 }
 
-/// Where one side of a connection has its certificates.
+/// The paths of the files with the TLS credentials of one side of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Files {
-    /// The authorities that it trusts. Only a server that asks for no certificates does without.
+    /// The file with the trusted certificate authorities. Only a server that does not ask for client certificates can
+    /// omit it.
     pub authorities: Option<PathBuf>,
-    /// Its own certificate, and those between it and an authority.
+    /// The file with this side's certificate and any intermediate certificates.
     pub certificate: PathBuf,
-    /// The key of its certificate. It may be in the same file.
+    /// The file with the certificate's private key. It may be the same file as `certificate`.
     pub key: PathBuf,
 }
 
-/// What the files held when they were read.
+/// The contents of the three files at the time when they were read.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) authorities: Vec<u8>,
@@ -67,7 +73,7 @@ pub(crate) struct Contents {
 }
 
 impl Files {
-    /// These files. Nothing is read yet.
+    /// Creates the set of paths, without reading the files.
     #[must_use]
     pub const fn new(authorities: Option<PathBuf>, certificate: PathBuf, key: PathBuf) -> Self {
         Self {
@@ -98,8 +104,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     Ok(bytes)
 }
 
-/// The lines of a file, without indentation. PEM is ASCII, so dropping all else also reads UTF-16 and a byte order
-/// mark. Files that were joined may lack the line end between them, and one from a variable may lack all of them.
+/// Normalises the content of a PEM file to non-empty lines without indentation.
+///
+/// PEM is ASCII, so zero bytes and non-ASCII bytes are dropped, which also handles UTF-16 and byte order marks. Missing
+/// line breaks are restored: concatenated files may lack the break between them, and text from an environment variable
+/// may lack all breaks.
 fn lines(bytes: &[u8]) -> String {
     let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte));
     let text: String = ascii.map(|byte| char::from(*byte)).collect();
@@ -115,7 +124,7 @@ fn is_binary(bytes: &[u8]) -> bool {
     matches!(bytes, [DER_SEQUENCE, 0x80..=0xff, ..])
 }
 
-/// All certificates of a file: at least one.
+/// Parses all certificates in the content of a PEM file. Fails if there is no certificate.
 pub(crate) fn certificates(
     path: &Path,
     bytes: &[u8],
@@ -146,7 +155,7 @@ pub(crate) fn certificates(
     }
 }
 
-/// The first key of a file.
+/// Parses the first private key in the content of a PEM file.
 pub(crate) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, FileError> {
     let text = lines(bytes);
     let reason = if is_binary(bytes) {

@@ -1,24 +1,27 @@
-//! What a port without TLS does about requests for a foreign name.
+//! Protects HTTP ports against DNS rebinding.
 //!
-//! A web page can turn its own name to 127.0.0.1, and then read what a port on loopback answers. Only the header `Host`
-//! shows that. A proxy on the same host may send such a header, too, so by default it is only told.
+//! A web page can make its own domain name resolve to 127.0.0.1, and then read the responses of a loopback port that
+//! has no TLS. Only the `Host` header reveals this, because it contains the page's domain. But a legitimate proxy on
+//! the same host may also send a foreign name. So by default such a request is served with a warning, and it is refused
+//! only if the operator has chosen that.
 
 use core::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// What to do with a request.
+/// The decision about an HTTP request, based on its `Host` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HostVerdict {
-    /// Answer it.
+    /// Serve the request.
     Serve,
-    /// Answer it, and tell the operator. This comes once.
+    /// Serve the request, and warn the operator. A `HostRule` returns this only for the first suspicious request.
     Warn,
-    /// Refuse it.
+    /// Refuse the request.
     Refuse,
 }
 
-/// The rule of one port.
+/// The policy of one HTTP port for requests whose `Host` header is neither `localhost` nor an IP address. Such a
+/// request may be a DNS rebinding attack.
 #[derive(Debug)]
 pub struct HostRule {
     refuses: bool,
@@ -26,14 +29,15 @@ pub struct HostRule {
 }
 
 impl HostRule {
-    /// The rule of a port that is reached at this address. `refuses` is the operator's choice.
+    /// Creates the policy for a port that listens on `listen`. If `refuses` is set, requests for foreign host names are
+    /// refused. Otherwise they are served, and the first causes a warning if the port is on loopback and has no TLS.
     #[must_use]
     pub fn new(listen: SocketAddr, has_tls: bool, refuses: bool) -> Self {
         let must_warn = (!has_tls && listen.ip().to_canonical().is_loopback()).into();
         Self { refuses, must_warn }
     }
 
-    /// Judges the header `Host` of a request.
+    /// Decides how to treat a request with this `Host` header. A request without the header is served.
     pub fn evaluate(&self, host: Option<&[u8]>) -> HostVerdict {
         if (!self.refuses && !self.must_warn.load(Relaxed)) || host.is_none_or(is_local) {
             HostVerdict::Serve
@@ -46,14 +50,16 @@ impl HostRule {
     }
 }
 
-/// An address as people know it. A port of both families sees 10.0.0.1 as `::ffff:10.0.0.1`.
+/// Converts an IPv4-mapped IPv6 address to plain IPv4, and leaves other addresses unchanged. For example, a dual-stack
+/// socket reports the client 10.0.0.1 as `::ffff:10.0.0.1`.
 #[must_use]
 pub fn unmapped(mut address: SocketAddr) -> SocketAddr {
     address.set_ip(address.ip().to_canonical());
     address
 }
 
-/// Is it a name that nobody else can point elsewhere?
+/// Returns whether a `Host` header names `localhost`, a subdomain of it, or an IP address. An attacker cannot change
+/// what these resolve to.
 fn is_local(host: &[u8]) -> bool {
     let host = String::from_utf8_lossy(host).to_ascii_lowercase();
     let name = match host.strip_prefix('[') {

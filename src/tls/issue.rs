@@ -1,4 +1,5 @@
-//! Makes an authority, and the certificates of nodes and clients. All keys are P-256.
+//! Creates a certificate authority (CA), and issues the certificates of nodes and clients. All generated keys are ECDSA
+//! P-256.
 
 use crate::certificate::{AUTHORITY_UNIT, Certificate, NODE_UNIT, date, unix_seconds};
 use crate::credentials::read_certificates;
@@ -12,48 +13,49 @@ use std::path::Path;
 use std::time::Duration;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// A certificate is valid a little before it is made, because clocks differ.
+/// How far the start of a certificate's validity is backdated, to tolerate clock skew.
 const EARLY_SECONDS: u64 = 600;
 
-/// Why no certificate was made.
+/// The reason why a certificate could not be issued.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct IssueError(#[from] rcgen::Error);
 
-/// A new certificate.
+/// A newly issued certificate with its private key.
 #[non_exhaustive]
 pub struct IssuedCertificate {
-    /// What it says.
+    /// The parsed certificate.
     pub certificate: Certificate,
-    /// The text of its file.
+    /// The certificate in PEM format.
     pub certificate_pem: String,
-    /// The text of the file of its key.
+    /// The private key in PEM format.
     pub key_pem: String,
 }
 
-/// The seconds since 1970 in which a certificate is valid that is made now.
+/// Returns the validity period, in seconds since 1970, for a certificate that is issued now and expires after `time`.
+/// The period starts ten minutes in the past, to tolerate clock skew.
 #[must_use]
 pub fn valid_for(time: Duration) -> RangeInclusive<u64> {
     let now = unix_seconds();
     now.saturating_sub(EARLY_SECONDS)..=now.saturating_add(time.as_secs())
 }
 
-/// An authority with its key.
+/// A certificate authority with its private key, which can issue certificates.
 pub struct Authority {
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// Makes a new authority for a cluster.
+    /// Creates a new self-signed authority for a cluster. Also returns its certificate and key in PEM format.
     ///
     /// # Errors
-    /// If the kernel has no random bytes.
+    /// Fails if the kernel provides no random bytes.
     pub fn create(
         cluster: &str,
         valid: RangeInclusive<u64>,
     ) -> Result<(Self, IssuedCertificate), IssueError> {
-        // The time tells it from the one that it replaces.
+        // The time in the name distinguishes this authority from an authority that it replaces.
         let name = format!("Margay authority of {}", date(unix_seconds()));
         let unit = format!("{AUTHORITY_UNIT}{cluster}");
         let mut params = subject(CertificateParams::default(), (&name, &unit), &valid);
@@ -68,10 +70,12 @@ impl Authority {
         Ok((authority, issued))
     }
 
-    /// Reads an authority. The file of its certificate may have others, too.
+    /// Reads an authority from its certificate file and key file. The certificate file may contain several
+    /// certificates, of which the one that matches the key is used.
     ///
     /// # Errors
-    /// The file that is not fit.
+    /// Fails if a file cannot be read or parsed, if no certificate matches the key, or if the certificate is outside
+    /// its validity period.
     pub fn read(certificate: &Path, key: &Path) -> Result<Self, FileError> {
         let all = read_certificates(certificate, &files::read(certificate)?)?;
         let pair = KeyPair::try_from(&files::key(key, &files::read(key)?)?);
@@ -97,22 +101,24 @@ impl Authority {
         })
     }
 
-    /// Its certificate.
+    /// Returns the authority's own certificate.
     #[must_use]
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// The cluster for which [`Self::create`] has made it.
+    /// Returns the name of the cluster for which [`Self::create`] created the authority, or `None` if the authority was
+    /// created in another way.
     #[must_use]
     pub fn cluster(&self) -> Option<&str> {
         self.certificate.unit(AUTHORITY_UNIT)
     }
 
-    /// Makes the certificate of a node that is reached at these hosts.
+    /// Issues the certificate for the node `name` of `cluster`. `hosts` are the host names and IP addresses by which
+    /// the node is reached.
     ///
     /// # Errors
-    /// If a host is not ASCII.
+    /// Fails if a host name is not ASCII.
     pub fn node(
         &self,
         (cluster, name): (&str, &str),
@@ -127,10 +133,11 @@ impl Authority {
         ))
     }
 
-    /// Makes the certificate of a principal. With hosts, it can also be a server there, as a door is.
+    /// Issues a client certificate for the principal `name`, the identity to which roles are granted. If `hosts` is not
+    /// empty, the certificate is also valid for a server on these hosts, such as the etcd proxy.
     ///
     /// # Errors
-    /// If a host is not ASCII.
+    /// Fails if a host name is not ASCII.
     pub fn client(
         &self,
         name: &str,

@@ -1,4 +1,5 @@
-//! The kinds of keys that connections can use.
+//! Checks whether the key of a certificate is of a supported type, and completes elliptic-curve private keys that lack
+//! their public key. *Provider* means the cryptography provider of rustls.
 
 use crate::certificate::Certificate;
 use rustls::crypto::CryptoProvider;
@@ -6,13 +7,14 @@ use rustls::pki_types::PrivateKeyDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-/// The sizes of RSA whose signatures the provider checks.
+/// The sizes of RSA keys whose signatures the provider can verify.
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2_048..=8_192;
 
-/// How the structure of a key on a curve begins (RFC 5915): its version, and the tag of its secret.
+/// The first bytes inside the DER structure of an elliptic-curve private key (RFC 5915): the version, and the tag of
+/// the secret.
 const CURVE_KEY_START: [u8; 4] = [0x02, 1, 1, 0x04];
 
-/// Can the other side check what the key of this certificate has signed?
+/// Returns whether `provider` can verify signatures that are made with the key of this certificate.
 pub(crate) fn is_checkable(certificate: &Certificate, provider: &CryptoProvider) -> bool {
     X509Certificate::from_der(certificate.der()).is_ok_and(|(_, parsed)| {
         let key = parsed.public_key();
@@ -22,7 +24,7 @@ pub(crate) fn is_checkable(certificate: &Certificate, provider: &CryptoProvider)
     })
 }
 
-/// The version and the secret of a key on P-256 or P-384.
+/// Returns the DER-encoded version and secret of a P-256 or P-384 private key, or `None` if `key` has no such fields.
 pub(crate) fn curve_secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
     let rest = &key.secret_der()[find(key.secret_der(), &CURVE_KEY_START)?..];
     let bytes = rest
@@ -31,8 +33,10 @@ pub(crate) fn curve_secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
     rest.get(..=CURVE_KEY_START.len() + usize::from(*bytes))
 }
 
-/// A key of that secret, with the public half from a certificate. Java leaves that half out, and the provider needs it.
-/// The provider also checks that both belong together.
+/// Builds a private key from `secret`, the result of `curve_secret`, and from the public key in `certificate`.
+///
+/// Java omits the public key from a private key file, but the provider requires it. When the provider loads the result,
+/// it checks that the secret and the public key belong together.
 pub(crate) fn with_public_key(
     secret: &[u8],
     certificate: &Certificate,
@@ -46,7 +50,7 @@ pub(crate) fn with_public_key(
     Some(PrivateKeyDer::Sec1(key.into()))
 }
 
-/// A short value of DER.
+/// Encodes a DER element with the given tag. Returns `None` if `value` is longer than 255 bytes.
 fn der_value(tag: u8, value: &[u8]) -> Option<Vec<u8>> {
     Some(match u8::try_from(value.len()).ok()? {
         length @ ..0x80 => [&[tag, length], value].concat(),

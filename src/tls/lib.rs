@@ -1,12 +1,21 @@
-//! Certificates, and TLS 1.3 for connections whose bytes somebody else moves.
+//! Loads and validates certificates, and provides TLS 1.3 on top of rustls without performing network I/O. The caller
+//! moves the bytes between a `Stream` and its socket.
 //!
 //! ```text
-//!   Files ── read ──> Credentials ──> Stream: records in, plain bytes out, and back
+//!   Files ── read ──> Credentials ──> Stream: converts between TLS records and plain bytes
 //!     │                   ▲             │
-//!     └─ Store ── reads them again      └─> the Certificate of the other side
+//!     └─ Store ── reloads the files     └─> the Certificate of the other side
 //! ```
 //!
-//! Nodes, clients and doors use this crate. Programs use it through the feature `tls` of `margay-client`.
+//! The crate keeps these invariants:
+//!
+//! * `Credentials` are immutable. A `Store` replaces them only if the new files are valid.
+//! * TLS sessions are never resumed, so each connection is verified against the authorities that are trusted when it is
+//!   opened.
+//! * The message of a `FileError` never contains any part of a private key.
+//!
+//! Margay's nodes, clients and proxies use this crate. Other programs use it through the feature `tls` of
+//! `margay-client`.
 
 mod causes;
 mod certificate;

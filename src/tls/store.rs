@@ -1,4 +1,5 @@
-//! The credentials in use, which follow their files. Files that are not fit leave the old ones in use.
+//! Holds the current TLS credentials, and reloads them from their files, so that certificates can be renewed without a
+//! restart. If the new files are invalid, the old credentials stay in use.
 
 use crate::certificate::Certificate;
 use crate::credentials::{Credentials, Usage};
@@ -6,26 +7,28 @@ use crate::files::{Contents, FileError, Files};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// What came of a look at the files.
+/// The outcome of an attempt to reload the credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReloadResult {
-    /// Nothing is new.
+    /// There is nothing new to report, and the same credentials stay in use.
     Unchanged,
     /// New credentials are in use.
     Changed,
-    /// The old ones stay in use. It is said once for each reason.
+    /// The files were rejected, and the old credentials stay in use. Further attempts that fail with the same error
+    /// return `Unchanged`.
     Refused(FileError),
 }
 
-/// Credentials that several threads use.
+/// The current TLS credentials, which can be shared between threads and reloaded from their files.
 pub struct Store {
     files: Files,
     usage: Usage,
-    /// Held while files are read, so nobody who needs the credentials waits for it.
+    /// Locked while the files are read. It is separate from `state`, so that a thread that needs the credentials never
+    /// waits for the disk.
     file_state: Mutex<FileState>,
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
-    /// Where others reach this side.
+    /// The addresses at which this side is reached. A renewed certificate must stay valid for their hosts.
     addresses: Mutex<Vec<String>>,
 }
 
@@ -45,10 +48,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Store {
-    /// Reads the files for the first time.
+    /// Reads the credentials from their files, and creates a store for them.
     ///
     /// # Errors
-    /// The first file that is not fit for this usage.
+    /// Returns the error of the first file that cannot be read, or is not valid for this usage.
     pub fn open(files: Files, usage: Usage) -> Result<Self, FileError> {
         let in_use = files.read()?;
         let credentials = Credentials::new(&files, &in_use, usage)?;
@@ -62,36 +65,39 @@ impl Store {
         })
     }
 
-    /// The credentials for a new connection.
+    /// Returns the current credentials, to be used for a new connection.
     #[must_use]
     pub fn current(&self) -> Arc<Credentials> {
         Arc::clone(&lock(&self.state).0)
     }
 
-    /// From now on, a certificate that names the host of this `host:port` is not replaced by one that does not.
+    /// Protects the host of `address`, which has the form `host:port`. If the current certificate is valid for that
+    /// host, a reload rejects a certificate that is not. Replaces the addresses of earlier calls.
     pub fn keep_host_of(&self, address: &str) {
         self.keep_hosts_of(vec![address.to_owned()]);
     }
 
-    /// The same for several addresses.
+    /// Protects the hosts of `addresses`, which have the form `host:port`. If the current certificate is valid for such
+    /// a host, a reload rejects a certificate that is not. Replaces the addresses of earlier calls.
     pub fn keep_hosts_of(&self, addresses: Vec<String>) {
         *lock(&self.addresses) = addresses;
     }
 
-    /// Why the files are not in use, as long as they are not.
+    /// Returns the reason why the files were rejected, until a reload finds valid files again.
     #[must_use]
     pub fn refusal(&self) -> Option<FileError> {
         lock(&self.state).1.clone()
     }
 
-    /// Reads the files, and uses them if they are fit.
+    /// Reads the files, and switches to the new credentials if the files have changed and are valid.
     pub fn reload(&self) -> ReloadResult {
         let mut file_state = lock(&self.file_state);
         file_state.last = self.files.read();
         self.apply_last_read(&mut file_state)
     }
 
-    /// The same, if they are as at the last look. Otherwise somebody may be writing them.
+    /// Reads the files, and reloads the credentials only if the contents are the same as at the previous read. Files
+    /// that differ from the previous read may still be in the middle of an update.
     pub fn reload_if_settled(&self) -> ReloadResult {
         let mut file_state = lock(&self.file_state);
         let before = std::mem::replace(&mut file_state.last, self.files.read());
@@ -120,6 +126,8 @@ impl Store {
         }
     }
 
+    /// Builds the credentials that would replace the current ones, and checks that they are an acceptable replacement.
+    /// Increments the epoch if a trusted authority was removed.
     fn successor(&self, contents: &Contents) -> Result<Credentials, FileError> {
         let old = self.current();
         let mut new = Credentials::new(&self.files, contents, self.usage)?;
@@ -139,7 +147,8 @@ impl Store {
         Ok(new)
     }
 
-    /// What clients would miss in a renewed certificate, as the rest of a sentence about it.
+    /// Returns the reason why clients that accept the `old` certificate would refuse the `new` one, if any. The reason
+    /// is a phrase that continues the words "the certificate".
     fn regression(&self, old: &Certificate, new: &Certificate) -> Option<String> {
         let addresses = lock(&self.addresses).clone();
         let named: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();
@@ -152,7 +161,8 @@ impl Store {
         if old.is_for_servers() && !new.is_for_servers() {
             return Some("lacks the extended key usage for servers".to_owned());
         }
-        // A server that listens on all addresses does not know by which name it is reached.
+        // A server that listens on all addresses does not know the name by which it is reached. In that case, require
+        // that the new certificate keeps at least one host of the old one.
         let keeps_one = old.hosts().is_empty()
             || old
                 .hosts()

@@ -1,4 +1,5 @@
-//! TLS of one connection, without its socket.
+//! Encrypts and decrypts the bytes of one TLS connection. It performs no I/O: the caller passes in the bytes that it
+//! has received, and writes the resulting records to the socket.
 
 use crate::causes::Failure;
 use crate::certificate::{Certificate, host_of};
@@ -9,17 +10,17 @@ use rustls::{ClientConnection, Connection, ServerConnection};
 use std::io::{BufRead, Write};
 use std::sync::Arc;
 
-/// The first bytes of a record of a handshake, and of an alert.
+/// `HANDSHAKE` and `ALERT` are TLS content types. The content type is the first byte of a record.
 const HANDSHAKE: u8 = 22;
 const ALERT: u8 = 21;
 
-/// Whether the first bytes of a connection are those of TLS.
+/// Returns whether `bytes`, the first bytes received on a connection, look like the start of a TLS handshake.
 #[must_use]
 pub const fn begins_handshake(bytes: &[u8]) -> bool {
     matches!(bytes, [HANDSHAKE] | [HANDSHAKE, 3, ..])
 }
 
-/// One side of a connection.
+/// The TLS state of one side of a connection. It converts between plain bytes and TLS records, and performs no I/O.
 #[derive(Debug)]
 pub struct Stream {
     connection: Connection,
@@ -29,10 +30,11 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// The side that has connected to `host:port`. The other one must have a certificate for that host.
+    /// Creates the client side of a connection to `address`, which has the form `host:port`. The server must present a
+    /// certificate for that host.
     ///
     /// # Errors
-    /// If no certificate can name the host.
+    /// Fails if the host is neither a valid DNS name nor an IP address.
     pub fn connect(credentials: Arc<Credentials>, address: &str) -> Result<Self, Failure> {
         let unfit = || Failure(format!("no certificate can name the host of {address}"));
         let host = host_of(address).ok_or_else(unfit)?;
@@ -40,10 +42,10 @@ impl Stream {
         Self::new(connection.map(Connection::from), credentials)
     }
 
-    /// The side that has accepted a connection.
+    /// Creates the server side of an accepted connection.
     ///
     /// # Errors
-    /// If the library refuses the credentials.
+    /// Fails if rustls rejects the credentials.
     pub fn accept(credentials: Arc<Credentials>) -> Result<Self, Failure> {
         let connection = ServerConnection::new(Arc::clone(&credentials.server));
         Self::new(connection.map(Connection::from), credentials)
@@ -55,7 +57,7 @@ impl Stream {
     ) -> Result<Self, Failure> {
         let mut connection =
             connection.map_err(|it| Failure::of(&it, credentials.certificate()))?;
-        // The caller bounds what it sends.
+        // rustls needs no buffer limit, because the caller limits how much it sends.
         connection.set_buffer_limit(None);
         Ok(Self {
             connection,
@@ -65,10 +67,11 @@ impl Stream {
         })
     }
 
-    /// Takes received bytes, and appends what they say to `plain`.
+    /// Processes `bytes` that were received from the socket, and appends the decrypted data to `plain`.
     ///
     /// # Errors
-    /// The connection is over. [`Self::send`] may still have an alert, which tells the other side why.
+    /// Fails if the handshake is refused or the bytes are not valid TLS. The connection must then be closed.
+    /// [`Self::send`] may still produce an alert that gives the other side the reason.
     pub fn receive(&mut self, mut bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), Failure> {
         if !self.has_received && !matches!(bytes, [] | [HANDSHAKE | ALERT, ..]) {
             let text = match bytes.first() {
@@ -81,7 +84,7 @@ impl Stream {
         while !bytes.is_empty() {
             let read = self.connection.read_tls(&mut bytes);
             if read.map_err(|error| Failure(error.to_string()))? == 0 {
-                // The other side has said that it closes the connection.
+                // The other side has announced that it is closing the connection.
                 break;
             }
             let processed = self.connection.process_new_packets();
@@ -96,38 +99,40 @@ impl Stream {
         Ok(())
     }
 
-    /// Appends the records that are due to `out`. During the handshake, `plain` waits for its end.
+    /// Encrypts `plain`, and appends all TLS records that are ready to be sent to `out`. During the handshake, `plain`
+    /// is buffered until the handshake has finished.
     pub fn send(&mut self, plain: &[u8], out: &mut Vec<u8>) {
-        // Neither can fail: there is no limit, and the records go to memory.
+        // Neither write can fail, because there is no buffer limit, and the records are written to memory.
         let _ = self.connection.writer().write_all(plain);
         while self.connection.wants_write() && self.connection.write_tls(out).is_ok() {}
     }
 
-    /// Whether [`Self::send`] has records without any plain bytes.
+    /// Returns whether [`Self::send`] would produce records even without new data, for example during the handshake.
     #[must_use]
     pub fn wants_send(&self) -> bool {
         self.connection.wants_write()
     }
 
-    /// Whether the other side has yet to prove who it is.
+    /// Returns whether the handshake is still in progress, so that the other side has not yet proved its identity.
     #[must_use]
     pub fn is_handshaking(&self) -> bool {
         self.connection.is_handshaking()
     }
 
-    /// Whether the other side has sent anything of TLS.
+    /// Returns whether any TLS data has been received from the other side.
     #[must_use]
     pub const fn has_received(&self) -> bool {
         self.has_received
     }
 
-    /// The credentials that it began with.
+    /// Returns the credentials with which the connection was opened.
     #[must_use]
     pub fn credentials(&self) -> &Credentials {
         &self.credentials
     }
 
-    /// Has the other side shown a certificate for which these newer credentials vouch, too?
+    /// Returns whether the authorities of `credentials` accept the other side's certificate. Use this to verify an open
+    /// connection after the credentials were reloaded. Returns `false` during the handshake.
     #[must_use]
     pub fn is_trusted_by(&self, credentials: &Credentials) -> bool {
         let chain = Chain {
@@ -137,10 +142,12 @@ impl Stream {
         !self.is_handshaking() && credentials.trusts(&chain)
     }
 
-    /// The certificate of the other side, once it has proved to have its key.
+    /// Returns the certificate of the other side, once the handshake has proved that the other side owns its private
+    /// key.
     ///
     /// # Errors
-    /// If it has not, or the certificate has no name.
+    /// Fails if the handshake has not finished, if the other side has presented no certificate, or if the certificate
+    /// has no usable name.
     pub fn remote(&self) -> Result<Certificate, Failure> {
         let chain = self.connection.peer_certificates();
         let first = chain

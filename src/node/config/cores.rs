@@ -1,22 +1,25 @@
-//! The cores that shards run on, as they are written in settings: `auto`, `3`, `2-15`, `0,2,4-7`, `anywhere:2`.
+//! Parses the setting `shards.cores`, which selects the cores that a node's shards (its per-core threads) run on.
+//! Examples: `auto`, `3`, `2-15`, `0,2,4-7`, `anywhere:2`.
 
 use super::setting::Setting;
 use std::fmt;
 
-/// The highest core number accepted. A greater one is a typing error.
+/// The highest accepted core number. A greater number is assumed to be a typo.
 const CORE_MAX: usize = 4095;
 
-/// The prefix for a number of shards that are not pinned.
+/// The prefix of a value that gives a number of shards and does not pin them to cores.
 const ANYWHERE: &str = "anywhere:";
 
-/// Which cores get a shard.
+/// The cores on which a node runs its shards, one shard per core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cores {
-    /// Seven in eight of the physical cores that the process has time for.
+    /// Margay chooses the cores. For a new data directory, it uses seven in eight of the physical cores that the
+    /// process may use within its CPU quota.
     Auto,
-    /// This number of shards, not pinned: for several nodes on one machine.
+    /// This number of shards, which are not pinned to cores. Meant for running several nodes on one host.
     Anywhere(usize),
-    /// These cores, in ascending order and without duplicates. Shard n runs on the n-th; there is at least one.
+    /// These cores, in ascending order and without duplicates. The list is never empty, and shard `n` runs on the core
+    /// at index `n`.
     List(Vec<usize>),
 }
 
@@ -24,7 +27,7 @@ impl Cores {
     /// Parses the value of `shards.cores`.
     ///
     /// # Errors
-    /// A sentence that says what is wrong with the text.
+    /// Returns a message for the user if the text is invalid.
     pub(super) fn parse(_: &Setting, text: &str) -> Result<Self, String> {
         if text == "auto" {
             return Ok(Self::Auto);

@@ -1,4 +1,6 @@
-//! What a profile expects of one fact about the host, how much that matters, and why.
+//! Parses and evaluates the expectations of a tuning profile. An expectation is a condition on one fact about the host,
+//! such as "the kernel is at least 6.1", with a severity and an optional explanation. `margay check host` and
+//! `margay check disk` report the expectations that the host does not meet.
 
 use super::fact::{Fact, Form};
 use super::file::Entry;
@@ -7,7 +9,7 @@ use super::source::Source;
 use margay_engine::codes::Code;
 use std::fmt;
 
-/// One table below `[expects]`.
+/// The expectation for one fact about the host, from a table `[expects.FACT]` of a profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Expectation {
@@ -17,35 +19,38 @@ pub struct Expectation {
     pub why: Option<String>,
 }
 
-/// The values that pass. A bound has its rank, and its text as it was written.
+/// The values of a fact that meet an expectation. A bound holds the number to compare with (see `Form::rank`), and the
+/// text as written in the profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Condition {
-    /// One of these words; the first is preferred.
+    /// The value must be one of these words. The first word is the preferred value.
     Is(Vec<String>),
     AtLeast(u64, String),
     AtMost(u64, String),
 }
 
-/// How much it matters when a host does not pass.
+/// How serious it is if a host does not meet an expectation of its tuning profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// A node cannot start, or the profile is for another kind of machine.
+    /// A node cannot start, or the profile is meant for a different kind of host.
     Critical,
-    /// A node runs, but somebody should look.
+    /// A node can run, but an operator should investigate.
     Warning,
-    /// Worth a try.
+    /// A change is worth trying.
     Advice,
-    /// Not checked: takes back what an extended profile expects.
+    /// The fact is not checked. This cancels an expectation that was inherited from an extended profile.
     Off,
 }
 
-/// The keys of an expectation.
+/// The keys that a table `[expects.FACT]` may have.
 const KEYS: [&str; 5] = ["is", "at_least", "at_most", "severity", "why"];
 
 impl Expectation {
-    /// Reads the entries that one file has for a fact. What they leave out is taken from `inherited`. Returns `None` if
-    /// there is nothing to expect, or if it adds to `problems`.
+    /// Builds the expectation for `fact` from the `entries` of one profile file. Omitted keys are taken from
+    /// `inherited`, the expectation of the profile that this file extends.
+    ///
+    /// Returns `None` if the severity is `off`, or if the entries are invalid. Errors are added to `problems`.
     pub(super) fn read(
         fact: Fact,
         entries: &[(Entry, Source)],
@@ -100,7 +105,8 @@ impl Expectation {
         })
     }
 
-    /// Does this value pass? `None` if it does not have the form of the fact.
+    /// Returns whether `value` meets the expectation. Returns `None` if the condition is a bound, and `value` cannot be
+    /// parsed as the number, size or version that the fact requires.
     pub fn is_met_by(&self, value: &str) -> Option<bool> {
         let rank = || self.fact.form().rank(value).ok();
         Some(match &self.condition {
@@ -154,7 +160,7 @@ impl fmt::Display for Condition {
 }
 
 impl Severity {
-    /// The name in profiles and reports.
+    /// Returns the name of the severity, as written in profiles and reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Critical => "critical",

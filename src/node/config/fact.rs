@@ -1,28 +1,30 @@
-//! The facts about a host that a profile can expect, each with its name and the form of its values.
+//! Lists the facts about a host, such as its kernel version or its disk's write cache, for which a tuning profile can
+//! state expectations. Each fact has a name and a value type (`Form`).
 
 use super::size::size;
 
-/// The form of a fact's values.
+/// The type of a fact's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// One of these words.
     Choice(&'static [&'static str]),
-    /// A name that the kernel gives.
+    /// A name that the kernel reports, such as that of a file system.
     Name,
     /// A whole number.
     Count,
-    /// A size.
+    /// A size in bytes.
     Bytes,
-    /// A release of the kernel.
+    /// A kernel version.
     Version,
 }
 
 const YES_OR_NO: Form = Form::Choice(&["yes", "no"]);
 
-/// Declares each fact once, so that none can be missing from the list.
+/// Generates the enum `Fact`, the list of all facts, and their names and forms from one table, so that they cannot get
+/// out of step.
 macro_rules! facts {
     ($($fact:ident = $name:literal, $form:expr;)*) => {
-        /// Something that can be found out about a host. `tuning/profiles/README.md` describes each one.
+        /// A property of a host that can be checked. `tuning/profiles/README.md` describes each one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[doc(hidden)]
         pub enum Fact {
@@ -30,10 +32,10 @@ macro_rules! facts {
         }
 
         impl Fact {
-            /// All facts, in the order of reports.
+            /// All facts, in the order in which reports list them.
             pub(crate) const ALL: &[Self] = &[$(Self::$fact,)*];
 
-            /// The name in profiles and reports.
+            /// Returns the name of the fact, as written in profiles and reports.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$fact => $name,)*
@@ -81,12 +83,12 @@ facts! {
 }
 
 impl Fact {
-    /// Is it about the disk of the data directory? Those facts come last.
+    /// Returns whether the fact concerns the disk of the data directory. Relies on these facts being declared last.
     pub fn is_of_disk(self) -> bool {
         self >= Self::FileSystem
     }
 
-    /// Does it take writes to find it out?
+    /// Returns whether determining the fact requires test writes to the disk.
     pub fn is_probed(self) -> bool {
         matches!(
             self,
@@ -96,7 +98,7 @@ impl Fact {
 }
 
 impl Form {
-    /// A value as a number that can be compared with others of this form.
+    /// Converts a value of this form to a number, so that it can be compared with a bound.
     pub(super) fn rank(self, text: &str) -> Result<u64, String> {
         let ranked = match self {
             Self::Choice(_) | Self::Name => Err("this fact is not a number: use `is`"),
@@ -109,7 +111,7 @@ impl Form {
     }
 }
 
-/// Ranks `6.1` and `6.12.9-200.fc41` by their first three numbers.
+/// Converts a version such as `6.1` or `6.12.9-200.fc41` to a number that sorts by major, minor and patch version.
 fn rank_version(text: &str) -> Option<u64> {
     let numbers = text
         .split(|it: char| !it.is_ascii_digit() && it != '.')

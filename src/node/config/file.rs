@@ -1,4 +1,5 @@
-//! Reads a TOML file as keys, values as text, and line numbers.
+//! Reads a TOML file of settings, or a tuning profile, into a flat list of dotted keys with their values as text and
+//! their line numbers. Reading continues after a syntax error, so that all problems can be reported at once.
 
 use super::problem::{Problem, Subject};
 use super::source::Source;
@@ -7,22 +8,24 @@ use std::borrow::Cow;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// What word processors make of quotes.
+/// The typographic quotes that word processors substitute for straight quotes.
 const CURLY_QUOTES: [char; 5] = ['\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}', '\u{201e}'];
 
-/// One value of a file.
+/// One key of a TOML file, with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// The key with its tables, joined by dots.
+    /// The key, prefixed by the names of its enclosing tables and joined with dots, as in `log.spares`.
     pub(super) key: String,
-    /// The value as it would be written after `--set`.
+    /// The value as it would be written in `--set KEY=VALUE`.
     pub(super) text: String,
-    /// The line, from 1.
+    /// The line number, counted from 1.
     pub(super) line: usize,
 }
 
-/// All values of the file `name`, in the order of their keys. `source_at` turns a line number into a source. Lines that
-/// are not TOML, and values of a type that no setting has, are added to `problems`; the rest is read anyway.
+/// Returns all entries of `toml`, the content of the file `name`, in the order of their keys.
+///
+/// Lines that are not valid TOML, and values of a type that no setting has, are skipped and added to `problems`.
+/// `source_at` converts a line number to the `Source` that such a problem names.
 pub(super) fn entries(
     name: &str,
     toml: &str,
@@ -49,14 +52,17 @@ pub(super) fn entries(
         }
     }
     reader.table("", table.get_ref());
-    // The parser only guesses the values on a broken line.
+    // Drop the entries of lines with syntax errors, because the parser has only guessed their values.
     let mut entries = reader.entries;
     entries.retain(|entry| !broken.contains(&entry.line));
     entries
 }
 
-/// Explains a line that was damaged when it was copied from a web page, a chat or a word processor. Such a line often
-/// looks correct, so a parser's own message does not help. Quoted text and comments may contain any character.
+/// Returns an explanation if `line` was damaged by copying it from a web page, a chat or a word processor. Such a line
+/// often looks correct, so a parser's own error message does not help.
+///
+/// Detects Markdown code fences, curly quotes, and special or invisible spaces. Comments may contain any character, and
+/// quoted text any character except curly quotes.
 #[must_use]
 pub fn pasting_mistake(line: &str) -> Option<String> {
     if ["```", "~~~"].iter().any(|it| line.trim().starts_with(it)) {
@@ -70,7 +76,7 @@ pub fn pasting_mistake(line: &str) -> Option<String> {
                 open_quote = open_quote.xor(Some(character));
                 continue;
             }
-            // A word processor may have changed only the closing quote.
+            // Checked inside quoted text too, because a word processor may have changed only the closing quote.
             _ if CURLY_QUOTES.contains(&character) => {
                 return Some("the line has curly quotes: write straight ones".to_owned());
             }
@@ -90,7 +96,7 @@ pub fn pasting_mistake(line: &str) -> Option<String> {
     None
 }
 
-/// A file that is being read.
+/// Flattens the tables of one TOML file into entries.
 struct Reader<'a> {
     name: &'a str,
     toml: &'a str,
@@ -140,6 +146,7 @@ impl Reader<'_> {
     }
 }
 
+/// Returns the number of the line that contains the byte offset `at`, counted from 1.
 fn line(toml: &str, at: usize) -> usize {
     toml.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
 }

@@ -1,28 +1,28 @@
-//! The settings that choose how a node reaches its sockets and its disk.
+//! The settings that select how a node performs network and disk I/O.
 
 use super::setting::Setting;
 
-/// `io.driver`.
+/// The value of the setting `io.driver`: the kernel interface for network and disk I/O.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Driver {
-    /// io_uring if it works, and epoll otherwise.
+    /// Use io_uring if it works, and epoll otherwise.
     Auto,
-    /// io_uring, or no start.
+    /// Use io_uring. The node does not start if io_uring does not work.
     Uring,
-    /// epoll for sockets, and threads for the disk.
+    /// Use epoll for sockets, and threads for the disk.
     Epoll,
 }
 
-/// `io.direct`.
+/// The value of the setting `io.direct`: whether the log bypasses the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DirectIo {
-    /// Direct I/O if it works, and buffered files otherwise.
+    /// Use direct I/O if it works, and buffered I/O otherwise.
     Auto,
-    /// Direct I/O, or no start.
+    /// Use direct I/O. The node does not start if direct I/O does not work.
     On,
-    /// Buffered files.
+    /// Use buffered I/O.
     Off,
 }
 

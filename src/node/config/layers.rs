@@ -1,4 +1,6 @@
-//! The values of all settings by key. A later source overrides an earlier one, and each value keeps its source.
+//! Collects the values of a node's settings from all sources: defaults, a tuning profile, the configuration file, the
+//! environment and the command line. A later source overrides an earlier one. Each value is kept with its source, so
+//! that an error message can say where the value came from.
 
 use super::file::{self, Entry};
 use super::problem::{Problem, Subject};
@@ -13,12 +15,13 @@ use std::path::Path;
 
 /// The prefix of Margay's environment variables.
 const VARIABLE_PREFIX: &str = "MARGAY_";
-/// A variable that differs from one of Margay's by this many letters at most is a typing error. Others are ignored:
-/// container schedulers set variables that start with the name of the service.
+/// The maximum edit distance at which an unknown `MARGAY_*` variable is reported as a misspelling of a known variable.
+/// Other unknown variables are ignored, because container schedulers set variables that start with the name of the
+/// service.
 const VARIABLE_TYPO_DISTANCE_MAX: usize = 2;
 
-/// The values from all sources, as text, and the problems found while reading them. Add the sources in ascending order
-/// of precedence.
+/// The unparsed values of all settings from all sources, and the problems that were found while reading the sources.
+/// Add the sources in ascending order of precedence.
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
     values: BTreeMap<&'static str, Vec<SourcedValue>>,
@@ -34,7 +37,7 @@ struct SourcedValue {
 }
 
 impl Layers {
-    /// Only the defaults.
+    /// Creates layers that contain only the default values.
     #[must_use]
     pub fn new() -> Self {
         let mut layers = Self::default();
@@ -46,7 +49,7 @@ impl Layers {
         layers
     }
 
-    /// Adds a profile, by name or path.
+    /// Adds the settings of a tuning profile. `name` is the name of a built-in profile, or the path of a file.
     pub fn add_profile(&mut self, name: &str) {
         let profile = Profile::read(name, &mut self.problems);
         for (entry, source) in &profile.settings {
@@ -55,12 +58,12 @@ impl Layers {
         self.profile = Some(profile);
     }
 
-    /// The profile that was added last.
+    /// Returns the profile that was added last, if any.
     pub fn profile(&self) -> Option<&Profile> {
         self.profile.as_ref()
     }
 
-    /// Adds the configuration file.
+    /// Adds the settings of the configuration file at `path`.
     pub fn add_file(&mut self, path: &Path) {
         let name = path.display().to_string();
         let toml = match fs::read_to_string(path) {
@@ -77,7 +80,7 @@ impl Layers {
         }
     }
 
-    /// Adds the environment, given as names and values.
+    /// Adds the settings from environment variables, which are given as pairs of name and value.
     pub fn add_environment(&mut self, variables: impl IntoIterator<Item = (OsString, OsString)>) {
         for (name, value) in variables {
             let Some(name) = name
@@ -98,7 +101,7 @@ impl Layers {
         }
     }
 
-    /// Adds one `--set KEY=VALUE`.
+    /// Adds the setting from one `--set KEY=VALUE`.
     pub fn add_set(&mut self, assignment: &str) {
         let source = Source::Flag("--set".to_owned());
         match assignment.split_once('=') {
@@ -114,19 +117,20 @@ impl Layers {
         }
     }
 
-    /// Adds a flag that sets a setting, such as `--data`.
+    /// Adds a value for the setting `key` from a dedicated command line flag, such as `--data`.
     pub fn add_flag(&mut self, key: &str, text: String, flag: &str) {
         self.add(key, text, Source::Flag(flag.to_owned()));
     }
 
-    /// The value of a setting as text, and its source.
+    /// Returns the effective value of a setting as text, together with its source.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<(&str, &Source)> {
         let sourced = self.values.get(key)?.last()?;
         Some((&sourced.text, &sourced.source))
     }
 
-    /// The variable that gives a setting another value than the file does, and the place in the file.
+    /// Checks whether the effective value of a setting comes from an environment variable, and differs from the value
+    /// in the configuration file. If so, returns the variable's name and the location of the value in the file.
     pub fn overriding_variable(&self, key: &str) -> Option<(&str, &Source)> {
         let (last, earlier) = self.values.get(key)?.split_last()?;
         let Source::Variable(name) = &last.source else {
@@ -138,13 +142,16 @@ impl Layers {
         (from_file.text != last.text).then_some((name, &from_file.source))
     }
 
-    /// Problems found while reading the sources. Values are checked by [`Self::value`].
+    /// Returns the problems that were found while reading the sources. Invalid values are found later, by
+    /// [`Self::value`].
     pub(super) fn problems(&self) -> Vec<Problem> {
         self.problems.clone()
     }
 
-    /// Parses the value of a setting. The values of all sources must be valid, even those that are overridden: a
-    /// variable in somebody's environment does not make a wrong file right.
+    /// Parses the values of a setting from all sources, and returns the valid value with the highest precedence.
+    ///
+    /// A missing value and each invalid value are added to `problems`. This includes values that are overridden, so
+    /// that an environment variable cannot hide an error in the file.
     pub(super) fn value<T>(
         &self,
         setting: &Setting,
@@ -200,7 +207,7 @@ fn unknown_setting(key: &str, source: Source) -> Problem {
 }
 
 fn missing_value(setting: &Setting) -> Problem {
-    // Only `data` has no default, and it has a flag of its name.
+    // `data` is the only setting without a default, and it has a flag of the same name.
     let remedy = format!(
         "set it with --{key}, with {variable} or in the file",
         key = setting.key,
@@ -216,7 +223,7 @@ fn non_utf8_value(setting: &Setting, value: &OsStr, source: Source) -> Problem {
         .reason("it is not UTF-8")
 }
 
-/// The problem with a variable whose name is almost one of Margay's.
+/// Returns a problem if the unknown variable `name` looks like a misspelling of one of Margay's variables.
 fn misspelled_variable(name: &str, source: Source) -> Option<Problem> {
     let meant = SETTINGS
         .iter()

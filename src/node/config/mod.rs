@@ -1,17 +1,21 @@
-//! The settings of one node. There are few, they are strict, and each value knows its source.
+//! Reads and validates the settings of one node.
+//!
+//! Settings come from five sources. A source overrides those to its left:
 //!
 //! ```text
 //!   default  <  profile  <  file  <  MARGAY_* of the environment  <  --set and other flags
 //! ```
 //!
-//! Each source gives values as text. [`Layers`] keeps them with their [`Source`], and [`Config`] has the parsed values.
-//! An unknown key is refused, and the most similar name is proposed. An invalid value is refused with its source. All
-//! [`Problems`] are reported at once. No setting weakens durability.
+//! Each source provides values as text. [`Layers`] collects them together with their [`Source`], and [`Config`] holds
+//! the parsed values. Validation is strict. An unknown key is rejected with a suggestion of the most similar name, and
+//! an invalid value is rejected with its source. All [`Problems`] are reported at once. No setting weakens durability.
 //!
-//! Settings that all nodes must agree on are not here: group 0 stores them.
+//! Settings on which all nodes must agree are not defined here. They are stored in group 0, the Raft group that holds
+//! the cluster's metadata.
 
 mod cores;
-// The client and the load generator use the same files to parse addresses and sizes. This module must not import them.
+// `endpoint` and `size` are source files of the client. They are compiled here too, so that the server parses addresses
+// and sizes like the client and the load generator, without depending on those crates.
 #[path = "../../client/input/endpoint.rs"]
 #[expect(unreachable_pub, reason = "it is public where it comes from")]
 mod endpoint;
@@ -51,62 +55,65 @@ use margay_engine::limits::monitor::HTTP_DESCRIPTORS;
 use margay_engine::storage::LogOptions;
 use std::path::PathBuf;
 
-/// The parsed settings of a node. [`SETTINGS`] describes each one.
+/// The parsed settings of a node. [`SETTINGS`] describes each setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// `data`: the directory with all data of the node.
     pub data: PathBuf,
     /// `listen`: the address that clients and other nodes connect to.
     pub listen: SocketAddr,
-    /// `http.listen`: the address of metrics, probes and the page, if there is one.
+    /// `http.listen`: the address of the HTTP port for metrics, health probes and the status page. `None` if the port
+    /// is off.
     pub http_listen: Option<SocketAddr>,
-    /// `http.hosts` is `local`.
+    /// Whether `http.hosts` is `local`, so that the HTTP port answers only requests for `localhost` or an IP address.
     pub refuses_other_hosts: bool,
     /// `shards.cores`: the cores that run a shard.
     pub cores: Cores,
-    /// `shards.poll_us`.
+    /// `shards.poll_us`: how many microseconds a shard busy-polls after its last work before it sleeps.
     pub poll_us: u64,
-    /// `disk.iops`.
+    /// `disk.iops`: the limit on disk operations per second, if any.
     pub disk_iops: Option<u64>,
-    /// `disk.bandwidth`.
+    /// `disk.bandwidth`: the limit on the disk's bytes per second, if any.
     pub disk_bytes_per_second: Option<u64>,
-    /// The settings that bear on speed, as they were written.
+    /// The keys and unparsed values of the settings that affect performance. The node includes them in its reports.
     pub tuning: Vec<(String, String)>,
-    /// `io.driver`.
+    /// `io.driver`: the choice between io_uring and epoll.
     pub driver: Driver,
-    /// `io.direct`.
+    /// `io.direct`: whether the log bypasses the page cache.
     pub direct_io: DirectIo,
-    /// `log.*`.
+    /// `log.*`: the settings of each shard's log.
     pub log: LogConfig,
-    /// `memory.limit`, unless it is `auto`.
+    /// `memory.limit`: the memory that the node may use. `None` for `auto`.
     pub memory_limit_bytes: Option<u64>,
-    /// `election.least_ms`: the least election timeout.
+    /// `election.least_ms`: the minimum election timeout of this node.
     pub election_timeout_min_ms: u64,
-    /// `security.*`; `None` in the mode `off`.
+    /// `security.*`: the TLS settings. `None` if `security.mode` is `off`.
     pub security: Option<SecurityConfig>,
-    /// `security.cert` is set and `security.mode` is not, not even to `off`: the node is open by mistake.
+    /// Whether `security.cert` is set but `security.mode` is not, not even to `off`. The node then runs without TLS,
+    /// probably by mistake.
     pub lacks_security_mode: bool,
-    /// `cluster.*`, `etcd.*` and `gateway.*`.
+    /// `cluster.*`, `etcd.*` and `gateway.*`: the settings for founding a cluster, and for the etcd and JSON proxies.
     pub services: ServicesConfig,
 }
 
-/// Settings of the log of each shard.
+/// The settings of each shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `log.in_flight_writes`: durable writes under way at once.
+    /// `log.in_flight_writes`: the maximum number of durable writes in flight.
     pub in_flight_writes: u64,
-    /// `log.write_interval_us`: the least time between two of them.
+    /// `log.write_interval_us`: the minimum time between two durable writes.
     pub write_interval_us: u64,
-    /// `log.segment_bytes`: size of one segment file.
+    /// `log.segment_bytes`: the size of a segment, which is one file of the log.
     pub segment_bytes: u64,
-    /// `log.spares`: segments that are kept ready for use.
+    /// `log.spares`: the number of unused segments that are kept ready.
     pub spares: u64,
-    /// `log.reserve_checkpoints`: whether disk space is kept for the next checkpoints.
+    /// `log.reserve_checkpoints`: whether disk space is reserved for the next checkpoints (snapshots of the machines'
+    /// states).
     pub reserves_checkpoints: bool,
 }
 
 impl LogConfig {
-    /// The options of a log with these settings.
+    /// Converts these settings to the options of a log.
     #[must_use]
     pub fn options(self) -> LogOptions {
         let count = |number: u64| usize::try_from(number).expect("settings have small ranges");
@@ -125,7 +132,7 @@ impl Config {
     /// Parses the values of all settings.
     ///
     /// # Errors
-    /// All problems of all sources, each with its place.
+    /// Returns all problems that were found in any source, sorted by location.
     pub fn new(layers: &Layers) -> Result<Self, Problems> {
         let mut problems = layers.problems();
         let is_unread = problems
@@ -133,7 +140,7 @@ impl Config {
             .any(|problem| matches!(problem.code, Code::FileUnreadable | Code::FileMalformed));
         let config = Self::read(layers, &mut problems);
         if is_unread {
-            // The missing setting may be in the part that could not be read.
+            // A setting that seems to be missing may be in the part of a file that could not be read.
             problems.retain(|problem| problem.code != Code::ValueMissing);
         }
         match (Problems::sorted(problems), config) {
@@ -143,7 +150,8 @@ impl Config {
         }
     }
 
-    /// A measurement must not record a setting that has no effect.
+    /// Disables busy-polling. Also sets `shards.poll_us` to 0 in `tuning`, so that a benchmark does not record a
+    /// setting that had no effect.
     pub fn turn_polling_off(&mut self) {
         self.poll_us = 0;
         for (_, text) in self
@@ -155,13 +163,14 @@ impl Config {
         }
     }
 
-    /// The descriptors that the HTTP port may take.
+    /// Returns the number of file descriptors to reserve for the HTTP port, which is 0 if the port is off.
     #[must_use]
     pub fn http_descriptors(&self) -> usize {
         self.http_listen.map_or(0, |_| HTTP_DESCRIPTORS)
     }
 
-    /// Parses every setting before it gives up.
+    /// Parses all settings, and adds their errors to `problems`. Errors are propagated only after the last setting is
+    /// parsed, so that all of them are reported.
     fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let data = layers.value(&setting::DATA, value::path, problems);
         let listen = layers.value(&setting::LISTEN, value::address, problems);
@@ -218,7 +227,7 @@ impl Config {
     }
 }
 
-/// The settings that bear on speed, with their texts.
+/// Returns the keys and unparsed values of the settings that affect performance.
 fn tuning(layers: &Layers) -> Vec<(String, String)> {
     let subjects = ["shards.", "io.", "disk.", "log.", "memory.", "election."];
     let keys = SETTINGS.iter().map(|it| it.key);
@@ -227,7 +236,8 @@ fn tuning(layers: &Layers) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The problem if a setting would take the port of an earlier one.
+/// Returns a problem if two of the node's listening addresses conflict. The problem is attributed to the later setting,
+/// in the order `listen`, `http.listen`, `etcd.listen`, `gateway.listen`.
 fn port_conflict(
     layers: &Layers,
     listen: Option<SocketAddr>,

@@ -1,8 +1,8 @@
-//! Finds the name that was probably meant.
+//! Suggests the name that the user probably meant, for error messages about an unknown name.
 
 use strsim::levenshtein;
 
-/// The most similar of `names`, if at most about one letter in three differs.
+/// Returns the name in `names` that is most similar to `wrong`, if at most about one letter in three differs.
 pub(super) fn nearest<'a>(
     wrong: &str,
     names: impl IntoIterator<Item = &'a str>,
@@ -10,7 +10,8 @@ pub(super) fn nearest<'a>(
     names
         .into_iter()
         .map(|name| {
-            // Of two names with the same key, the one that is nearer as a whole.
+            // The distance to the whole name breaks ties, such as between `etcd.listen` and `http.listen`, which have
+            // the same last part.
             let whole = levenshtein(wrong, name);
             (whole.min(distance_to_part(wrong, name)), whole, name)
         })
@@ -19,10 +20,11 @@ pub(super) fn nearest<'a>(
         .map(|(.., name)| name)
 }
 
-/// Finds a key without its table, and a table without its key.
+/// Returns the edit distance between `wrong` and the last part of `name`, which has the form `table.key`. This
+/// recognises a key that was written without its table. Returns 0 for some other common mistakes.
 fn distance_to_part(wrong: &str, name: &str) -> usize {
     let (table, key) = name.rsplit_once('.').unwrap_or((name, name));
-    // Or the key has a table too many, or is in capitals.
+    // The common mistakes are: only the table is given, an extra table precedes the name, or the case differs.
     let has_extra_table = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);
     if wrong == table || has_extra_table || wrong.eq_ignore_ascii_case(name) {
         return 0;

@@ -1,50 +1,51 @@
-//! Problems with settings, each with its place and the name or value that was probably meant.
+//! The errors that are found in a node's settings. Each problem has its location, and may suggest the name that was
+//! probably meant.
 //!
-//! All problems are reported at once, in the order of their places, so that a file can be corrected in one go.
+//! All problems are reported at once, sorted by location, so that a file can be corrected in one pass.
 
 use super::nearest::nearest;
 use super::source::Source;
 use margay_engine::codes::{Code, Failure};
 use std::fmt::Display;
 
-/// What a problem is about.
+/// The setting, file, profile or flag that a problem concerns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// The name of a setting, as given.
+    /// A setting, by the name that the user wrote.
     Setting(String),
-    /// The path of a file.
+    /// A file, by its path.
     File(String),
-    /// The name of a profile, as given.
+    /// A tuning profile, by the name that the user wrote.
     Profile(String),
-    /// A flag with its value, as typed.
+    /// A command line flag with its value, as typed.
     Flag(String),
 }
 
-/// One problem.
+/// One error in a node's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The code that explains it.
+    /// The message code, which identifies the kind of problem and its explanation.
     pub code: Code,
-    /// What it is about.
+    /// The setting, file, profile or flag that the problem concerns.
     pub subject: Subject,
-    /// The value that was refused, if the problem is a value.
+    /// The rejected value, if the problem is an invalid value.
     pub value: Option<String>,
-    /// The place of the value; `None` if a value is missing.
+    /// The location of the problem. `None` if it has no location, as for a missing value.
     pub source: Option<Source>,
-    /// What is wrong, if the code alone does not say it.
+    /// What is wrong, if the code alone does not explain it.
     pub reason: Option<String>,
     /// The name that was probably meant.
     pub nearest: Option<String>,
-    /// What to do, if there is no similar name.
+    /// Advice on how to fix the problem. It is shown if `nearest` is `None`.
     pub remedy: Option<String>,
 }
 
-/// All problems; at least one.
+/// A non-empty list of errors in a node's settings, sorted by location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problems(Vec<Problem>);
 
 impl Subject {
-    /// The kind of subject, which is printed before its name.
+    /// Returns the kind of the subject, such as `setting` or `file`. Messages print it before the subject's name.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -55,7 +56,7 @@ impl Subject {
         }
     }
 
-    /// The name of the subject.
+    /// Returns the name of the subject.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -65,7 +66,7 @@ impl Subject {
 }
 
 impl Problem {
-    /// A problem with its code and subject. Other methods add the rest.
+    /// Creates a problem that has only a code and a subject. The builder methods below add details.
     pub(super) const fn new(code: Code, subject: Subject) -> Self {
         Self {
             code,
@@ -78,7 +79,7 @@ impl Problem {
         }
     }
 
-    /// A key of which `part` is none of `names`.
+    /// Creates the problem for an unknown `key`. `part` is the part of the key that is not among the valid `names`.
     pub(super) fn unknown_key(key: &str, part: &str, names: &[&str]) -> Self {
         let remedy = format!("it is one of: {}", names.join(", "));
         Self::new(Code::UnknownSetting, Subject::Setting(key.to_owned()))
@@ -105,7 +106,7 @@ impl Problem {
         self
     }
 
-    /// Adds the most similar name, or else what to do.
+    /// Adds `nearest` as the suggested name, or adds `remedy` if there is no suggestion.
     pub(super) fn nearest_or(self, nearest: Option<&str>, remedy: impl Display) -> Self {
         match nearest {
             Some(nearest) => Self {
@@ -116,7 +117,7 @@ impl Problem {
         }
     }
 
-    /// What to do about it.
+    /// Returns advice on how to fix the problem: the suggested name if there is one, and otherwise the remedy.
     #[must_use]
     pub fn advice(&self) -> Option<String> {
         match &self.nearest {
@@ -127,9 +128,9 @@ impl Problem {
 }
 
 impl Problems {
-    /// All of `found` in the order of their places; `None` if there are none.
+    /// Sorts the problems by location. Returns `None` if there are no problems.
     pub(super) fn sorted(mut found: Vec<Problem>) -> Option<Self> {
-        // A missing value has no place and comes last.
+        // Problems without a location, such as missing values, come last.
         found.sort_by(|left, right| {
             let sort_key = |problem: &Problem| (problem.source.is_none(), problem.source.clone());
             sort_key(left).cmp(&sort_key(right))
@@ -137,14 +138,14 @@ impl Problems {
         (!found.is_empty()).then_some(Self(found))
     }
 
-    /// The problems other than missing values.
+    /// Removes the problems about missing values. Returns `None` if no problem remains.
     #[must_use]
     pub fn without_missing(mut self) -> Option<Self> {
         self.0.retain(|problem| problem.code != Code::ValueMissing);
         (!self.0.is_empty()).then_some(self)
     }
 
-    /// Every problem, in order.
+    /// Returns all problems, sorted by location.
     #[must_use]
     pub fn all(&self) -> &[Problem] {
         &self.0
@@ -171,7 +172,8 @@ impl From<&Problem> for Failure {
     }
 }
 
-/// The first problem and the number of others, for commands other than `check config`.
+/// Reports the first problem and the number of further problems. Commands other than `check config`, which lists all
+/// problems, use this summary.
 impl From<Problems> for Failure {
     fn from(problems: Problems) -> Self {
         let (first, rest) = problems

@@ -1,15 +1,15 @@
-//! Profiles: settings for a kind of machine, and what they expect of it. The binary has those that come with Margay.
+//! Reads tuning profiles. A profile is a TOML file with the settings for one kind of host, and with expectations that
+//! such a host should meet. The profiles that come with Margay are embedded in the binary.
 //!
 //! ```text
-//!   extends = "nvme"    the profile that this one changes; all begin with `base`
-//!   [node]              settings
-//!   [expects.FACT]      what `margay check host` and `margay check disk` look for
-//!   [proof]             the load under which to compare the profile with the defaults
+//!   extends = "nvme"    the profile that this one inherits from; every profile inherits from `base`
+//!   [node]              settings of the node
+//!   [expects.FACT]      what `margay check host` and `margay check disk` verify about the host
+//!   [proof]             the load under which to compare the profile with the default settings
 //! ```
 //!
-//! A start reads the whole profile, but uses only the settings: a host that is badly tuned must still serve.
-//!
-//! Not done: profiles cannot set anything for the whole cluster.
+//! A starting node reads the whole profile, but uses only the settings, because a badly tuned host must still serve. A
+//! profile cannot contain cluster-wide settings.
 
 use super::expectation::Expectation;
 use super::fact::Fact;
@@ -23,7 +23,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Name and text of each profile in the binary.
+/// The name and TOML text of each embedded profile.
 const PROFILES: [(&str, &str); 10] = [
     (
         Profile::BASE,
@@ -52,34 +52,37 @@ const PROFILES: [(&str, &str); 10] = [
     ("wan", include_str!("../../../tuning/profiles/wan.toml")),
 ];
 
-/// The key that names another profile.
+/// The key that names the profile to inherit from.
 const EXTENDS: &str = "extends";
 
-/// A profile, merged with all that it extends.
+/// A tuning profile: the settings and expectations for one kind of host, merged with those of the profiles that it
+/// extends.
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
-    /// The name or path, as given.
+    /// The profile's name or path, as the user gave it.
     pub name: String,
-    /// Settings; a later one overrides an earlier one.
+    /// The settings of the node. A later entry overrides an earlier entry with the same key.
     pub(super) settings: Vec<(Entry, Source)>,
-    /// What the host should be like.
+    /// The expectations that the host should meet.
     pub expects: BTreeMap<Fact, Expectation>,
-    /// The command line of the load that the profile is made for.
+    /// The command line that generates the load for which the profile is tuned.
     pub proof_run: Option<String>,
-    /// The figures of that run to compare.
+    /// The results of the `proof_run` command that should be compared, such as `p99`.
     pub proof_compare: Option<String>,
 }
 
 impl Profile {
-    /// The profile with what every node needs. It has no settings.
+    /// The name of the profile that all others inherit from. It has the expectations that apply to every node, and no
+    /// settings.
     pub const BASE: &str = "base";
 
-    /// Does the name stand for a file, and not for a profile in the binary?
+    /// Returns whether `name` refers to an existing file, and not to an embedded profile.
     pub fn is_file(name: &str) -> bool {
         embedded(name).is_none() && Path::new(name).exists()
     }
 
-    /// Reads a profile, given by name or as the path of a file. Adds what is wrong with it to `problems`.
+    /// Reads a profile and the profiles that it extends. `name` is the name of an embedded profile, or the path of a
+    /// file. Errors are added to `problems`.
     pub(super) fn read(name: &str, problems: &mut Vec<Problem>) -> Self {
         let mut profile = Self {
             name: name.to_owned(),
@@ -95,7 +98,7 @@ impl Profile {
         profile
     }
 
-    /// Lays one file over what is there.
+    /// Merges the entries of one file into the profile. They override those of the files that were added before.
     fn add(&mut self, entries: Vec<(Entry, Source)>, problems: &mut Vec<Problem>) {
         let mut expected: BTreeMap<Fact, Vec<_>> = BTreeMap::new();
         for (entry, source) in entries {
@@ -129,7 +132,7 @@ impl Profile {
     }
 }
 
-/// The entries of a profile, then those of the one that it extends, and so on.
+/// Returns the entries of the profile `name`, then those of the profile that it extends, and so on.
 fn read_extends_chain(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry, Source)>> {
     let mut files = Vec::new();
     let mut seen = Vec::new();
@@ -173,7 +176,7 @@ fn embedded(name: &str) -> Option<&'static str> {
         .map(|(_, toml)| *toml)
 }
 
-/// The text of a profile. `seen` has the files that were read on the way to it.
+/// Returns the TOML text of a profile. `seen` collects the files of the `extends` chain so far, to detect a cycle.
 fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>> {
     if let Some(toml) = embedded(name) {
         return Ok(toml.to_owned());
@@ -192,7 +195,8 @@ fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>
     fs::read_to_string(name).map_err(|error| Box::new(unreadable_file(name, &error)))
 }
 
-/// A path in `extends` starts at the folder of its file, because a service has another current directory than a shell.
+/// Resolves `parent`, the value of `extends` in the profile `child`. A relative path starts at the folder of `child`,
+/// because a service and a shell have different working directories.
 fn resolve_parent(child: &str, parent: &str) -> String {
     if parent.is_empty() || embedded(parent).is_some() {
         return parent.to_owned();
@@ -208,7 +212,7 @@ fn unknown_fact(key: &str, name: &str) -> Problem {
     Problem::unknown_key(key, name, &names)
 }
 
-/// A key outside of the tables of a profile.
+/// Returns the problem for a key that is outside the tables `node`, `expects` and `proof`.
 fn misplaced_key(key: &str) -> Problem {
     let first = key.split_once('.').map_or(key, |(first, _)| first);
     let meant = nearest(first, [EXTENDS, "node", "expects", "proof"]).filter(|it| *it != first);
@@ -216,7 +220,7 @@ fn misplaced_key(key: &str) -> Problem {
         .nearest_or(meant, "put settings of a profile below [node]")
 }
 
-/// A file that is there, and cannot be read.
+/// Returns the problem for a file that could not be read.
 pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
     let problem = Problem::new(Code::FileUnreadable, Subject::File(name.to_owned()));
     if error.kind() == io::ErrorKind::InvalidData {
@@ -230,7 +234,7 @@ pub(super) fn unreadable_file(name: &str, error: &io::Error) -> Problem {
 fn unknown_profile(name: &str) -> Problem {
     let names = PROFILES.map(|(known, _)| known);
     let remedy = format!("give a file, or one of: {}", names.join(", "));
-    // A misspelled name in `extends` was taken for a file, and has a folder before it by now.
+    // A misspelt profile name in `extends` was taken for a file, so `resolve_parent` may have prepended a folder.
     let last = name.rsplit_once('/').map_or(name, |(_, last)| last);
     Problem::new(Code::UnknownProfile, Subject::Profile(name.to_owned()))
         .nearest_or(nearest(last, names), remedy)

@@ -1,4 +1,5 @@
-//! The settings of TLS, which make sense only together.
+//! Parses the TLS settings of a node. They are read together because they depend on each other: unless `security.mode`
+//! is `off`, the CA file, the certificate, the key and the administrators are all required.
 
 use super::layers::Layers;
 use super::problem::{Problem, Subject};
@@ -8,13 +9,13 @@ use margay_engine::codes::Code;
 use margay_tls::Files;
 use std::path::PathBuf;
 
-/// What a node with TLS does with connections that have none.
+/// How a node with TLS treats connections that do not use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SecurityMode {
-    /// It lets them in, with all rights.
+    /// The node accepts plain-text connections, and gives them all rights.
     Mixed,
-    /// It refuses them.
+    /// The node refuses plain-text connections.
     Required,
 }
 
@@ -28,22 +29,22 @@ impl SecurityMode {
     }
 }
 
-/// `http.tls`.
+/// The value of the setting `http.tls`: how the HTTP port for metrics and probes uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HttpTls {
-    /// As the port of the node.
+    /// The HTTP port follows `security.mode`, like the node's main port.
     Auto,
-    /// Only TLS, and clients need no certificate.
+    /// The HTTP port accepts only TLS, but clients need no certificate.
     Server,
-    /// Only plain text.
+    /// The HTTP port accepts only plain text.
     Off,
-    /// As `Auto`, and the probes answer in plain text, too.
+    /// Like `Auto`, but the health probes `/livez` and `/readyz` also answer in plain text.
     OpenProbes,
 }
 
 impl HttpTls {
-    /// What the HTTP port asks of its clients. `None` if it has no TLS.
+    /// Returns whether the HTTP port requires certificates from its TLS clients, or `None` if the port has no TLS.
     #[must_use]
     pub const fn client_certificates(self) -> Option<margay_tls::ClientCertificates> {
         match self {
@@ -54,21 +55,21 @@ impl HttpTls {
     }
 }
 
-/// `security.*` of a node whose mode is not `off`.
+/// The TLS settings of a node whose `security.mode` is not `off`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SecurityConfig {
-    /// `security.mode`.
+    /// `security.mode`: whether plain-text connections are still accepted.
     pub mode: SecurityMode,
-    /// `security.ca`.
+    /// `security.ca`: the file with the trusted certificate authorities.
     pub authorities: PathBuf,
-    /// `security.cert`.
+    /// `security.cert`: the file with the node's certificate and any intermediate certificates.
     pub certificate: PathBuf,
-    /// `security.key`.
+    /// `security.key`: the file with the node's private key.
     pub key: PathBuf,
-    /// `security.admin`.
+    /// `security.admin`: the certificate names that have all rights at this node.
     pub administrators: Vec<String>,
-    /// `http.tls`.
+    /// `http.tls`: how the HTTP port uses TLS.
     pub http: HttpTls,
 }
 
@@ -79,7 +80,7 @@ impl SecurityConfig {
         Files::new(authorities, self.certificate.clone(), self.key.clone())
     }
 
-    /// The settings of the files, with their paths.
+    /// Returns the paths of the certificate, key and CA files, each with the key of its setting.
     pub fn paths(&self) -> [(&'static str, &PathBuf); 3] {
         [
             (setting::SECURITY_CERT.key, &self.certificate),
@@ -88,7 +89,8 @@ impl SecurityConfig {
         ]
     }
 
-    /// `None` if the mode is `off`, or if it adds to `problems`.
+    /// Parses the TLS settings, and adds errors to `problems`. Returns `None` if the mode is `off`, or if a required
+    /// setting has no valid value.
     pub(super) fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let mode = layers.value(&setting::SECURITY_MODE, mode, problems);
         let http = layers.value(&setting::HTTP_TLS, http, problems);
@@ -129,11 +131,11 @@ impl SecurityConfig {
     }
 }
 
-/// What is said of a node whose mode was forgotten.
+/// The warning for a node that has a certificate, but whose `security.mode` is not set.
 pub const MODE_WARNING: &str = "`security.cert` is set and `security.mode` is not, so whoever reaches the port can do \
                               everything: set it to required or mixed, or write out off";
 
-/// Has the node a certificate, and only the default for its mode?
+/// Returns whether `security.cert` is set, while `security.mode` has only its default value.
 pub(super) fn lacks_mode(layers: &Layers) -> bool {
     let is_default = |it: &Setting| {
         layers
@@ -170,7 +172,7 @@ fn http(_: &Setting, text: &str) -> Result<HttpTls, String> {
     }
 }
 
-/// Reads `http.hosts`: whether only local names are served.
+/// Parses `http.hosts`. Returns whether the HTTP port serves only requests for `localhost` or an IP address.
 pub(super) fn is_local_only(_: &Setting, text: &str) -> Result<bool, String> {
     match text.trim() {
         "any" => Ok(false),

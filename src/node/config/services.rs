@@ -1,4 +1,5 @@
-//! The settings by which a node founds its cluster, and runs a door and a gateway.
+//! Parses the settings for the tasks that a node performs besides running replicas: founding a new cluster, running a
+//! *door* (a proxy that serves etcd's API), and running a *gateway* (a proxy that serves JSON).
 
 use super::endpoint::Endpoint;
 use super::layers::Layers;
@@ -10,44 +11,46 @@ use core::net::SocketAddr;
 use std::time::UNIX_EPOCH;
 use toml::value::{Datetime, Offset};
 
-/// `cluster.*` of a node that has a list.
+/// The settings `cluster.*`, with which blank nodes found a new cluster. Present only if `cluster.nodes` is set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FoundingConfig {
-    /// `cluster.name`.
+    /// `cluster.name`: the name of the new cluster.
     pub name: String,
-    /// `cluster.nodes`, each as `host:port`.
+    /// `cluster.nodes`: the founding nodes, each as `host:port`.
     pub nodes: Vec<String>,
-    /// `cluster.found_until`, in seconds since 1970.
+    /// `cluster.found_until`: the time until which the cluster may be founded, in seconds since 1970.
     pub until_seconds: Option<u64>,
 }
 
-/// `etcd.*` or `gateway.*`, unless its `listen` is `off`.
+/// The settings of a proxy that the node runs: the etcd door (`etcd.*`) or the JSON gateway (`gateway.*`). Present only
+/// if the proxy's `listen` setting is not `off`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DoorConfig {
-    /// Its addresses.
+    /// The addresses on which the proxy listens.
     pub listen: Vec<SocketAddr>,
-    /// The words of its further options.
+    /// Additional command line arguments for the proxy, split as a shell would split them.
     pub options: Vec<String>,
 }
 
-/// What a node does besides running its replicas.
+/// The settings for the tasks that a node performs besides running its replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServicesConfig {
-    /// `cluster.*`.
+    /// `cluster.*`: the settings for founding a cluster, if `cluster.nodes` is set.
     pub founding: Option<FoundingConfig>,
-    /// `etcd.listen` and `etcd.options`.
+    /// `etcd.listen` and `etcd.options`: the settings of the door (the etcd proxy), if the node runs one.
     pub etcd: Option<DoorConfig>,
-    /// `etcd.create`.
+    /// `etcd.create`: whether the door's keyspace is created when the cluster is founded.
     pub creates_store: bool,
-    /// `gateway.*`.
+    /// `gateway.*`: the settings of the gateway (the JSON proxy), if the node runs one.
     pub gateway: Option<DoorConfig>,
 }
 
 impl ServicesConfig {
-    /// Leaves out what it adds to `problems`.
+    /// Parses the settings, and adds errors to `problems`. A service is left out if one of its settings has no valid
+    /// value.
     pub(super) fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Self {
         let mut door = |listen: &Setting, options: &Setting| {
             let listen = layers.value(listen, addresses, problems);
@@ -66,7 +69,7 @@ impl ServicesConfig {
         }
     }
 
-    /// The door and the gateway, each with its setting of addresses.
+    /// Returns the door and the gateway, if they are enabled, each with the key of its `listen` setting.
     pub fn doors(&self) -> impl Iterator<Item = (&'static str, &DoorConfig)> {
         let both = [
             (setting::ETCD_LISTEN.key, &self.etcd),
@@ -102,7 +105,8 @@ impl FoundingConfig {
     }
 }
 
-/// A template leaves a variable empty that its user has not set.
+/// Returns the trimmed text, or `None` if it is empty or `none`. Empty text counts as unset, because a configuration
+/// template produces it for a variable that the user has not set.
 fn non_empty(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|it| !it.is_empty() && *it != NONE)
 }
@@ -126,7 +130,8 @@ fn parse_timestamp(_: &Setting, text: &str) -> Result<Option<u64>, String> {
         .transpose()
 }
 
-/// Reads an offset date-time of TOML. A time without an offset is refused, because hosts may be in different zones.
+/// Parses a TOML offset date-time into seconds since 1970. A time without an offset is rejected, because the hosts may
+/// be in different time zones.
 fn unix_seconds(text: &str) -> Option<u64> {
     let parsed: Datetime = text.parse().ok()?;
     let (date, time) = (parsed.date?, parsed.time?);

@@ -1,4 +1,5 @@
-//! The table of settings, each with its unit, its range and its effect.
+//! Defines all settings of a node, each with its default, its unit, its range and a description of its effect. The
+//! parser and `margay config reference` both use this table.
 
 use std::fmt;
 
@@ -10,17 +11,17 @@ const UNITS: [(&str, u64); 4] = [
     ("", 1),
 ];
 
-/// The values that a number may have, both ends included.
+/// The minimum and maximum of a numeric setting, both inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Range {
-    /// A plain number.
+    /// A range of plain numbers.
     Count(u64, u64),
-    /// A size, shown with its unit.
+    /// A range of sizes in bytes, which are displayed with a unit such as `MiB`.
     Bytes(u64, u64),
 }
 
 impl Range {
-    /// The smallest value.
+    /// Returns the smallest allowed value.
     #[must_use]
     pub const fn min(self) -> u64 {
         match self {
@@ -28,7 +29,7 @@ impl Range {
         }
     }
 
-    /// The greatest value.
+    /// Returns the greatest allowed value.
     #[must_use]
     pub const fn max(self) -> u64 {
         match self {
@@ -36,7 +37,7 @@ impl Range {
         }
     }
 
-    /// Both ends as text; sizes have their unit.
+    /// Formats the minimum and the maximum. Sizes include their unit.
     #[must_use]
     pub fn bound_texts(self) -> [String; 2] {
         match self {
@@ -55,49 +56,50 @@ fn size_text(bytes: u64) -> String {
     format!("{}{suffix}", bytes / factor)
 }
 
-/// `4MiB..1GiB`.
+/// Formats the range as in `4MiB..1GiB`.
 impl fmt::Display for Range {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.bound_texts().join(".."))
     }
 }
 
-/// When a new value takes effect.
+/// When a changed value of a setting takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// At the next start of the process.
+    /// The change takes effect at the next start of the process.
     Needed,
 }
 
-/// One setting.
+/// The definition of one setting of a node.
 #[derive(Debug)]
 pub struct Setting {
-    /// The name in files and after `--set`.
+    /// The setting's name, as written in files and after `--set`.
     pub key: &'static str,
-    /// The default. `None` means that the setting is required.
+    /// The default value, or `None` if the setting is required.
     pub default: Option<&'static str>,
-    /// The range of a number.
+    /// The allowed range, if the setting is a number and declares one.
     pub range: Option<Range>,
-    /// The unit, or the form of a text.
+    /// The unit of a number, or the form of a textual value, such as `address:port`.
     pub unit: &'static str,
-    /// What it does, and what a change costs.
+    /// A description for operators: what the setting does, and what changing it costs.
     pub consequence: &'static str,
-    /// When a new value takes effect.
+    /// When a changed value takes effect.
     pub restart: Restart,
 }
 
 impl Setting {
-    /// Its name in the environment: `MARGAY_LOG_SPARES` for `log.spares`.
+    /// Returns the name of the setting's environment variable, such as `MARGAY_LOG_SPARES` for `log.spares`.
     #[must_use]
     pub fn variable(&self) -> String {
         format!("MARGAY_{}", self.key.replace('.', "_").to_uppercase())
     }
 
-    /// Unit and range in one text: `4MiB..1GiB, a multiple of 4096`, `2..64 segments`, `directory`.
+    /// Formats the range together with the unit. Examples: `4MiB..1GiB, a multiple of 4096`, `2..64 segments`,
+    /// `directory`.
     #[must_use]
     pub fn unit_and_range(&self) -> String {
         match self.range {
-            // Both ends already have their unit.
+            // The formatted range already has units, so drop the word "bytes" from `unit`.
             Some(range @ Range::Bytes(..)) => {
                 format!(
                     "{range}{}",
@@ -272,7 +274,7 @@ pub(super) const ELECTION_TIMEOUT_MIN: Setting = Setting {
     restart: Restart::Needed,
 };
 
-/// The value of a file or a name that is not set.
+/// The value that marks an optional setting as unset.
 pub(super) const NONE: &str = "none";
 
 pub(super) const SECURITY_MODE: Setting = Setting {
@@ -422,7 +424,7 @@ pub(super) const GATEWAY_OPTIONS: Setting = Setting {
     restart: Restart::Needed,
 };
 
-/// All settings, in the order of the reference.
+/// All settings, in the order in which `margay config reference` lists them.
 pub const SETTINGS: [&Setting; 31] = [
     &DATA,
     &LISTEN,
@@ -457,12 +459,12 @@ pub const SETTINGS: [&Setting; 31] = [
     &HTTP_HOSTS,
 ];
 
-/// An operator should be able to know all settings.
+/// A limit on the number of settings, so that an operator can know them all.
 const SETTINGS_MAX: usize = 31;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);
 
-/// The setting with this name.
+/// Returns the setting with this key.
 pub(super) fn find(key: &str) -> Option<&'static Setting> {
     SETTINGS.into_iter().find(|setting| setting.key == key)
 }

@@ -1,24 +1,24 @@
-//! Where a value comes from, for tables and error messages.
+//! Records where the value of a setting came from, for listings of the settings and for error messages.
 
 use std::fmt;
 
-/// The source of a value. A later variant overrides an earlier one.
+/// The origin of a setting's value. The variants are in ascending order of precedence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
-    /// The default.
+    /// The built-in default value.
     Default,
-    /// A profile, by name or path.
+    /// A tuning profile.
     Profile {
-        /// The name or path, as given.
+        /// The profile's name or path, as the user gave it.
         name: String,
-        /// The line in the profile, from 1.
+        /// The line number in the profile, counted from 1.
         line: usize,
     },
     /// The configuration file.
     File {
-        /// The path, as given.
+        /// The file's path, as the user gave it.
         path: String,
-        /// The line in the file, from 1.
+        /// The line number in the file, counted from 1.
         line: usize,
     },
     /// An environment variable, by name.
@@ -28,7 +28,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// File and line, if the source is a file or a profile.
+    /// Returns the file or profile name and the line number, if the source is a file or a profile.
     #[must_use]
     pub fn line(&self) -> Option<(&str, usize)> {
         match self {

@@ -1,4 +1,5 @@
-//! Parses the values of settings.
+//! Parsers for the common types of setting values. Each parser takes the setting's definition and the text, and returns
+//! the value or a message for the user.
 
 use super::endpoint::Endpoint;
 use super::setting::{NONE, Setting};
@@ -8,7 +9,8 @@ use std::path::PathBuf;
 
 /// Direct I/O writes whole blocks of this size, so file sizes are multiples of it.
 const BLOCK_BYTES: u64 = 4096;
-/// A node needs most of this without any state. A smaller number has probably lost its unit.
+/// The smallest accepted `memory.limit`. A node needs most of this memory even without any state, so a smaller number
+/// probably lacks its unit.
 const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
 pub(super) fn path(_: &Setting, text: &str) -> Result<PathBuf, String> {
@@ -24,7 +26,7 @@ pub(super) fn address(_: &Setting, text: &str) -> Result<SocketAddr, String> {
     address.map_err(|_| "it must be an IP address with a port, such as 0.0.0.0:7400".to_owned())
 }
 
-/// An address that has no default port, or `off`.
+/// Parses an IP address with an explicit, non-zero port. Returns `None` for `off`.
 pub(super) fn optional_address(_: &Setting, text: &str) -> Result<Option<SocketAddr>, String> {
     match text.trim().parse::<SocketAddr>() {
         Ok(address) if address.port() != 0 => Ok(Some(address)),
@@ -33,7 +35,7 @@ pub(super) fn optional_address(_: &Setting, text: &str) -> Result<Option<SocketA
     }
 }
 
-/// A count, within the setting's range.
+/// Parses a whole number, which must be within the setting's range.
 pub(super) fn number(setting: &Setting, text: &str) -> Result<u64, String> {
     let number = text
         .parse()
@@ -47,7 +49,7 @@ pub(super) fn boolean(_: &Setting, text: &str) -> Result<bool, String> {
         .map_err(|_| "it must be true or false".to_owned())
 }
 
-/// A size in bytes, within the setting's range and a multiple of the block size.
+/// Parses a size in bytes, which must be within the setting's range and a multiple of `BLOCK_BYTES`.
 pub(super) fn block_aligned_size(setting: &Setting, text: &str) -> Result<u64, String> {
     let bytes = check_range(setting, size(text)?)?;
     if bytes % BLOCK_BYTES != 0 {
@@ -56,14 +58,14 @@ pub(super) fn block_aligned_size(setting: &Setting, text: &str) -> Result<u64, S
     Ok(bytes)
 }
 
-/// Operations a second, or `none`.
+/// Parses a number of operations per second. Returns `None` for `none`.
 pub(super) fn iops(setting: &Setting, text: &str) -> Result<Option<u64>, String> {
     (text.trim() != NONE)
         .then(|| number(setting, text.trim()).map_err(|it| format!("{it}, or {NONE}")))
         .transpose()
 }
 
-/// Bytes a second, as in `125MiB` or `125 MB/s`, or `none`.
+/// Parses a number of bytes per second, such as `125MiB` or `125 MB/s`. Returns `None` for `none`.
 pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, String> {
     let text = text.trim().trim_end_matches("/s");
     if text == NONE {
@@ -75,7 +77,7 @@ pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, St
     {
         return Err("that may mean bits: write the bytes of a second, such as 125MB".to_owned());
     }
-    // Providers count in millions. If one means MiB, the lower limit does no harm.
+    // Cloud providers use MB for 1,000,000 bytes. If MiB was meant, the limit is slightly too low, which is harmless.
     let bytes = match text
         .strip_suffix("MB")
         .and_then(|it| it.trim().parse::<u64>().ok())
@@ -86,7 +88,7 @@ pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, St
     check_range(setting, bytes).map(Some)
 }
 
-/// A limit of memory, or `auto`.
+/// Parses a memory limit in bytes. Returns `None` for `auto`.
 pub(super) fn memory(_: &Setting, text: &str) -> Result<Option<u64>, String> {
     if text.trim() == "auto" {
         return Ok(None);

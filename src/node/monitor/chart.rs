@@ -1,4 +1,7 @@
-//! Rate and latency of the last minutes, for the page.
+//! Records the node's request rates and latencies over the last minutes, for the charts of the status page.
+//!
+//! Each shard (a core of the node) reports cumulative counters. A point of the chart is computed from their increase
+//! since the previous point.
 
 use margay_engine::limits::monitor::CHART_POINTS_MAX;
 use margay_engine::shard::{Counts, Latencies};
@@ -6,7 +9,8 @@ use margay_types::ShardId;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 
-/// One step. Rates are per second and latencies in seconds; these are null if there was nothing to time.
+/// The measurements of one interval of the chart. Rates are per second, and latencies are in seconds. A latency is
+/// `None` if nothing was measured in the interval.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Point {
     at_ms: u64,
@@ -19,14 +23,14 @@ pub(super) struct Point {
     write_p99: Option<f64>,
 }
 
-/// The counts of a shard, and when it told them.
+/// The time in nanoseconds at which a shard was sampled, and its counters at that time.
 type TimedCounts = (u64, Counts);
 
-/// The points, the oldest first.
+/// The recent points of the chart, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Chart {
-    /// What each shard had told at the last point, and what it has told since. Each has times of its own, because the
-    /// pulses are not in step with the points.
+    /// For each shard, its latest sample when the last point was added, and its latest sample now. Rates are computed
+    /// from the samples' own timestamps, because shards are not sampled in step with the points.
     shards: BTreeMap<ShardId, (TimedCounts, TimedCounts)>,
     points: VecDeque<Point>,
 }
@@ -41,7 +45,7 @@ impl Chart {
         known.1 = timed();
     }
 
-    /// Adds the point for what has happened since the last one.
+    /// Adds a point that covers the activity since the previous point. Drops the oldest point if the chart is full.
     pub(super) fn add_point(&mut self, now_ns: u64) {
         let mut point = Point::default();
         let (mut commands, mut writes) = (Latencies::default(), Latencies::default());

@@ -1,4 +1,5 @@
-//! The text of `/metrics`: each row of the table, read from one snapshot.
+//! Renders the response to `/metrics` in Prometheus' text format. It reads each metric of `table::METRICS` from one
+//! snapshot of the node.
 
 use super::snapshot::Snapshot;
 use super::table::{METRICS, Metric, Source};
@@ -25,7 +26,7 @@ impl Collector for Snapshot {
 }
 
 fn encode(metric: &Metric, snapshot: &Snapshot, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-    // The library adds the suffix of a counter.
+    // The Prometheus library appends `_total` to the name of a counter itself.
     let (name, help) = (metric.name.trim_end_matches("_total"), metric.help);
     let (kind, read) = match metric.source {
         Source::Gauge(read) => (MetricType::Gauge, read),

@@ -1,13 +1,17 @@
-//! The HTTP port of a node: metrics, probes and a page, on a thread of its own.
+//! Serves a node's HTTP port: Prometheus metrics, health probes and a status page.
+//!
+//! The port must answer even while a shard (a core of the node) or the disk hangs. It therefore has its own thread,
+//! which never waits for a shard or the disk without a deadline.
 //!
 //! ```text
-//!   shards ── a pulse, twice a second ──> node ──> probes, chart ─┐
-//!          ── an inventory, on demand ──> exposition (table) ─────┼─> routes ──> server ──> sockets
-//!   all nodes ── as `status`, on demand, from a further thread ───┘
+//!   shards ── a sample, twice a second ──> node ──> probes, chart ──┐
+//!          ── an inventory, on demand ───> exposition (table) ──────┼─> routes ──> server ──> sockets
+//!   all nodes ── their status, on demand, through another thread ───┘
 //! ```
 //!
-//! The thread never waits for a shard or a disk without a deadline. What is costly is made once for all who ask at
-//! about the same time, so the work of the shards does not depend on the number of requests.
+//! A *sample* is a cheap copy of a shard's counters. An *inventory* has totals over all of a shard's replicas, and
+//! costs more. Expensive responses are cached and shared by requests that arrive at about the same time, so the load on
+//! the shards does not depend on the number of requests.
 
 mod chart;
 mod exposition;
@@ -42,29 +46,30 @@ use tokio::task::{LocalSet, spawn_local};
 pub use routes::{ClusterDescription, DescribeFn};
 pub use tls::HttpTlsPolicy;
 
-/// What the port needs to know of its node.
+/// The information about a node that its HTTP port needs.
 pub struct MonitorConfig {
     pub listen: SocketAddr,
     pub data: PathBuf,
     pub shards: Vec<ShardPlacement>,
-    /// Of each shard.
+    /// The maximum number of client connections per shard.
     pub clients_max: usize,
     pub describe: DescribeFn,
     pub tls: Option<HttpTlsPolicy>,
     pub refuses_other_hosts: bool,
 }
 
-/// The open port. It is closed when this is dropped.
+/// A handle to the running HTTP server. Dropping it closes the port.
 pub struct Monitor {
     attached: Arc<OnceLock<AttachedShards>>,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
 impl Monitor {
-    /// Opens the port. All shards count as recovering until they are attached, and answer.
+    /// Opens the HTTP port and starts its thread. Each shard is reported as recovering until `attach` has been called
+    /// and the shard has answered a poll.
     ///
     /// # Errors
-    /// If the address cannot be listened on, or the kernel refuses a thread.
+    /// Fails if the address cannot be listened on, or if a thread cannot be started.
     pub fn start(config: MonitorConfig) -> Result<Self, RuntimeError> {
         let address = config.listen;
         let socket = bind(address).map_err(|error| listen_error(address, &error))?;
@@ -113,11 +118,11 @@ impl Monitor {
         })
     }
 
-    /// The threads of the shards have started.
+    /// Connects the monitor to the shards, so that it can poll them. Call this once the shards' threads have started.
     pub fn attach(&self, executor: &Executor<ShardCore>) {
         let mut address = executor.address();
         if address.ip().is_unspecified() {
-            // `[::]` takes IPv4 too, and many containers have no `::1`.
+            // Use the IPv4 loopback address: `[::]` accepts IPv4 too, and many containers have no `::1`.
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         self.attached.get_or_init(|| AttachedShards {
@@ -131,7 +136,7 @@ impl Drop for Monitor {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
-            // A panic of the thread was printed when it happened.
+            // If the thread panicked, the panic has already been printed.
             let _ = thread.join();
         }
     }
@@ -148,7 +153,10 @@ fn listen_error(address: SocketAddr, error: &RuntimeError) -> RuntimeError {
     }
 }
 
-/// Looks at the disk from a thread that may hang with it. So nobody joins it: it ends when nobody listens.
+/// Starts a thread that periodically measures the disk space and the process's resource use. Each measurement is
+/// published with the time at which it began.
+///
+/// The thread hangs if the disk hangs, so it is never joined. It exits after the receiver has been dropped.
 fn watch_usage(config: &MonitorConfig) -> io::Result<watch::Receiver<(u64, Usage)>> {
     let (sender, receiver) = watch::channel((0, Usage::default()));
     let (data, shards) = (config.data.clone(), config.shards.clone());

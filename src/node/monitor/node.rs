@@ -1,4 +1,8 @@
-//! Asks the shards of this node, and remembers what they said last.
+//! Polls the shards (the per-core threads) of this node for the HTTP thread, and keeps their latest answers. Health
+//! probes can then be answered without waiting for a shard that may hang.
+//!
+//! Each shard is polled regularly for a *sample*, a cheap copy of its counters. Metrics also need an *inventory*, which
+//! has totals over all of a shard's replicas and is requested only on demand.
 
 use super::chart::Chart;
 use super::snapshot::{ShardView, Snapshot};
@@ -20,17 +24,17 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-/// The shards, once their threads run.
+/// The handles to the shards, which are available once their threads have started.
 pub(super) struct AttachedShards {
     pub(super) shards: Shards<ShardCore>,
-    /// Where this machine reaches the node.
+    /// The address at which the node can be reached from its own host.
     pub(super) address: String,
 }
 
-/// This node, as the HTTP thread sees it.
+/// The HTTP thread's view of this node.
 pub(super) struct Node {
     attached: Arc<OnceLock<AttachedShards>>,
-    /// The last look at the host, and when it began.
+    /// The latest measurement of disk space and process resources, with the time in nanoseconds at which it began.
     usage: watch::Receiver<(u64, Usage)>,
     shards: RefCell<Vec<ShardView>>,
     chart: RefCell<Chart>,
@@ -38,7 +42,7 @@ pub(super) struct Node {
     clients_max: usize,
 }
 
-/// The time since the clock read `then_ns`.
+/// Returns the time that has passed since `BootClock` read `then_ns`.
 pub(super) fn elapsed_since(then_ns: u64) -> Duration {
     Duration::from_nanos(BootClock.now_ns().saturating_sub(then_ns))
 }
@@ -60,7 +64,7 @@ impl Node {
         }
     }
 
-    /// Starts the tasks that keep it up to date.
+    /// Starts the tasks that poll the shards and add points to the chart.
     pub(super) fn spawn_tasks(self: &Rc<Self>) {
         for shard in (0..).map(ShardId::new).take(self.shards.borrow().len()) {
             spawn_local(Rc::clone(self).poll_shard(shard));
@@ -74,7 +78,8 @@ impl Node {
         });
     }
 
-    /// Takes the pulses of a shard. Only one question is under way, so a shard that hangs has one letter more.
+    /// Polls a shard for samples, forever. At most one poll is in flight, so the polls add only one message to the
+    /// mailbox of a shard that hangs.
     async fn poll_shard(self: Rc<Self>, shard: ShardId) {
         let (at, mut pending) = (usize::from(shard.number()), None);
         loop {
@@ -101,6 +106,7 @@ impl Node {
         }
     }
 
+    /// Counts a poll that the shard has not answered, unless the shard is still recovering its log.
     fn count_missed(&self, shard: ShardId) {
         let attached = self.attached.get();
         if attached.is_some_and(|it| it.shards.counters_of(shard).has_recovered()) {
@@ -108,7 +114,8 @@ impl Node {
         }
     }
 
-    /// The answer is an error if the shard has no thread yet, or its mailbox is full.
+    /// Runs `query` on the shard's thread. The returned receiver yields an error if the shard has no thread yet, or if
+    /// its mailbox is full.
     fn query_shard<T: Send + 'static>(
         &self,
         shard: ShardId,
@@ -126,7 +133,7 @@ impl Node {
         receiver
     }
 
-    /// What is known without asking.
+    /// Returns a snapshot of the node from the latest samples, without querying the shards. Its inventory is empty.
     pub(super) fn snapshot(&self) -> Snapshot {
         let (shards, mut counts) = (self.shards.borrow().clone(), Counts::default());
         for sample in shards.iter().filter_map(|shard| shard.sample.as_ref()) {
@@ -150,7 +157,7 @@ impl Node {
         }
     }
 
-    /// The same with the inventory of all shards that answer in time.
+    /// Returns a snapshot of the node that also has the inventories of all shards that answer in time.
     pub(super) async fn full_snapshot(&self) -> Snapshot {
         let began_ns = BootClock.now_ns();
         let left = || METRICS_CACHE_TIME.saturating_sub(elapsed_since(began_ns));
@@ -190,7 +197,8 @@ impl Node {
         self.chart.borrow()
     }
 
-    /// The cluster, and where to ask for it. The others come too, because this node may hang.
+    /// Returns the cluster's id, and the addresses at which the status page can query the cluster. The other nodes are
+    /// included, because this node may hang. Returns `None` until shard 0 reports that the node belongs to a cluster.
     pub(super) fn endpoints(&self) -> Option<(ClusterId, Vec<String>)> {
         let shards = self.shards.borrow();
         let sample = shards.first()?.sample.as_ref()?;
@@ -198,7 +206,8 @@ impl Node {
             return None;
         };
         let mut endpoints = vec![self.attached.get()?.address.clone()];
-        // A certificate need not name the loopback address.
+        // Also add the address by which the cluster knows this node, because the node's certificate may not be valid
+        // for the loopback address.
         endpoints.extend(sample.address.clone());
         endpoints.extend(sample.peers.values().map(|(address, _)| address.clone()));
         Some((cluster, endpoints))

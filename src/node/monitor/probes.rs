@@ -1,7 +1,10 @@
-//! Whether this node is live, and whether it is ready. Only the first grants depend on another node.
+//! Computes the answers to the health probes `/livez` and `/readyz`.
 //!
-//! A node is live unless a shard hangs, because a restart helps against nothing else. It is ready if there is no
-//! [`Finding`] at all.
+//! A node is *live* unless one of its shards (per-core threads) hangs, because that is the only problem that a restart
+//! fixes. A node is *ready* if there is no [`Finding`].
+//!
+//! The answers do not depend on other nodes, with one exception. After a start, a node with TLS is not ready until it
+//! has learnt the clients' roles from group 0, the cluster's metadata group.
 
 use super::snapshot::Snapshot;
 use margay_engine::codes::Code;
@@ -77,7 +80,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     findings
 }
 
-/// The body of a probe: the verdict, and a line for each finding.
+/// Formats the body of a probe's response: the verdict, followed by one line for each finding.
 pub(super) fn text(verdict: &str, findings: &[Finding]) -> String {
     let mut text = format!("{verdict}\n");
     for finding in findings {

@@ -1,4 +1,5 @@
-//! A costly answer that is made once for all who ask at about the same time.
+//! Caches an HTTP response body that is expensive to compute, so that requests which arrive at about the same time
+//! share one computation.
 
 use super::node::elapsed_since;
 use crate::runtime::BootClock;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_local;
 
-/// An answer, when it was made, and for how long it may be used.
+/// A response body, with the time at which it was computed and the duration for which it stays valid.
 #[derive(Default)]
 struct CachedBody {
     body: Bytes,
@@ -17,7 +18,8 @@ struct CachedBody {
     max_age: Duration,
 }
 
-/// A task of its own makes the answer, so a request that is given up neither ends nor repeats the work.
+/// A cache for one response body. A separate task computes the body, so a cancelled request neither aborts the
+/// computation nor causes it to be repeated.
 #[derive(Default)]
 pub(super) struct ResponseCache {
     refresh_request: Notify,
@@ -25,7 +27,8 @@ pub(super) struct ResponseCache {
 }
 
 impl ResponseCache {
-    /// `make` gives an answer, and for how long it may be used. It is called only when somebody asks.
+    /// Creates a cache and starts its task. `make` returns a body and the duration for which it stays valid. It is
+    /// called only when a request finds no valid body.
     pub(super) fn spawn(make: impl AsyncFn() -> (String, Duration) + 'static) -> Rc<Self> {
         let cache = Rc::new(Self::default());
         let own = Rc::clone(&cache);
@@ -45,11 +48,12 @@ impl ResponseCache {
         cache
     }
 
+    /// Returns the cached body. If it has expired, waits for a new one.
     pub(super) async fn body(&self) -> Bytes {
         if !self.is_fresh() {
             let mut next = self.newest.subscribe();
             self.refresh_request.notify_one();
-            // The sender is in `self`, so it is not dropped.
+            // `changed` cannot fail, because `self` owns the sender.
             let _ = next.changed().await;
         }
         self.newest.borrow().body.clone()

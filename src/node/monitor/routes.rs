@@ -1,4 +1,5 @@
-//! The answer to each path. Nothing here changes anything.
+//! Maps each path of the node's HTTP port to its response: metrics, health probes, and the status page with its data.
+//! All paths are read-only.
 
 use super::exposition::exposition;
 use super::node::Node;
@@ -24,7 +25,7 @@ use tokio::sync::oneshot;
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 
-/// The files of the page: path, type and content.
+/// The static files of the status page, each as its path, content type and content.
 const PAGE_FILES: [(&str, &str, &str); 3] = [
     (
         "/",
@@ -43,17 +44,20 @@ const PAGE_FILES: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// The page loads only these files, and its script cannot turn text into markup.
+/// The content security policy of the status page. The page may load only from this port, and its script cannot turn
+/// text into markup.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// Asks a cluster at these endpoints for what the page shows, or says why that failed. It blocks.
+/// A blocking function that queries the given cluster, at the given endpoints, for the data of the status page. On
+/// failure, it returns a message for the user.
 pub type DescribeFn = fn(ClusterId, &[String]) -> Result<ClusterDescription, String>;
 
-/// A cluster, as the page shows it.
+/// The state of a cluster, as the status page shows it.
 pub struct ClusterDescription {
     pub json: String,
-    /// The more groups there are, the more it costs to ask again.
+    /// The number of Raft groups. The description is cached longer if there are more groups, because it costs more to
+    /// collect.
     pub group_count: usize,
 }
 
@@ -88,7 +92,9 @@ impl Routes {
         })
     }
 
-    /// The answer to plain text, if the port needs TLS. An open probe has no reasons, because they name the cluster.
+    /// Answers a plain-text request on a port that requires TLS. The request is refused, unless it is a health probe
+    /// and `has_open_probes` is set. Such a probe gets only the verdict, because the findings would reveal details of
+    /// the cluster.
     pub(super) fn answer_without_tls(
         &self,
         path: &str,
@@ -159,7 +165,8 @@ impl Routes {
         (status, verdict, findings)
     }
 
-    /// What the page shows of this node. It needs no other node, and no answer of a shard.
+    /// Returns the data about this node for the status page. It uses only cached samples, and waits neither for another
+    /// node nor for a shard.
     fn own_state(&self) -> Value {
         let snapshot = self.node.snapshot();
         let (name, node) = match snapshot.first_sample().map(|sample| &sample.formation) {
@@ -193,11 +200,12 @@ impl Routes {
     }
 }
 
+/// Runs the blocking function `describe` on a new thread, and waits for its result.
 async fn describe_cluster(node: &Node, describe: DescribeFn) -> Result<ClusterDescription, String> {
     let unknown = "this node knows no cluster yet";
     let (cluster, endpoints) = node.endpoints().ok_or(unknown)?;
     let (sender, receiver) = oneshot::channel();
-    // Nobody joins it: it has a deadline, and a node that stops shall not wait for that.
+    // The thread is not joined. It ends by its own timeout, and a stopping node should not wait for that.
     let thread = thread::Builder::new().name("http-page".to_owned());
     let started = thread.spawn(move || drop(sender.send(describe(cluster, &endpoints))));
     started.map_err(|error| format!("cannot start a thread: {error}"))?;

@@ -1,4 +1,5 @@
-//! Accepts connections, and bounds their number and their time.
+//! Accepts the connections of the node's HTTP port. It limits their number and closes idle ones, so that slow or
+//! numerous clients cannot lock out a health probe.
 
 use super::node::elapsed_since;
 use super::routes::Routes;
@@ -19,12 +20,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
-/// The pause between two looks for idle connections, and after an accept that failed.
+/// The longest time between two checks for idle connections. Also the pause after a failed `accept`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Connection {
     task: JoinHandle<()>,
-    /// When it was accepted, or its last request began.
+    /// The time at which the connection's last request began, or at which it was accepted if it has had no request.
     last_used_ns: Rc<Cell<u64>>,
 }
 
@@ -35,7 +36,8 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
         let accepted = timeout(POLL_INTERVAL, listener.accept()).await;
         let before = epoch;
         epoch = tls.as_ref().map(|it| it.store.current().epoch());
-        // If an authority is gone, all must show their certificates again.
+        // The epoch changes when a certificate authority is removed from the CA file. All connections are then closed,
+        // so that their clients must present their certificates again.
         let is_over = |it: &mut Connection| {
             it.task.is_finished()
                 || elapsed_since(it.last_used_ns.get()) >= HTTP_IDLE
@@ -46,7 +48,7 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
             Ok(Ok((socket, _))) => {
                 connections.push(Connection::spawn(socket, &routes, tls.clone()))
             }
-            // The host is out of descriptors or memory, and the shards say so.
+            // The host is out of file descriptors or memory. The shards (the node's per-core threads) report that.
             Ok(Err(_)) => sleep(POLL_INTERVAL).await,
             Err(_) => {}
         }
@@ -56,10 +58,11 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
         }
         for Connection { task, .. } in ended {
             task.abort();
-            // Only then is its socket closed.
+            // The socket is closed only when the aborted task has ended.
             let _ = task.await;
         }
-        // A request that came with its connection is answered before a flood of others can displace it.
+        // Let the connections' tasks run. A request that arrived together with its connection is then answered before a
+        // flood of new connections can evict it.
         yield_now().await;
     }
 }
@@ -87,7 +90,7 @@ impl Connection {
             });
             let mut protocol = http1::Builder::new();
             protocol.max_buf_size(HTTP_HEAD_BYTES_MAX).half_close(true);
-            // An error is the client's, and hyper has told it if that was possible.
+            // An error here is the client's fault, and hyper has already sent an error response if it could.
             let _ = protocol
                 .serve_connection(TokioIo::new(socket), service)
                 .await;

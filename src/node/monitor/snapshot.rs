@@ -1,16 +1,23 @@
-//! All that is known of a node at one moment. Probes and metrics are functions of it.
+//! The state of a node at one moment, as its HTTP thread knows it. Health probes and metrics are computed from a
+//! snapshot.
+//!
+//! The HTTP thread regularly polls each shard (a core of the node) for a *sample*, a copy of its counters. For metrics,
+//! it also requests an *inventory*, which has totals over the shard's replicas.
 
 use crate::runtime::host::usage::Usage;
 use margay_engine::limits::monitor::{METRICS_KEYSPACES_MAX, SHARD_POLLS_MISSED_MAX};
 use margay_engine::shard::{Counts, Inventory, KeyspaceInventory, ShardSample};
 
-/// What is known of one shard.
+/// The HTTP thread's view of one shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ShardView {
-    /// Its last answer. `None` until it has read its log.
+    /// The shard's latest sample. `None` until the shard has recovered its log and answered a poll.
     pub(super) sample: Option<ShardSample>,
-    /// The pauses since then, or since it has read its log: it may hang before its first answer. They are counted and
-    /// not timed, so that a process that was suspended blames no shard.
+    /// The number of poll intervals without an answer since the latest sample. Without a sample, counting begins when
+    /// the shard has recovered its log, because a shard may hang before its first answer.
+    ///
+    /// Intervals are counted instead of measuring the time, so that no shard appears to hang after the whole process
+    /// was suspended.
     pub(super) missed_polls: u32,
 }
 
@@ -28,19 +35,21 @@ impl ShardView {
     }
 }
 
-/// The state of a node.
+/// The state of a node at one moment, from which its health probes and metrics are computed.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     pub(super) shards: Vec<ShardView>,
-    /// Of all shards. One that hangs is in it with its last numbers, so that no counter goes back.
+    /// The counters, summed over all shards. A shard that hangs contributes its latest values, so that no counter
+    /// decreases.
     pub(super) counts: Counts,
-    /// Of the shards that have answered. Empty except for metrics.
+    /// The inventory, summed over the shards that answered in time. It is empty unless the snapshot was taken for
+    /// metrics.
     pub(super) inventory: Inventory,
-    /// Of the shards that are in the inventory.
+    /// The number of groups that each shard leads, for the shards that are included in `inventory`.
     pub(super) leaders_by_shard: Vec<(margay_types::ShardId, u64)>,
     pub(super) usage: Usage,
     pub(super) up_seconds: f64,
-    /// Of each shard.
+    /// The maximum number of client connections per shard.
     pub(super) clients_max: usize,
     pub(super) tls_refusals: u64,
     pub(super) broken_frames: u64,
@@ -51,12 +60,13 @@ impl Snapshot {
         self.shards.iter().filter_map(|shard| shard.sample.as_ref())
     }
 
-    /// The pulse of the first shard, which knows most about the cluster.
+    /// Returns the sample of shard 0, which is the only shard to report some facts about the cluster.
     pub(super) fn first_sample(&self) -> Option<&ShardSample> {
         self.shards.first()?.sample.as_ref()
     }
 
-    /// The keyspaces that have series of their own.
+    /// Returns the keyspaces (named sets of groups) that get their own series in the metrics. These are the
+    /// `METRICS_KEYSPACES_MAX` keyspaces that are closest to their size limit.
     pub(super) fn keyspaces(&self) -> Vec<(&String, &KeyspaceInventory)> {
         let mut keyspaces: Vec<_> = self.inventory.keyspaces.iter().collect();
         let ratio = |keyspace: &KeyspaceInventory| keyspace.ratio.unwrap_or_default();

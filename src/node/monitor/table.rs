@@ -1,7 +1,8 @@
-//! All metrics of a node. `/metrics`, the alerts and the dashboard are made from this table.
+//! Defines all metrics of a node in one table. The response to `/metrics`, the generated alerts and the generated
+//! dashboard are all based on this table.
 //!
-//! Names, types and labels are an interface. No label names a group or a client, so the size of `/metrics` grows only
-//! with shards, nodes, and a limited number of keyspaces.
+//! The names, types and labels of the metrics are a stable interface. No label identifies a group or a client, so the
+//! size of `/metrics` grows only with the number of shards (cores), of nodes, and of keyspaces up to a limit.
 
 use super::probes::{findings, is_live};
 use super::snapshot::{ShardView, Snapshot};
@@ -14,10 +15,10 @@ use margay_wire::admin::Formation;
 use margay_wire::code::Code as Answer;
 use std::collections::BTreeMap;
 
-/// The values of a metric, each after the values of its labels.
+/// The series of one metric. Each element has the values of the metric's labels, and the measured value.
 type Series = Vec<(Vec<String>, f64)>;
 
-/// The type of a metric, and how it is read.
+/// The type of a metric, with the function that reads its values from a snapshot.
 #[derive(Clone, Copy)]
 pub enum Source {
     Gauge(fn(&Snapshot) -> Series),
@@ -25,11 +26,11 @@ pub enum Source {
     Histogram(fn(&Snapshot) -> &Latencies),
 }
 
-/// One row of the table.
+/// The definition of one metric.
 pub struct Metric {
     pub name: &'static str,
     pub labels: &'static [&'static str],
-    /// The heading under which a dashboard shows it.
+    /// The heading under which the dashboard shows the metric.
     pub section: &'static str,
     pub title: &'static str,
     pub help: &'static str,
@@ -50,7 +51,7 @@ macro_rules! metrics {
             source: Source::$kind($read),
         };)*)*
 
-        /// All rows, by section.
+        /// All metrics, grouped by section.
         pub const METRICS: &[&Metric] = &[$($(&$row,)*)*];
     };
 }
@@ -225,7 +226,8 @@ metrics! {
     }
 }
 
-/// Reasons that put data or service at risk now. They always have a series; others only while they last.
+/// The codes of the health problems that put data or availability at immediate risk. The metric `health_reasons` always
+/// has a series for each of them. Most other codes have a series only while the problem lasts.
 pub const URGENT_REASONS: [Code; 10] = [
     Code::ReplicaDiverged,
     Code::GroupSplit,
@@ -319,7 +321,7 @@ fn reasons(snapshot: &Snapshot) -> Series {
 }
 
 fn peers(snapshot: &Snapshot) -> Series {
-    // What a shard heard before it hung says nothing about now.
+    // Report no peers while shard 0 hangs, because its last sample is out of date.
     let first = snapshot.shards.first().filter(|shard| shard.is_serving());
     let peers = first
         .into_iter()
@@ -329,9 +331,10 @@ fn peers(snapshot: &Snapshot) -> Series {
     peers.collect()
 }
 
-/// Each code has a series from the start, or a rate would miss the first refusals.
+/// Returns the number of refused requests for each response code. Every code has a series from the start, because
+/// Prometheus' `rate` would otherwise miss the first refusals.
 fn refusals(snapshot: &Snapshot) -> Series {
-    // The codes after these refuse a connection, not a request.
+    // The codes from `VersionRefused` on refuse a connection, not a request.
     let is_refusal = |code: &&Answer| (Answer::NotLeader..Answer::VersionRefused).contains(*code);
     let series = |code: &Answer| {
         let mut name = String::new();

@@ -1,4 +1,5 @@
-//! The TLS of the HTTP port. Its first byte says whether a connection has it.
+//! Performs the TLS handshake for the node's HTTP port. TLS and plain text share the port, and the first byte of a
+//! connection shows which of them the client uses.
 
 use crate::runtime::BootClock;
 use margay_engine::codes::Code;
@@ -10,20 +11,20 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-/// After a refused handshake is logged, others are not for this time.
+/// The minimum time between two log messages about failed handshakes.
 const REFUSAL_LOG_INTERVAL_NS: u64 = 2_000_000_000;
 
 thread_local! {
     static QUIET_UNTIL_NS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Whom the port serves.
+/// The TLS settings of the HTTP port, which determine the clients that it serves.
 #[derive(Clone)]
 pub struct HttpTlsPolicy {
     pub store: Arc<Store>,
     pub clients: ClientCertificates,
     pub allows_plain: bool,
-    /// Whether the probes answer in plain text, although nothing else does.
+    /// Whether health probes are answered in plain text even if `allows_plain` is false.
     pub has_open_probes: bool,
 }
 
@@ -34,11 +35,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
 /// A connection that is ready for HTTP.
 pub(super) enum AdmittedSocket {
     Served(Box<dyn Socket>),
-    /// It is only told to use TLS, or gets the verdict of a probe.
+    /// A plain-text connection to a port that requires TLS. Its requests are refused, except for health probes if
+    /// `has_open_probes` is set.
     PlainRefused(Box<dyn Socket>),
 }
 
-/// `None` if the handshake fails. The client has an alert then, which says why.
+/// Detects whether a new connection uses TLS, and if so performs the handshake. Returns `None` if the connection or the
+/// handshake fails. A client whose handshake is refused gets a TLS alert with the reason.
 pub(super) async fn admit(
     socket: TcpStream,
     policy: Option<HttpTlsPolicy>,
@@ -61,7 +64,7 @@ pub(super) async fn admit(
         Ok(stream) => return Some(AdmittedSocket::Served(Box::new(stream))),
         Err(error) => error,
     };
-    // Otherwise the client has only left.
+    // An error that is not a TLS error only means that the client has disconnected, and is not logged.
     let cause = Failure::of(error.get_ref()?.downcast_ref()?, credentials.certificate());
     let now_ns = BootClock.now_ns();
     if now_ns >= QUIET_UNTIL_NS.get() {

@@ -135,7 +135,8 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Appends a record of release marks. Each mark names a released part of an entry, and the entry that released it.
+    /// Appends a record of release marks. Each mark names a part of an entry that the state machine no longer needs,
+    /// and the entry whose application made that part unnecessary.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].

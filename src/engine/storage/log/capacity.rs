@@ -54,8 +54,8 @@ pub enum SpaceLevel {
 
 /// The kind of record for which space is requested.
 ///
-/// While another segment can be created, only head records may use the reserve. Other records wait until the new
-/// segment is ready.
+/// While another segment can be created, only requests for `Heads` may use the reserve. The other requests are refused
+/// until the new segment is ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SpacePurpose {
     /// Records that can wait. They may not use the reserve.
@@ -64,7 +64,7 @@ enum SpacePurpose {
     /// of the last segment. That part is left for hard states, so that a checkpoint which is larger than the reserve
     /// does not stop the node.
     Reclamation,
-    /// Head records. They are small, and no segment can be freed without them.
+    /// Head records and witnesses. They are small, and no segment can be freed without them.
     Heads,
 }
 

@@ -140,7 +140,8 @@ pub struct Log<D: Disk> {
     pub(super) added_reserve: usize,
     /// The number of spares that the next checkpoints need. It is included in `added_reserve`.
     pub(super) checkpoint_reserve: usize,
-    /// The bytes of kept entries that were copied to free segments since the process started.
+    /// The bytes of kept entries that were copied out of old segments since the process started, in order to free those
+    /// segments.
     pub(super) relocated_bytes: u64,
     /// Whether segments must be freed oldest first until the process exits. Set if recovery found a lost segment whose
     /// batches it could not identify.

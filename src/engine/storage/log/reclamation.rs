@@ -280,7 +280,7 @@ impl<D: Disk> Log<D> {
         let (enough, least_bytes) = match self.space_level() {
             // A few entries of the remaining groups must not keep the segments of deleted groups in use.
             SpaceLevel::Free if is_idle_after_deletions => (1, self.checkpoint_bytes),
-            // The factor is one higher, because segments with entries also contain obsolete checkpoints.
+            // Add 1 to the factor, because the segments with entries also contain obsolete checkpoints.
             SpaceLevel::Free => (
                 limits::SEGMENTS_BEFORE_CHECKPOINT,
                 self.checkpoint_bytes * (limits::CHECKPOINT_TRIGGER_FACTOR + 1),

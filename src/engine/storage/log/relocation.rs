@@ -377,7 +377,8 @@ impl<D: Disk> Log<D> {
         self.kept.has_uncovered_relocations()
     }
 
-    /// Returns the number of bytes that were copied to free segments since the process started.
+    /// Returns how many bytes were copied out of old segments since the process started, in order to free those
+    /// segments.
     #[must_use]
     pub fn relocated_bytes(&self) -> u64 {
         self.relocated_bytes

@@ -3,8 +3,8 @@
 //! A shard may have very many groups, and idle ones should cost nothing. So a group is visited only while it is in one
 //! of two lists:
 //!
-//! * **By time**: a leader must refresh or expire the client sessions of its group. Each such group is listed with the
-//!   time at which its first refresh or expiry is due.
+//! * **By time**: a leader must refresh or expire the client sessions of its group, and append an entry when a timer of
+//!   its state machine is due. Each such group is listed with the time at which the first of these is due.
 //! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSEKEEPING_TICKS`], until no task is
 //!   due.
 //!
@@ -97,7 +97,7 @@ impl Group {
     }
 }
 
-/// The due time of a group that has no session work scheduled.
+/// The due time of a group that has no work scheduled for its sessions or timers.
 pub(crate) const NEVER: u64 = u64::MAX;
 
 /// The two lists of groups that need a visit.
@@ -105,7 +105,7 @@ pub(crate) const NEVER: u64 = u64::MAX;
 /// Due times are in *observed time*: the time that the shard has been running, not counting long pauses of the process.
 #[derive(Debug, Default)]
 pub(crate) struct HousekeepingQueue {
-    /// The groups with session work, ordered by its due time.
+    /// The groups with work for their sessions or timers, ordered by its due time.
     by_time: BTreeSet<(u64, GroupId)>,
     periodic: BTreeSet<GroupId>,
 }

@@ -134,7 +134,8 @@ impl Group {
         };
         self.replica.on_quiescence_ended();
         self.send_quiescence(context, RestSays::Wake);
-        // Sending, at the end of this iteration of the event loop, also sets the group's timer again.
+        // When the group sends, at the end of this iteration of the event loop, it also sets the alarm for its next
+        // Raft timeout.
         self.schedule_send(context);
     }
 

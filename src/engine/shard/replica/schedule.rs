@@ -71,8 +71,9 @@ pub(crate) fn flush_groups<S: Environment>(groups: &mut Groups, context: &mut Sh
     context.ready_list.recycle(to_send);
 }
 
-/// Does the work of one tick: checks memory, fires the groups' timers, sends shard heartbeats, retries blocked queries,
-/// and refreshes or expires sessions.
+/// Does the work of one tick. It checks memory, advances the Raft cores whose timeouts are due, sends shard heartbeats,
+/// and retries blocked queries. It then handles the sessions and the machine timers that are due, and lets an idle log
+/// write.
 pub(crate) fn tick<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -3,9 +3,10 @@
 //! A group records the shape of its machine, so that it can refuse a binary that would misread the stored bytes. When a
 //! new binary extends the types, the group must record the new shape before it admits the additions.
 //!
-//! A shape is *in force* once all nodes have offered it. Group 0, the cluster's metadata group, stores a fingerprint of
-//! each such shape in its list of machine versions. A leader whose binary has a shape that is in force appends it to
-//! its group's log.
+//! A shape is *in force* once group 0, the cluster's metadata group, has stored its fingerprint in the list of machine
+//! versions. That happens when an operator finalizes an upgrade after all nodes have offered the shape, or when the
+//! machine's first keyspace is created. A leader whose binary has a shape that is in force appends it to its group's
+//! log.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
@@ -25,7 +26,7 @@ pub(crate) fn fingerprint(registry: &Registry, machine: &str) -> Option<String> 
     ))
 }
 
-/// Returns whether all nodes have offered the shape that `machine` has in this binary.
+/// Returns whether the shape that `machine` has in this binary is in force.
 pub(crate) fn is_in_force<S: Environment>(context: &ShardContext<S>, machine: &str) -> bool {
     fingerprint(&context.registry, machine).is_some_and(|it| context.versions.of(&it).is_some())
 }

@@ -1,9 +1,9 @@
 //! Limits the memory that a checkpoint takes while it is written, so that the checkpoint slows down only its own group.
 //!
 //! While a checkpoint is written, every part of the state that changes exists twice. So each checkpoint gets an
-//! *allowance* of memory when it begins. If memory use grows by more than the allowance, the group is *slowed*: its
-//! leader admits few commands that grow the state, and a follower pauses applying. `MemoryAllowance` has the
-//! arithmetic.
+//! *allowance* of memory when it begins. If memory use grows by more than the allowance, the group is *slowed*, unless
+//! its state is too small to be the cause. The leader of a slowed group admits few commands that grow the state, and a
+//! follower pauses applying. `MemoryAllowance` has the arithmetic.
 
 use crate::limits::MemoryUse;
 use crate::shard::capacity::memory_allowance::{CheckpointPace, MemoryAllowance};

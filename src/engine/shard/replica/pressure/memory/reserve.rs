@@ -1,8 +1,8 @@
 //! Computes the memory that a node keeps free for the timers of its state machines, and for the caches of its logs.
 //!
 //! A command that needs too much memory is refused. A timer cannot be refused, and it may need much memory, for example
-//! when a lease with a million keys expires. So a machine can request a reserve, and the node counts as full while that
-//! reserve is still free.
+//! when a lease with a million keys expires. So a machine can request a reserve. The reserve counts as used when the
+//! node decides whether its memory is full, so the node stops growing while that much memory is still free.
 //!
 //! A node whose memory is exhausted shrinks the caches of its logs before it drops any state. The caches are its safety
 //! margin for the buffers of a checkpoint, which on a small node are larger than the gap between two memory thresholds.

@@ -75,7 +75,7 @@ pub struct LogsRequest;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogsReport {
-    /// The shards whose logs refuse commands for lack of space, or did so recently.
+    /// The shards that refuse commands because their log or their memory is full, or that did so recently.
     pub lately_full: Vec<ShardId>,
     /// The names of the machines in the node's binary whose newest version keeps entries.
     pub keeping_machines: Vec<String>,

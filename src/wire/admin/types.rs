@@ -1,8 +1,8 @@
 //! Defines the request that reports the serialised types of the custom state machines in a node's binary.
 //!
 //! A new binary whose types differ from the old ones could misread stored data. So each group records the *shape* of
-//! its machine, which is a description of those types, and refuses a binary with an incompatible shape. A shape is *in
-//! force* once the cluster has recorded that all nodes have it.
+//! its machine, which is a description of those types, and refuses a binary with an incompatible shape. Groups adopt a
+//! new shape only when it is *in force*: an operator has finalized the upgrade after all nodes have offered that shape.
 
 use serde::{Deserialize, Serialize};
 

@@ -32,8 +32,8 @@ pub struct LiveSegment<F> {
     pub last_sequence: u64,
     /// The hash of the header of the batch `last_sequence`.
     pub last_hash: HeaderHash,
-    /// Whether a damaged replica may need records in this segment for its repair. While this is set, neither this
-    /// segment nor any later one is freed. `Log::release_held_segments` clears it.
+    /// Whether a damaged replica may need records in this segment for its repair. While this is set, the segment is not
+    /// freed. `Log::release_held_segments` clears it.
     pub is_held: bool,
     /// Whether a record in this segment, such as a truncation, cancels records in older segments. If so, this segment
     /// is freed only after the older ones, because the cancelled records would otherwise reappear at the next recovery.
@@ -105,7 +105,8 @@ pub struct GroupContents {
     pub identity: ReplicaIdentity,
     /// The replica's persistent Raft state, such as its term and vote.
     pub hard_state: HardState,
-    /// The terms and entries that the other members are known to have acknowledged, encoded by the `raft` crate.
+    /// What this replica remembers of the other members' terms and acknowledged entries, encoded by the `raft` crate.
+    /// It is used to detect a member whose disk was rolled back.
     pub recollections: Vec<u8>,
     /// The term and index of the last entry, or of the checkpoint if there are no entries after it.
     pub last: Position,

@@ -27,8 +27,7 @@ use std::ops::{Deref, Range};
 use std::ptr::NonNull;
 use std::rc::Rc;
 
-/// Returns whether all bytes are zero. Compares eight bytes at a time, because recovery may have to check most of a log
-/// file.
+/// Returns whether all bytes are zero. Compares eight bytes at a time, for speed.
 #[must_use]
 pub fn is_blank(bytes: &[u8]) -> bool {
     let (before, words, behind) = bytemuck::pod_align_to::<u8, u64>(bytes);

@@ -157,8 +157,8 @@ impl DiskBudget {
         self.operation_ns > 0 && self.mebibyte_ns > 0
     }
 
-    /// Books a pause of background I/O on the single timeline that all shards and all kinds of background I/O share.
-    /// Returns the nanoseconds until the pause begins.
+    /// Books a pause of background I/O on a single timeline, which is shared by all shards and by the different kinds
+    /// of background I/O. Returns the nanoseconds until the pause begins.
     pub fn book_background_io(&self, pause_ns: u64, now_ns: u64) -> u64 {
         self.background_io.book(pause_ns, now_ns)
     }

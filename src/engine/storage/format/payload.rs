@@ -12,7 +12,7 @@
 //!  hard state         term          0                voted for u16 (0: none) · standing u16 · copied to u16
 //!                                                      · zero 2
 //!  head               current term  last index       see `HeadRecord`
-//!  truncation         term          first removed    empty
+//!  truncation         0             first removed    empty
 //!  marks              0             greatest         items: index u64 · released by u64 · part u16 · zero 6
 //!                                   "released by"
 //!  checkpoint chunk   0             C                stream epoch u64 · number u32 · zero u32 · data
@@ -50,7 +50,7 @@ pub struct CreatedRecord {
     /// Number of the replica in its group.
     pub replica: ReplicaNumber,
     /// A number that changes when an operator forces the group to continue without its quorum. It is 0 before the first
-    /// such forced recovery. Together with the group id, it distinguishes the group from its predecessors.
+    /// such forced recovery. It distinguishes the recovered group from the group with the same id before the recovery.
     pub recovery_number: u32,
     /// The name of the group's state machine.
     pub machine: String,

@@ -362,7 +362,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// Returns the `parts` field of a command whose entry the state machine may keep as part of its state. The field is
-    /// meant to count the pieces of the entry that can be kept separately. Returns 0 for any other record.
+    /// reserved for a count of separately kept pieces, and is 0 in every valid command. Returns 0 for any other record.
     #[must_use]
     pub fn parts(&self) -> u16 {
         if self.fields.kind != RecordKind::Entry(EntryKind::CommandKeeping) {

@@ -30,14 +30,13 @@ pub enum RecordKind {
     /// Removes the group's replica from this log.
     GroupRemoved,
     /// Copies of entries that a state machine keeps as part of its state. They are written to free the log file with
-    /// the originals, or because another member sent them.
+    /// the originals, or because they were received from another member or from a backup.
     Relocated,
     /// Confirms that recent writes of the log became durable; see [`super::witness`].
     Witness,
     /// The first record that a process writes after it starts.
     Restart,
-    /// The terms and entries that the other members of the group are known to have acknowledged, encoded by the `raft`
-    /// crate.
+    /// What a replica remembers of the other members' terms and acknowledged entries, encoded by the `raft` crate.
     Recollections,
     /// Says that an operator has accepted what is left of a damaged replica. Recovery ignores the replica's losses
     /// before this record.

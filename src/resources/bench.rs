@@ -1,8 +1,9 @@
-//! The machine for the load generator. It keeps a count and a hash for each session, and a total for all sessions.
+//! The state machine for the load generator. It keeps a command count and a hash for each session, and a total count
+//! for all sessions.
 //!
-//! The generator computes the same hash chain from the commands that it has sent. So output `n` of a session must have
-//! count `n` and the chain's value at that point. A command that was lost, duplicated or reordered is noticed at once.
-//! Totals grow with the index.
+//! The generator computes the same hash chain from the commands that it has sent. So the output of a session's `n`th
+//! command must have the count `n` and the chain's value at that point. The generator therefore notices at once if a
+//! command was lost, duplicated or reordered. The total grows with the log index.
 //!
 //! ```text
 //!  Append   sequence u64 | filler          ->  count u64 | hash u64 | total u64
@@ -10,8 +11,8 @@
 //!  Total    (nothing)                      ->  total u64
 //! ```
 //!
-//! All layouts are fixed, so that the machine costs almost nothing. The state of a session is dropped when the session
-//! ends.
+//! All encodings have a fixed layout, so that the machine costs almost no time. The state of a session is dropped when
+//! the session ends.
 
 #[cfg(feature = "json")]
 mod forms;
@@ -31,7 +32,7 @@ pub const SEQUENCE_BYTES: usize = 8;
 /// Counts one command, and adds it to the session's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Append<'a> {
-    /// The generator's sequence number (u64), and filler up to the size to test.
+    /// The generator's sequence number (u64), followed by filler bytes up to the command size that is being tested.
     pub payload: &'a [u8],
 }
 
@@ -51,8 +52,8 @@ impl<'a> Decode<'a> for Append<'a> {
     }
 }
 
-/// The hash after one more command. It covers the payload, that is, the sequence number and the filler, and its seed is
-/// the hash before.
+/// Returns the next value of a session's hash chain. It hashes the whole `payload` (the sequence number and the
+/// filler), with the previous value `hash` as the seed.
 #[must_use]
 pub fn next_hash(hash: u64, payload: &[u8]) -> u64 {
     xxh3_64_with_seed(payload, hash)
@@ -77,11 +78,11 @@ macro_rules! layout {
 layout! {
     /// The output of an `Append`.
     Appended {
-        /// Number of this session's commands so far; 0 without a session.
+        /// The number of this session's commands so far, or 0 if the command has no session.
         count,
-        /// The session's hash; 0 without a session.
+        /// The value of the session's hash chain, or 0 if the command has no session.
         hash,
-        /// Number of all sessions' commands so far.
+        /// The number of commands of all sessions so far.
         total
     }
 }
@@ -89,23 +90,23 @@ layout! {
 layout! {
     /// The count and the hash of one session.
     Tally {
-        /// Number of its commands.
+        /// The number of the session's commands.
         count,
-        /// The hash over its commands.
+        /// The value of the hash chain over the session's commands.
         hash
     }
 }
 
 layout! {
-    /// The commands of all sessions since the group was created.
+    /// The answer to a `Total` query.
     GrandTotal {
-        /// Number of commands.
+        /// The number of commands of all sessions since the group was created.
         total
     }
 }
 
 layout! {
-    /// Asks for the tally of the session that sends the query.
+    /// Asks for the command count and the hash of the session that sends the query.
     Mine {}
 }
 
@@ -114,7 +115,7 @@ layout! {
     Total {}
 }
 
-/// The machine for the load generator.
+/// The state machine for the load generator.
 #[derive(Debug, Default)]
 pub struct Bench {
     total: u64,
@@ -196,7 +197,8 @@ impl Answer<Total> for Bench {
     }
 }
 
-/// The state of a `Bench`: total u64, then (session, count, hash) of u64 by ascending session.
+/// A copy of the state of a `Bench`, for a checkpoint. It is encoded as the total (u64), followed by the id, count and
+/// hash (u64 each) of every session, in ascending order of the ids.
 #[derive(Debug)]
 pub struct FrozenBench {
     total: u64,

@@ -1,4 +1,5 @@
-//! Defaults for fields that JSON leaves out. A field that selects what to delete has no default.
+//! Default values for fields that are omitted from the JSON form of an operation. A field that selects the data to
+//! delete has no default.
 
 use crate::kv::At;
 use crate::map::Reach;

@@ -1,12 +1,14 @@
-//! A key to search for. It is ordered like its bytes, and compared eight at a time.
+//! A key type for searching the maps. Keys are ordered like their bytes, but short keys are compared inline, eight
+//! bytes at a time.
 //!
-//! A search compares a key with a dozen others. Most keys are so short that a call of `memcmp` takes longer than that.
+//! A search compares a key with about a dozen others. Most keys are so short that a call to `memcmp` would take longer
+//! than the inline comparison.
 
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};
 
-/// Beyond this many bytes, `memcmp` is faster.
+/// If both keys are longer than this many bytes, `memcmp` is faster than the inline comparison.
 const INLINE_COMPARE_BYTES_MAX: usize = 32;
 
 /// The bytes of a key.

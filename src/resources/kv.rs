@@ -1,7 +1,9 @@
-//! Ordered keys with revisions, transactions, leases and a history of changes: the data model of etcd.
+//! The `kv` state machine, which has the data model of etcd: ordered keys with revisions, transactions, leases and a
+//! history of changes.
 //!
-//! A new store is at revision 1. Each transaction or ended lease that changes a key adds exactly 1. All keys are in one
-//! group.
+//! A *store* is the state of one such machine. All of its keys are in one Raft group. A new store is at revision 1.
+//! Each transaction that changes a key increases the revision by exactly 1, and so does the end of a lease that has
+//! keys.
 //!
 //! ```
 //! use margay_machine::testing::Host;
@@ -19,15 +21,15 @@
 //! # Ok::<(), margay_resources::kv::Refused>(())
 //! ```
 //!
-//! **Outputs hold no values**, so that many commands can be in flight. What a transaction has replaced is read
-//! afterwards, at its [`Position`].
+//! **The output of a transaction contains no values**, so that many commands can be in flight. To get the values that a
+//! transaction has replaced, read them from the history afterwards, at the transaction's [`Position`].
 //!
-//! **After a restore or a recovery** revisions that clients have seen may be lost. The first entry that reaches the
-//! machine then moves the revision above all of them and compacts it, so that caches and watches begin again. The
-//! opening of a session is such an entry: read in a session, and you never see the state before it. A keyspace
-//! that gets the name of a deleted one begins in the same way.
+//! **After a restore from a backup or a forced recovery**, revisions that clients have seen may be lost. The first log
+//! entry that reaches the machine therefore raises the revision above all of them and compacts the history, so that
+//! caches and watches start over. Opening a session is such an entry, so a client that reads in a session never sees
+//! the state before the jump. A keyspace that reuses the name of a deleted keyspace starts with the same jump.
 //!
-//! **Users and roles** are those of etcd. While they are enabled, an operation must name its caller with [`As`].
+//! **Users and roles** work as in etcd. While they are enabled, an operation must name its caller with [`As`].
 
 mod accounts;
 mod auth;

@@ -1,15 +1,23 @@
-//! The machines that come with Margay, one per file, with the types of their operations.
+//! The state machines that come with Margay, one per module, together with the types of their operations.
 //!
 //! * `bench` is for the load generator. Its outputs prove that each command is applied exactly once.
-//! * `map` stores byte keys and values, with versions for compare-and-set, and tells watchers of changes.
+//! * `map` stores byte keys and values, with versions for compare-and-set, and notifies watchers of changes.
 //! * `kv` has the data model of etcd: revisions with their history, transactions and leases.
-//! * `lock` has named locks, with waiting and fences.
-//! * `queue` has named work queues, whose items are taken under a lease and acknowledged.
+//! * `lock` has named locks, with waiting and fencing tokens.
+//! * `queue` has named work queues, whose items are taken under a lease and then acknowledged.
 //!
 //! `options` has the settings that users can choose when they create a keyspace with one of these machines.
+//!
+//! Invariants:
+//!
+//! * Applying a log entry gives the same result on every replica. So the sizes that count towards a limit are computed
+//!   from constants, and are not measurements of memory.
+//! * A change to the result of an entry needs a new version of the machine. Each machine still implements its older
+//!   versions, so that the nodes of a cluster can be upgraded one by one.
 
 #![no_std]
-// `cargo test --lib` would otherwise run all tests a second time, in the crate with the descriptions.
+// The crate `margay-described` builds this source again, with the feature `json`. Without this line, `cargo test --lib`
+// would run all tests a second time there.
 #![cfg(not(all(test, feature = "json")))]
 
 extern crate alloc;
@@ -30,7 +38,7 @@ mod shared_bytes;
 use margay_json as json;
 use margay_machine::Registry;
 
-/// Without the feature, the machines have no descriptions.
+/// A stand-in for `margay_json`. Without the feature `json`, the machines have no JSON descriptions.
 #[cfg(not(feature = "json"))]
 mod json {
     macro_rules! describe {
@@ -41,7 +49,7 @@ mod json {
     pub(crate) use describe;
 }
 
-/// Adds these machines to a registry, under the names that keyspaces use.
+/// Adds the built-in state machines to a registry, under the names by which keyspaces refer to them.
 #[must_use]
 pub fn ready_machines(registry: Registry) -> Registry {
     registry
@@ -52,7 +60,7 @@ pub fn ready_machines(registry: Registry) -> Registry {
         .machine_by_default::<kv::Kv>("kv")
 }
 
-/// Adds their descriptions to a catalog.
+/// Adds the JSON descriptions of the built-in state machines to a catalog.
 #[cfg(feature = "json")]
 #[must_use]
 pub fn ready_descriptions(catalog: json::Catalog) -> json::Catalog {
@@ -64,7 +72,7 @@ pub fn ready_descriptions(catalog: json::Catalog) -> json::Catalog {
         .ready::<kv::Kv>("kv")
 }
 
-/// The names under which [`ready_machines`] registers them.
+/// The names under which [`ready_machines`] registers the built-in state machines.
 pub const READY_NAMES: &[&str] = &["bench", "map", "lock", "queue", "kv"];
 
 #[cfg(test)]

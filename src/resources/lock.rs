@@ -1,14 +1,17 @@
-//! Named locks. A session holds a lock until it releases it or ends. Others wait, in the order in which they asked.
+//! A state machine with named locks. A session holds a lock until it releases the lock or ends. Other sessions wait for
+//! the lock in the order of their requests.
 //!
 //! ```text
-//!   Acquire ──> free ────────────────────────> held ── Release, or the session ends ──> the next one has it
-//!           └─> taken: waits ── its turn ───────^
-//!                        └── its time is over ──> not granted
+//!   Acquire ──> lock is free ──────────────────────> held ── Release, or the session ends ──> next waiter holds it
+//!           └─> lock is taken: wait ── first in line ──^
+//!                                └──── timeout ──> not granted
 //! ```
 //!
-//! **Fences.** A holder may be stopped for so long that its session expires, and wake up without knowing it. So each
-//! grant has a fence, which is greater than that of all earlier grants of the lock. Pass it to whatever the lock
-//! protects, and let that refuse a smaller one than it has seen. The fence is the serial number of the request.
+//! **Fences.** A holder may be suspended for so long that its session expires, and then continue without knowing that
+//! it has lost the lock. So each grant has a *fence* (a fencing token), which is greater than the fences of all earlier
+//! grants of the lock. Pass the fence to the resource that the lock protects, and let the resource reject any fence
+//! below the highest that it has seen. The fence is the serial number of the request's log entry, which is like a log
+//! index but never repeats.
 
 mod list;
 
@@ -26,14 +29,15 @@ use margay_machine::{
 use margay_machine::{Arena, Decode, DecodeError, Encode, Gauges, Sink, Stream};
 use serde::{Deserialize, Serialize};
 
-/// The longest name. Test: `requests_beyond_the_limits_are_refused`.
+/// The maximum length of a lock's name, in bytes. Test: `requests_beyond_the_limits_are_refused`.
 pub const NAME_BYTES_MAX: usize = 1_024;
 
-/// Locks that one session holds or waits for. When it ends, they are released in batches.
-/// Test: `requests_beyond_the_limits_are_refused`.
+/// The maximum number of locks that one session holds or waits for. When the session ends, they are released in
+/// batches. Test: `requests_beyond_the_limits_are_refused`.
 pub const SESSION_REQUESTS_MAX: usize = 1_024;
 
-/// Holders and waiters of all locks of a group. Further ones are refused: `Refused::TooMany`.
+/// The maximum total number of holders and waiters of all locks in a group. Further requests are refused with
+/// `Refused::TooMany`.
 pub const REQUESTS_MAX: usize = 200_000;
 
 const _: () = assert!(
@@ -41,33 +45,36 @@ const _: () = assert!(
     "each waiter may have a timer"
 );
 
-/// The kind of the timers at which waiters give up.
+/// The kind of timer that ends a waiter's request when its timeout is over.
 const GIVE_UP: u64 = 1;
 
-/// The kind of the timers at which more requests of an ended session are removed.
+/// The kind of timer that removes the next batch of requests of an ended session.
 const CLEAR: u64 = 2;
 
-/// Requests of an ended session that one callback removes, so that many sessions can end in one entry.
+/// The maximum number of requests of an ended session that one callback removes. It is small so that many sessions can
+/// end in one log entry.
 const CLEARED_AT_ONCE: usize = 16;
 
-/// Requests of ended sessions that are passed over at the front of one lock. Behind more of them, the lock stays taken
-/// until timers have removed them. Test: `a_lock_behind_too_many_ended_requests_is_free_later`.
+/// The maximum number of requests of ended sessions that are skipped at the front of a lock's queue. If there are more,
+/// the lock stays taken until timers have removed them. Test: `a_lock_behind_too_many_ended_requests_is_free_later`.
 const SKIPPED_MAX: usize = SESSION_REQUESTS_MAX;
 
-/// In the place of a fence: the session has ended, and some of its requests are not removed yet.
+/// A marker that takes the place of a fence in `Locks::owned`. It means that the session has ended, and that some of
+/// its requests are not removed yet.
 const ENDED: u64 = 0;
 
-/// The requests of a session are counted one by one while they are fewer than this.
+/// From this number of requests on, a session's count is cached in `Locks::counts`. Fewer requests are counted one by
+/// one.
 const COUNTED_MAX: usize = 16;
 
-/// Asks for a lock. An event tells the outcome, whether that is known at once or later.
+/// Requests a lock. An `Outcome` event reports the result, whether the result is known at once or only later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Acquire<'a> {
     /// The name of the lock.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub name: &'a str,
-    /// How long to wait if it is taken; `None` for as long as the session lives.
+    /// How long to wait if the lock is taken. `None` waits for as long as the session is open.
     pub wait: Option<Duration>,
 }
 
@@ -77,15 +84,15 @@ pub struct Acquire<'a> {
 pub enum Acquired {
     /// The session holds the lock.
     Granted {
-        /// The fence of this grant.
+        /// The fencing token of this grant.
         fence: u64,
     },
-    /// The session waits.
+    /// The session waits for the lock.
     Queued {
-        /// The fence that its grant will have.
+        /// The fencing token that the grant will have.
         fence: u64,
     },
-    /// Nothing has changed.
+    /// The request was refused.
     Refused(Refused),
 }
 
@@ -93,13 +100,13 @@ pub enum Acquired {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum Refused {
-    /// It is held, perhaps by this session, and the request does not wait.
+    /// The lock is held, possibly by this session, and the request's waiting time is zero.
     Taken,
-    /// The name has more than 1,024 bytes. There is no event.
+    /// The name has more than 1,024 bytes. No event is sent for this request.
     NameTooLong,
     /// The session or the group has too many holders and waiters.
     TooMany,
-    /// The group has no events before `margay upgrade finalize`.
+    /// The group does not support events until `margay upgrade finalize` has run.
     NotInForce,
 }
 
@@ -107,21 +114,22 @@ pub enum Refused {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Release {
-    /// The fence of the request.
+    /// The fencing token of the request.
     pub fence: u64,
 }
 
-/// Returns whether the session holds the lock with this fence. If so, it does not expire for one timeout from the
-/// moment at which this command was submitted. A query could not promise that. The leader's clock measures the timeout,
-/// so rely on nine tenths of it: through a gateway, on five seconds.
+/// Returns whether the session holds the lock with this fencing token. If so, the session does not expire for one
+/// session timeout, counted from the moment at which this command was submitted. A query could not promise that.
+///
+/// The leader's clock measures the timeout, so rely on only nine tenths of it. Through a gateway, rely on five seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Confirm {
-    /// The fence of the grant.
+    /// The fencing token of the grant.
     pub fence: u64,
 }
 
-/// Asks for the fence of the present holder; `None` if the lock is free.
+/// Asks for the fencing token of a lock's current holder. The answer is `None` if the lock is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Holder<'a> {
@@ -130,30 +138,31 @@ pub struct Holder<'a> {
     pub name: &'a str,
 }
 
-/// The outcome of an [`Acquire`].
+/// The event that reports the outcome of an [`Acquire`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Outcome {
     /// The name of the lock.
     pub name: String,
-    /// The fence of the request, as in its output. It tells several requests of one session apart.
+    /// The fencing token of the request, as in the request's output. It distinguishes several requests of one session.
     pub fence: u64,
-    /// Whether the session holds the lock now. Otherwise it was refused, or its time is over.
+    /// Whether the session now holds the lock. If not, the request was refused or has timed out.
     pub is_granted: bool,
 }
 
-/// The machine for keyspaces with locks. They are not reentrant: a second request of a holder waits like any other.
+/// The state machine for keyspaces with locks. Locks are not reentrant: a second request of the holder waits like any
+/// other request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Locks {
-    /// The session of each request, by name and fence. The first one of a name holds the lock.
+    /// The session of each request, by lock name and fence. The first request for a name holds the lock.
     queues: shared::Map<(SharedBytes, u64), u64>,
-    /// The name of each request, by fence.
+    /// The lock name of each request, by fence.
     names: shared::Map<u64, SharedBytes>,
-    /// Session and fence of each request, and the marks [`ENDED`].
+    /// The session and the fence of each request. Also contains the [`ENDED`] markers.
     owned: shared::Map<(u64, u64), ()>,
-    /// The log time of each grant, by fence. Version 1 has none.
+    /// The time of each grant by the group's replicated clock, by fence. Version 1 of the machine does not record it.
     granted_ns: shared::Map<u64, u64>,
-    /// The number of requests of some sessions that have many. It only saves counting, so no checkpoint has it.
+    /// The cached number of requests of some sessions that have many. It only saves counting, so checkpoints omit it.
     #[serde(skip)]
     counts: shared::Map<u64, usize>,
 }
@@ -169,7 +178,7 @@ operations! { Locks {
 } }
 
 impl Locks {
-    /// The fence and the session of the holder.
+    /// Returns the fence and the session of a lock's holder.
     fn holder(&self, name: &SharedBytes) -> Option<(u64, u64)> {
         let ((next, fence), session) = self.queues.range((name.clone(), 0)..).next()?;
         (next == name).then_some((*fence, *session))
@@ -179,7 +188,8 @@ impl Locks {
         self.owned.contains_key(&(session, ENDED))
     }
 
-    /// Removes the requests of ended sessions from the front of a lock, ahead of the timers. Returns the holder.
+    /// Removes the requests of ended sessions from the front of a lock's queue, without waiting for the `CLEAR` timers.
+    /// Returns the fence and the session of the holder after that.
     fn remove_ended_holders(
         &mut self,
         name: &SharedBytes,
@@ -195,7 +205,7 @@ impl Locks {
         self.holder(name)
     }
 
-    /// The session of this request, if that holds its lock.
+    /// Returns the session of the request with this fence, if the request holds its lock.
     fn holder_session(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
         let name = self.names.get(&fence)?.clone();
         let (held, session) = self.remove_ended_holders(&name, context)?;
@@ -207,13 +217,13 @@ impl Locks {
         owned.map(|((_, fence), ())| *fence)
     }
 
-    /// The number of locks that a session holds or waits for.
+    /// Returns the number of locks that a session holds or waits for.
     fn count_of(&self, session: u64) -> usize {
         let known = self.counts.get(&session).copied();
         known.unwrap_or_else(|| self.fences_of(session).count())
     }
 
-    /// A session has `count` requests now.
+    /// Updates the cached number of a session's requests.
     fn note_count(&mut self, session: u64, count: usize) {
         if count >= COUNTED_MAX {
             self.counts.insert(session, count);
@@ -222,7 +232,7 @@ impl Locks {
         }
     }
 
-    /// Removes some requests of a session, and sets a timer for the others.
+    /// Removes a batch of the requests of an ended session, and sets a timer to remove the rest.
     fn clear(&mut self, session: u64, context: &mut Context<Self>) {
         let fences: Vec<u64> = self.fences_of(session).take(CLEARED_AT_ONCE).collect();
         for fence in fences {
@@ -235,7 +245,7 @@ impl Locks {
         if context.rules() >= Rules::READERS {
             self.owned.insert((session, ENDED), ());
         }
-        // This cannot fail: the limit of timers leaves room for these.
+        // This cannot fail, because the limit on timers is high enough for these timers too.
         let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
     }
 
@@ -251,7 +261,8 @@ impl Locks {
         publish_outcome(context, name, (fence, session), true);
     }
 
-    /// Removes a request. If it held the lock, the next one does. Returns its name and its session.
+    /// Removes a request. If it held the lock, the lock is granted to the next request. Returns the lock name and the
+    /// session of the removed request.
     fn remove_request(
         &mut self,
         fence: u64,
@@ -280,7 +291,7 @@ fn publish_outcome(
     is_granted: bool,
 ) {
     let name = String::from_utf8_lossy(name.borrow()).into_owned();
-    // The requests of a session that has ended are about to be removed.
+    // An ended session gets no event. Its requests are about to be removed.
     let session = SessionId::new(session);
     if context.is_open(session) {
         let outcome = Outcome {
@@ -302,7 +313,7 @@ impl Machine for Locks {
     type Options = ();
     type Event = Outcome;
     const NAME: Option<&'static str> = Some("lock");
-    /// Version 2 notes when each lock was granted.
+    /// Version 2 records when each lock was granted.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
@@ -367,7 +378,7 @@ impl Apply<Acquire<'_>> for Locks {
             return Acquired::Granted { fence };
         }
         if let Some(wait) = wait {
-            // A wait of more than a hundred years needs no timer.
+            // Scheduling fails for a wait of more than a hundred years, which needs no timer.
             let _ = context.schedule((GIVE_UP, fence), wait, None);
         }
         Acquired::Queued { fence }

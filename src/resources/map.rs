@@ -1,11 +1,13 @@
-//! A map from byte keys to byte values. The version of a value is the serial number of the entry that wrote it. So
-//! versions grow across all keys, and none is used twice.
+//! A state machine that maps byte keys to byte values.
+//!
+//! The version of a value is the serial number of the log entry that wrote it. A serial number is like a log index, but
+//! does not repeat even after a restore. So versions increase across all keys, and no version is used twice.
 //!
 //! **The size is limited.** The whole state is in memory, so the map counts the bytes of its keys and values. A command
 //! that would grow the state past [`Limits::state_bytes_max`] changes nothing and returns [`Full`]. Everything that
-//! does not grow the state still works: reads, deletes, and values that are not longer than those that they replace.
-//! All replicas decide the same, because the limit is an option of the group, and the count depends only on the
-//! entries. A checkpoint does not contain the count; a restored map computes it again.
+//! does not grow the state still works: reads, deletes, and writes of values that are no longer than the values that
+//! they replace. All replicas make the same decision, because the limit is an option of the group, and the count
+//! depends only on the log entries. A checkpoint does not contain the count; a restored map computes it again.
 
 mod catch_up;
 mod change;
@@ -40,12 +42,12 @@ use serde::{Deserialize, Serialize};
 use state::entry_bytes;
 use watchers::Watchers;
 
-/// Largest encoded output, in bytes: the number of an enum variant and up to two versions.
+/// The maximum size of an encoded output, in bytes: an enum tag and up to two versions.
 const OUTPUT_BYTES: usize = 24;
 
-/// The size limit when the options of a group set none. It is etcd's quota. The limit is not in the log, so changing
-/// this number requires a new version of the machine.
-/// Test: `a_state_at_its_limit_takes_nothing_that_grows_it_and_all_that_does_not`.
+/// The default size limit of a map, which equals etcd's default quota. The default is not recorded in the log, so
+/// changing this number requires a new version of the machine. Test:
+/// `a_state_at_its_limit_takes_nothing_that_grows_it_and_all_that_does_not`.
 pub const STATE_BYTES_MAX: u64 = 2 << 30;
 
 /// The options of a map.
@@ -92,7 +94,7 @@ pub struct Put<'a> {
     #[serde(serialize_with = "whole")]
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub key: &'a [u8],
-    /// Its new value.
+    /// The new value of the key.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
 }
@@ -127,7 +129,7 @@ pub struct CompareAndSet<'a> {
     pub key: &'a [u8],
     /// The expected version; `None` if the key must have no value.
     pub expected: Option<u64>,
-    /// Its new value.
+    /// The new value of the key.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
 }
@@ -189,27 +191,27 @@ pub struct Get<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Found<'a> {
-    /// The serial number of the entry that wrote it.
+    /// The version of the value, which is the serial number of the log entry that wrote it.
     pub version: u64,
-    /// The value that this entry wrote.
+    /// The value of the key.
     #[serde(borrow, serialize_with = "whole")]
     pub value: &'a [u8],
 }
 
-/// The machine for keyspaces with keys and values.
+/// The state machine for keyspaces with keys and values.
 #[derive(Debug)]
 pub struct Map {
     entries: shared::BytesMap<SharedBytes, Versioned>,
     /// Size of the state, in bytes, as defined by [`entry_bytes`].
     state_bytes: u64,
     limits: Limits,
-    /// `None` until the first change or watch under version 3.
+    /// The watches and the recent deletions. `None` until the first change or watch under version 3 or later.
     watchers: Option<Watchers>,
-    /// Memory of the last event, for the next one. It is no part of the state.
+    /// The buffers of the last event, which are reused for the next event. They are not part of the replicated state.
     spare: EventBuffers,
 }
 
-/// An event and its receivers.
+/// Reusable buffers for an event and the list of its receivers.
 #[derive(Debug, Default)]
 struct EventBuffers {
     put: Option<Change>,
@@ -284,25 +286,27 @@ impl Map {
         Some(version)
     }
 
-    /// `None` under versions without them, whose checkpoints must stay as they were.
+    /// Returns the watchers, and creates them if needed. Returns `None` before version 3 of the machine, because the
+    /// checkpoints of older versions must keep their format.
     fn watchers(&mut self, context: &Context<Self>) -> Option<&mut Watchers> {
         let first = || Watchers::after(context.serial() - 1);
         (context.version() >= 3).then(|| self.watchers.get_or_insert_with(first))
     }
 
-    /// Removes some watches of an ended session, and sets a timer for the others.
+    /// Removes a batch of the watches of an ended session, and sets a timer to remove the rest.
     fn clear(&mut self, session: u64, context: &mut Context<Self>) {
         if self
             .watchers
             .as_mut()
             .is_some_and(|it| it.remove_some(session))
         {
-            // This cannot fail: a group may have more timers than watches.
+            // This cannot fail, because the limit on timers is at least as high as the limit on watches.
             let _ = context.schedule((0, session), Duration::ZERO, None);
         }
     }
 
-    /// Tells the watchers of a key that it has a new value, or none.
+    /// Sends a change event to the sessions that watch `key`. A `value` of `None` means a deletion, which is also
+    /// recorded for watchers that catch up later.
     fn notify_watchers(&mut self, key: &[u8], value: Option<&[u8]>, context: &mut Context<Self>) {
         let Some(watchers) = self.watchers(context) else {
             return;
@@ -320,7 +324,7 @@ impl Map {
             return;
         }
         let change = Change::of((key, value), version, &mut spare.put);
-        // It fits, and the sessions are open.
+        // This cannot fail: the change fits into an event, and the sessions are open.
         let _ = context.publish_to(spare.sessions.iter().copied(), &change);
     }
 }
@@ -331,8 +335,8 @@ impl Machine for Map {
     const NAME: Option<&'static str> = Some("map");
     /// `Watch`.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[5];
-    /// Version 2 added [`CompareAndDelete`], and version 3 [`Watch`]. Version 4 has [`KEY_WATCHES_MAX`], and remembers
-    /// only the beginning of a very long key that is deleted.
+    /// Version 2 added [`CompareAndDelete`], and version 3 added [`Watch`]. Version 4 enforces [`KEY_WATCHES_MAX`], and
+    /// remembers only the beginning of a very long key that is deleted.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[4];

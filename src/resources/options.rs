@@ -1,4 +1,5 @@
-//! The options of the machines in this crate, by name, so that people can type and read them.
+//! Converts the options of this crate's state machines between their encoded bytes and lists of named values, which
+//! users can type and read.
 
 use crate::map::Limits;
 use crate::{kv, queue};
@@ -19,7 +20,7 @@ pub struct NamedOption {
 }
 
 impl NamedOption {
-    /// Whether the value is a plain number, for which [`Self::unit`] means nothing.
+    /// Returns whether the value is a plain number and not a size. If so, ignore [`Self::unit`].
     #[must_use]
     pub fn is_count(&self) -> bool {
         !self.name.contains("bytes")
@@ -33,7 +34,7 @@ pub enum Unit {
     Bytes,
 }
 
-/// The name, the field and the description of each option of `queue`.
+/// Returns the name, the field and the description of each option of the `queue` machine.
 fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static str); 4] {
     [
         ("item_bytes_max", &mut limits.item_bytes_max, "largest item"),
@@ -55,7 +56,7 @@ fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static st
     ]
 }
 
-/// The same of `kv`.
+/// Returns the name, the field and the description of each option of the `kv` machine.
 fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 3] {
     [
         (
@@ -85,8 +86,8 @@ fn named((name, value, about): (&'static str, &mut u64, &'static str)) -> NamedO
     }
 }
 
-/// Decodes the options of a machine in this crate. Without any bytes, these are the defaults. `None` when there is no
-/// machine with this name, or it cannot decode the bytes.
+/// Decodes the options of a machine in this crate. Returns the defaults if `bytes` is empty. Returns `None` if there is
+/// no machine with this name, or if the bytes cannot be decoded.
 #[must_use]
 pub fn named_options(machine: &str, bytes: &[u8]) -> Option<Vec<NamedOption>> {
     match machine {
@@ -125,7 +126,7 @@ pub fn named_options(machine: &str, bytes: &[u8]) -> Option<Vec<NamedOption>> {
 /// Encodes the options of a machine in this crate. Missing options get their defaults.
 ///
 /// # Panics
-/// When there is no machine with this name.
+/// Panics if there is no machine with this name.
 #[must_use]
 pub fn options_bytes(machine: &str, options: &[NamedOption]) -> Vec<u8> {
     let value = |name| {

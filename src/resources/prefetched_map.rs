@@ -1,17 +1,18 @@
-//! Writes the large collections of a state as maps.
+//! Serializes the large collections of a machine's state as maps, with prefetching.
 //!
-//! Most of that time would be spent waiting for memory, because each long key and value lies somewhere else. So their
-//! bytes are fetched some pairs ahead.
+//! Each long key and value is a separate allocation, so plain serialization would spend most of its time on cache
+//! misses. The bytes are therefore prefetched a few pairs before they are written.
 
 use alloc::collections::VecDeque;
 use margay_machine::shared::is_on_trial;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
-/// About as many as the processor can wait for at once.
+/// The number of pairs to prefetch ahead. It is about the number of cache misses that the CPU can have outstanding.
 const PREFETCH_DISTANCE: usize = 8;
 
-/// A map of `count` pairs. None of them may leave out a field.
+/// Serializes the `count` pairs that `pairs` yields as a map, and calls `prefetch` on each pair in advance. The
+/// serialization of a pair must not skip any field.
 pub(crate) struct PrefetchedMap<P, F> {
     pub(crate) count: usize,
     pub(crate) pairs: P,
@@ -22,7 +23,7 @@ impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, P: Fn() -> I, F: Fn
     for PrefetchedMap<P, F>
 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // The search for fields that were left out would find none.
+        // This pass only checks whether the state skips fields. The pairs skip none, so they need not be visited.
         if is_on_trial() {
             return serializer.serialize_map(Some(0))?.end();
         }

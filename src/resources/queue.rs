@@ -1,4 +1,5 @@
-//! Named work queues. An item stays in the log entry of its push until it is acknowledged, so it is written once.
+//! A state machine with named work queues. An item stays in the log entry of its push until it is acknowledged, so it
+//! is written to disk once, and is not copied into checkpoints.
 //!
 //! ```text
 //!   Push ──> waiting ── Take ──> leased ── Acknowledge ──> gone
@@ -7,14 +8,16 @@
 //!              └──── Retry ─────  dead
 //! ```
 //!
-//! Items are taken in the order in which they became due, and those that have returned come first. A taker may be
-//! stopped for longer than its lease, so an item can be in two hands. Only the newer fence can acknowledge it.
+//! Items are taken in the order in which they became due, except that returned items come first. A worker may be
+//! suspended for longer than its lease, so two workers can have the same item. Each take has a *fence* (a fencing
+//! token), and only the newer fence can acknowledge the item.
 //!
-//! When a lease ends without a word, nobody knows which of its items was at fault. So since version 2, a try is counted
-//! only for an item that was the last under its lease, and each of them is handed out alone next time.
+//! When a lease ends because it expired or its session ended, it is unknown which of its items made the worker fail. So
+//! since version 2 of the machine, the try counts only if the item was the last one left under the lease. Each item of
+//! such a lease is handed out alone the next time.
 //!
-//! `store` has the items, which are kept entries. `state` is the residual: a cursor for each queue, and the items that
-//! are leased, have returned or are dead.
+//! `store` has the items, which the machine keeps in their log entries. `state` has the data that goes into
+//! checkpoints: a cursor for each queue, and the status of the items that are leased, returned or dead.
 
 mod commands;
 mod item_key;

@@ -1,8 +1,8 @@
-//! The bytes of keys and values. Short ones are stored in place, and long ones are shared with the frozen copies of the
-//! state.
+//! A byte string for keys and values. Short strings are stored inline. Long strings are reference-counted, so that the
+//! copy of the state that is taken for a checkpoint shares them.
 //!
-//! Finding a value compares its key with many others. Keys that are stored in place need no access to another part of
-//! memory. Such accesses take most of the time of a command on a large map.
+//! A lookup compares its key with many others. Comparing with an inline key needs no further memory access, and such
+//! accesses take most of the time of a command on a large map.
 
 use crate::key::Key;
 use alloc::sync::Arc;
@@ -13,7 +13,8 @@ use margay_machine::shared::{is_on_trial, prefetch};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Most bytes that are stored in place. With their length, they fill the space of a pointer and its length.
+/// The maximum number of bytes that are stored inline. With their length and the enum's tag, they fill the 24 bytes
+/// that the heap variant needs anyway.
 const INLINE_BYTES_MAX: usize = 22;
 
 /// An immutable byte string.
@@ -32,7 +33,7 @@ enum Storage {
 const _: () = assert!(size_of::<SharedBytes>() == 24);
 
 impl SharedBytes {
-    /// Uses the same memory again if it has the right size, and no frozen state shares it.
+    /// Replaces the bytes with `new`. Reuses the allocation if it has the right size and no clone shares it.
     pub(crate) fn replace(&mut self, new: &[u8]) {
         if let Storage::Heap(shared) = &mut self.0
             && shared.len() == new.len()
@@ -43,14 +44,14 @@ impl SharedBytes {
         *self = new.into();
     }
 
-    /// Begins to fetch bytes that are not stored in place.
+    /// Prefetches the bytes into the CPU cache, unless they are stored inline.
     pub(crate) fn prefetch(&self) {
         if let Storage::Heap(bytes) = &self.0 {
             prefetch(&**bytes);
         }
     }
 
-    /// Begins to fetch only what a copy or a drop touches.
+    /// Prefetches only the start of the allocation, for the reference count that a clone or a drop touches.
     pub(crate) fn prefetch_counts(&self) {
         if let Storage::Heap(bytes) = &self.0 {
             prefetch(&bytes[..0]);
@@ -116,7 +117,7 @@ impl fmt::Debug for SharedBytes {
     }
 }
 
-/// Writes the bytes as one piece. By default, serde writes a slice byte by byte, in the same format.
+/// Serializes the bytes as one piece. By default, serde writes a slice byte by byte, which gives the same encoding.
 pub(crate) fn whole<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }
@@ -146,8 +147,8 @@ impl Serialize for SharedBytes {
 }
 
 impl<'de> Deserialize<'de> for SharedBytes {
-    /// Does not ask for borrowed bytes: the reader would have to keep a second copy of them until the whole state is
-    /// read.
+    /// Asks the deserializer for owned bytes. For borrowed bytes, the deserializer would have to keep a second copy of
+    /// them until the whole state is read.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct BytesVisitor;
 
@@ -159,7 +160,8 @@ impl<'de> Deserialize<'de> for SharedBytes {
             }
 
             fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Self::Value, E> {
-                // The trial of a checkpoint drops them at once.
+                // If the checkpoint is being decoded only to verify it, the value is dropped at once, so the bytes are
+                // not copied.
                 Ok(if is_on_trial() { &[] } else { bytes }.into())
             }
         }

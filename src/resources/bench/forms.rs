@@ -1,4 +1,5 @@
-//! The JSON forms of the operations of `bench`, whose layouts are fixed and so have no serde.
+//! Defines the JSON forms of the operations and outputs of the `bench` machine. Its types have fixed binary layouts and
+//! do not implement serde's traits, so each needs a separate type for JSON.
 
 use margay_json::{ByHand, Json};
 use schemars::JsonSchema;
@@ -48,13 +49,13 @@ macro_rules! numbers {
 }
 
 numbers! {
-    /// The count and the hash of the session's commands, and the count of all.
+    /// The count and the hash of the session's commands, and the total count of commands of all sessions.
     Appended { count, hash, total }
     /// The count and the hash of the session's commands.
     Tally { count, hash }
     /// The count of all commands.
     GrandTotal { total }
-    /// Asks for the tally of the session that sends the query.
+    /// Asks for the command count and the hash of the session that sends the query.
     Mine {}
     /// Asks for the number of commands of all sessions.
     Total {}

@@ -1,4 +1,5 @@
-//! Users and roles, and their changes. The order of the checks is etcd's, so that clients get the same errors.
+//! Stores the users and roles of a `kv` store, and applies changes to them. A change is validated in the same order as
+//! in etcd, so that clients get the same errors.
 
 use super::auth::{Denial, Manage, Permission};
 use super::bounds::{ACCOUNT_BYTES_MAX, HASH_BYTES_MAX, NAME_BYTES_MAX};
@@ -9,17 +10,18 @@ use alloc::vec::Vec;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// The name of the user who must exist, and of the role that may do everything.
+/// The name of the user that must exist while authentication is enabled, and of the role that may do everything.
 pub(super) const ROOT: &str = "root";
 
-/// What a role in a list or a permission takes besides its bytes, as it counts towards the limits.
+/// The overhead, in bytes, that counts towards `ACCOUNT_BYTES_MAX` for each role of a user and each permission of a
+/// role.
 const ITEM_BYTES: usize = 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct User {
-    /// `None` if only a certificate names this user.
+    /// The bcrypt hash of the password. `None` if the user has no password, and is identified only by a certificate.
     pub(super) hash: Option<Vec<u8>>,
-    /// In ascending order.
+    /// The names of the user's roles, in ascending order.
     pub(super) roles: Vec<String>,
 }
 
@@ -29,20 +31,20 @@ impl User {
     }
 }
 
-/// Everything that decides who may do what.
+/// The authentication state of a store: its users, its roles and the tokens of logged-in users.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Accounts {
     pub(super) is_enabled: bool,
-    /// The number of changes. As in etcd, enabling is none.
+    /// The number of changes to users and roles. As in etcd, enabling authentication does not count as a change.
     pub(super) changes: u64,
     pub(super) users: shared::Map<String, User>,
-    /// The permissions of each, in the order of their keys.
+    /// The permissions of each role, sorted by their first keys.
     pub(super) roles: shared::Map<String, Vec<Permission>>,
     pub(super) tokens: Tokens,
 }
 
 impl Accounts {
-    /// Grows whenever somebody may have lost a right.
+    /// Returns a number that increases with each change that may take a right away from a caller.
     pub(super) fn epoch(&self) -> u64 {
         self.changes
             .saturating_mul(2)
@@ -53,7 +55,7 @@ impl Accounts {
         self.users.get(name).ok_or(Denial::NoUser)
     }
 
-    /// Makes a change whose caller has the right to it.
+    /// Applies a change to users or roles. The right to make the change must have been checked already.
     pub(super) fn manage(&mut self, change: &Manage<'_>) -> Result<(), Refused> {
         match *change {
             Manage::DeleteUser(ROOT)
@@ -152,7 +154,8 @@ impl Accounts {
             Denial::Unfit,
         )?;
         let all = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
-        // Where several begin at one key, etcd may add a second one for the same range, and so keep a wider access.
+        // An existing permission for the same range is always replaced. In etcd, if several permissions begin at the
+        // same key, a second one may be added for the same range, so that the wider access remains.
         if let Some(known) = all.iter_mut().find(|it| it.keys() == new.keys()) {
             known.access = new.access;
             return Ok(());

@@ -1,25 +1,27 @@
-//! The operations about users and roles, and how an operation names its caller. They need version 3 of the machine.
+//! Defines the operations on users and roles, and the wrapper `As`, with which an operation names its caller. These
+//! operations need at least version 3 of the `kv` machine.
 
 use super::keys::Keys;
 use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// A hash of a token. The token itself is in no log and no backup.
+/// The hash of a login token. The token itself appears in no log and no backup.
 pub type TokenHash = [u8; 16];
 
-/// Who asks. While users are not enabled, anybody may do anything.
+/// The identity on whose behalf an operation runs. While users are not enabled, every caller may do everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Caller<'a> {
-    /// Somebody who has shown nothing. Operations without [`As`] have this caller.
+    /// A caller without credentials. Operations that are not wrapped in [`As`] have this caller.
     Anonymous,
-    /// The user who has logged in with this token.
+    /// The user who logged in with the token that has this hash.
     Token(TokenHash),
-    /// A user whom the sender knows, as by a certificate.
+    /// A user whom the sender of the operation has authenticated, for example by a certificate.
     User(&'a str),
-    /// The sender itself. Whoever the cluster lets into the keyspace is above its users.
+    /// The sender of the operation itself. A client that the cluster admits to the keyspace is not restricted by the
+    /// store's users and roles.
     Owner,
 }
 
@@ -29,14 +31,14 @@ pub enum Caller<'a> {
 #[cfg_attr(feature = "json", schemars(rename = "{T}As"))]
 pub struct As<'a, T>(#[serde(borrow)] pub Caller<'a>, pub T);
 
-/// Why users and roles are against an operation.
+/// The reason why the checks of users, roles or passwords rejected an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Denial {
-    /// The caller has shown nothing, or the name of a new user is empty.
+    /// The caller has given no credentials, or the name of a new user is empty.
     Anonymous,
-    /// The token has ended, or never existed.
+    /// The token has expired, was revoked, or never existed.
     InvalidToken,
     /// The caller lacks a right.
     Forbidden,
@@ -52,19 +54,19 @@ pub enum Denial {
     EmptyRole,
     /// Users cannot be enabled without the user `root`.
     NoRootUser,
-    /// Nor unless that user has the role `root`.
+    /// Users cannot be enabled unless the user `root` has the role `root`.
     NoRootRole,
     /// The user does not have the role.
     RoleNotGranted,
     /// The role has no permission for exactly these keys.
     PermissionNotGranted,
-    /// The change would lock `root` out, or a permission has no keys.
+    /// The change would lock the user `root` out, or the key range of a permission is empty.
     Unfit,
     /// The user or the password of a login is wrong.
     WrongPassword,
-    /// The user is known only by a certificate.
+    /// The user has no password, and is identified only by a certificate.
     NoPassword,
-    /// Nobody can log in, since users are not enabled.
+    /// Logging in is not possible, because users are not enabled.
     NotEnabled,
 }
 
@@ -91,34 +93,34 @@ impl fmt::Display for Denial {
     }
 }
 
-/// What a permission allows.
+/// The kind of access that a permission allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Access {
-    /// Ranges, comparisons, previous values and watches.
+    /// Allows range queries, comparisons, reading previous values, and watches.
     Read,
-    /// Puts and deletions, and the use of their leases.
+    /// Allows puts, deletions, and the use of the leases to which the keys are attached.
     Write,
-    /// Both.
+    /// Allows both reading and writing.
     ReadWrite,
 }
 
-/// A right to some keys.
+/// A right to access a range of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Permission {
-    /// What it allows.
+    /// The kind of access that is allowed.
     pub access: Access,
-    /// Its first key.
+    /// The first key of the range.
     pub key: Vec<u8>,
-    /// The key after its last one, as in [`Keys::of_range`].
+    /// The exclusive end of the range, with the special values of [`Keys::of_range`].
     pub range_end: Vec<u8>,
 }
 
 impl Permission {
-    /// The permission for these keys.
+    /// Creates a permission for the keys from `key` up to, but excluding, `range_end`.
     #[must_use]
     pub const fn new(access: Access, key: Vec<u8>, range_end: Vec<u8>) -> Self {
         Self {
@@ -138,38 +140,40 @@ impl Permission {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Manage<'a> {
-    /// From now on, rights are checked.
+    /// Enables users, so that the rights of callers are checked.
     Enable,
-    /// Ends that, and all tokens.
+    /// Disables users, and revokes all tokens.
     Disable,
-    /// A new user, with the bcrypt hash of a password. Without one, only a certificate names the user.
+    /// Adds a user with this name and this bcrypt hash of a password. A user without a hash is identified only by a
+    /// certificate.
     AddUser(&'a str, Option<&'a [u8]>),
-    /// Deletes a user, and ends the user's tokens.
+    /// Deletes a user, and revokes the user's tokens.
     DeleteUser(&'a str),
-    /// Gives a user the hash of another password, and ends the user's tokens.
+    /// Replaces the password hash of a user, and revokes the user's tokens.
     SetPassword(&'a str, &'a [u8]),
-    /// Gives a user a role.
+    /// Grants a role to a user. The fields are the user and the role.
     GrantRole(&'a str, &'a str),
-    /// Takes a role from a user.
+    /// Revokes a role from a user. The fields are the user and the role.
     RevokeRole(&'a str, &'a str),
-    /// A new role.
+    /// Adds a role without permissions.
     AddRole(&'a str),
-    /// Deletes a role, which its users lose.
+    /// Deletes a role, and revokes it from all its users.
     DeleteRole(&'a str),
     /// Gives a role a permission.
     GrantPermission(&'a str, Permission),
-    /// Takes from a role its permissions with this key and this end.
+    /// Revokes the permissions of a role that have exactly this range. The fields are the role, the first key and the
+    /// end of the range.
     RevokePermission(&'a str, &'a [u8], &'a [u8]),
-    /// Clears the alarm of a full store, until the next put is refused.
+    /// Clears the alarm that reports a full store. The next write that does not fit raises the alarm again.
     Disarm,
 }
 
-/// Asks for the beginning of a user's bcrypt hash, which has its cost and its salt.
+/// Asks for the prefix of a user's bcrypt hash, which contains the cost and the salt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Salt<'a>(pub &'a str);
 
-/// Makes a token valid if a password is right. Returns the revision of the store.
+/// Logs a user in: makes a token valid if the password hash is correct. Returns the revision of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Login<'a>(
@@ -177,47 +181,49 @@ pub struct Login<'a>(
     pub &'a str,
     /// The hash of the password that was given, made with the user's [`Salt`].
     pub &'a [u8],
-    /// The token. Its sender draws it, since the random numbers of a machine are no secret.
+    /// The hash of the new token. The sender generates the token, because a machine's random numbers are not secret.
     pub TokenHash,
 );
 
-/// These tokens were used. Others end after five minutes.
+/// Reports that these tokens were used, which extends their lifetime. A token expires after five minutes without use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct KeepTokens(pub Vec<TokenHash>);
 
-/// Like [`KeepTokens`], but the tokens may now be idle for this many seconds.
+/// Reports that these tokens were used, like [`KeepTokens`], but lets them expire after the given number of seconds
+/// without use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct KeepTokensFor(pub u32, pub Vec<TokenHash>);
 
-/// Returns the hash of a user's password, for a snapshot. Send it with [`As`]. It is a command, so that the right to
-/// read a keyspace reveals no hash.
+/// Returns the hash of a user's password, for exporting an etcd snapshot. Send it with [`As`]. It is a command and not
+/// a query, so that the right to read a keyspace does not reveal password hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct PasswordOf<'a>(pub &'a str);
 
-/// Asks whether a caller may do something. Send it with [`As`]. The answer is the caller's name, if one is needed.
+/// Asks whether a caller has a right. Send it with [`As`]. If so, the answer is the caller's user name, or none if
+/// users are not enabled or the caller is the owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Authorize<'a> {
-    /// What any user may.
+    /// The right to do anything that needs only an authenticated caller.
     Any,
-    /// What needs the role `root`.
+    /// The rights of the role `root`.
     Root,
-    /// Reading these keys.
+    /// The right to read these keys.
     Read(#[serde(borrow)] Keys<'a>),
 }
 
-/// Asks for names, in ascending order. Send it with [`As`].
+/// Asks for the names of users or roles, in ascending order. Send it with [`As`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Names<'a> {
-    /// A page of the users after this name. There are no more when the answer has none.
+    /// A page of the users after this name. An empty answer means that there are no more.
     UsersAfter(&'a str),
-    /// The same for roles.
+    /// A page of the roles after this name. An empty answer means that there are no more.
     RolesAfter(&'a str),
     /// All roles of a user.
     RolesOf(&'a str),

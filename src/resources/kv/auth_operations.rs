@@ -1,4 +1,4 @@
-//! Applies and answers the operations about users and roles.
+//! Implements the commands and queries of the `kv` machine that deal with users, roles and login tokens.
 
 use super::accounts::require;
 use super::auth::{
@@ -16,14 +16,15 @@ use core::ops::Bound::{Excluded, Unbounded};
 use core::time::Duration;
 use margay_machine::{Answer, Apply, Commit, Context, Shortage, TIMER_NS_MAX, View, shared};
 
-/// The length of `$2a$10$` and the salt, in a hash of bcrypt.
+/// The length of the prefix of a bcrypt hash that consists of the header (such as `$2a$10$`) and the salt.
 const SALTED_BYTES: usize = 29;
 
-/// The longest names of a page fit into an answer.
+/// The maximum number of names in a page. A full page of the longest names still fits into an answer.
 const PAGE_NAMES_MAX: usize = 512;
 
 impl Kv {
-    /// Ends idle tokens. A use leaves the timer alone: if it comes too early, it is set again.
+    /// Removes a batch of expired tokens, and sets the timer for the earliest remaining deadline. Extending a token
+    /// need not postpone the timer: if the timer fires too early, this function sets it again.
     pub(super) fn expire_tokens(&mut self, context: &mut Context<Self>) {
         let (tokens, now_ns) = (
             &mut self.state.added.accounts.tokens,
@@ -39,7 +40,7 @@ impl Kv {
         }
     }
 
-    /// The hash with which a user can log in.
+    /// Returns the password hash against which a login of `user` is checked.
     fn hash_of(&self, user: &str) -> Result<&[u8], Refused> {
         let accounts = &self.state.added.accounts;
         require(accounts.is_enabled, Denial::NotEnabled)?;
@@ -85,7 +86,7 @@ impl Apply<Login<'_>> for Kv {
     type Output = Result<u64, Refused>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
     const SINCE: u32 = 3;
-    /// Tokens are bounded, and somebody must log in to make room.
+    /// Logging in stays possible on full nodes: the number of tokens is bounded, and a user must log in to free space.
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Login<'_>>, context: &mut Context<Self>) -> Self::Output {
@@ -117,7 +118,7 @@ impl Apply<KeepTokens> for Kv {
                 .accounts
                 .tokens
                 .keep(&commit.command.0, deadline_ns);
-            // The timer may be set for a token that had a longer time.
+            // The timer may be set for a later deadline, if `KeepTokensFor` had given the tokens a longer lifetime.
             if context.version() >= 4 {
                 kv.expire_tokens(context);
             }

@@ -1,4 +1,5 @@
-//! The operations on keys and leases that name their caller. They need version 3 of the machine.
+//! Implements the operations on keys and leases that name their caller, so that the `kv` machine can check the caller's
+//! rights. They need at least version 3 of the machine.
 
 use super::accounts::require;
 use super::auth::{Access, As, Caller};
@@ -16,23 +17,23 @@ use alloc::vec::Vec;
 use margay_machine::{Answer, Apply, Commit, Context, Shortage, View};
 use serde::{Deserialize, Serialize};
 
-/// The keys that a map fetches into the processor's cache at once.
+/// The number of keys of a `PutAs` that are prefetched into the CPU cache at once.
 const PREFETCHED_KEYS: usize = 16;
 
-/// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease: 0 for one
-/// that has ended. A caller must be allowed to write all keys of the lease.
+/// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease, which is 0
+/// if the lease has ended. Each caller must be allowed to write all keys of its lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
 
-/// Puts keys for several callers, each as a transaction of its own. Returns the revision of each, or why it was
-/// refused. It needs version 4 of the machine.
+/// Puts keys for several callers, each put as a separate transaction. Returns the revision of each put, or the reason
+/// why it was refused. Needs version 4 of the machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct PutAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, Put<'a>)>);
 
-/// Whether the history that can be read now stays for this session, whatever is compacted later. Send it with [`As`].
-/// A store or a node that is nearly full ignores it.
+/// Pins the history for this session (`true`), or removes the pin (`false`). Pinned history stays readable even if it
+/// is compacted later. Send it with [`As`]. A store or a node that is nearly full ignores pins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Pin(pub bool);
@@ -44,42 +45,45 @@ pub struct Pin(pub bool);
 pub struct Pinned {
     /// The revision of the store.
     pub revision: u64,
-    /// The first change that stays, and the state before it.
+    /// The position of the first change that is retained. The state before this change is retained too.
     pub from: Position,
 }
 
-/// Like [`Changes`] for [`Caller::Owner`], with [`Situation::rights_epoch`] beside the page. As in etcd, the previous
-/// version of a change is that before its whole revision, and a key that the revision has created has none.
+/// Asks for changes like [`Changes`], with the rights of [`Caller::Owner`]. The answer has [`Situation::rights_epoch`]
+/// in addition to the page. As in etcd, a change comes with the version that the key had before the change's whole
+/// revision, and with no previous version if that revision created the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Follow<'a>(#[serde(borrow)] pub Changes<'a>);
 
-/// Asks for all that [`Status`](super::Status) tells, and for what version 3 has added.
+/// Asks for the extended status of the store: the answer to [`Status`](super::Status), the state of users and roles,
+/// and whether the store is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Overview;
 
-/// The answer to [`Overview`].
+/// The extended status of a store, which is the answer to [`Overview`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Situation {
     /// The answer to [`Status`](super::Status).
     pub standing: Standing,
-    /// Whether version 3 is in force. Before that, commands with [`As`] are refused.
+    /// Whether the group runs at least version 3 of the machine. Under older versions, commands with [`As`] are
+    /// refused.
     pub takes_callers: bool,
     /// Whether users are enabled.
     pub has_users: bool,
     /// The number of changes of users and roles.
     pub account_changes: u64,
-    /// Grows whenever somebody may have lost a right.
+    /// A number that increases with each change that may take a right away from a caller.
     pub rights_epoch: u64,
-    /// Whether the last write found the store full, and would again.
+    /// Whether the last write was refused because the store was full, and would still not fit.
     pub is_full: bool,
 }
 
 impl From<Standing> for Situation {
-    /// That of a store whose nodes do not know version 3.
+    /// Builds the extended status of a store whose nodes do not support version 3 of the machine.
     fn from(standing: Standing) -> Self {
         Self {
             standing,
@@ -102,7 +106,8 @@ impl Kv {
         self.rights(Caller::Anonymous).map(|_| ())
     }
 
-    /// As in etcd, a transaction that names no key needs no user.
+    /// Checks that the caller has the rights for a transaction. As in etcd, an anonymous caller may run a transaction
+    /// that names no key.
     fn admit(&self, caller: Caller<'_>, transaction: &Transaction<'_>) -> Result<(), Refused> {
         let is_empty =
             |it: &Step<'_>| matches!(it, Step::If { compares, .. } if compares.is_empty());
@@ -342,7 +347,7 @@ impl Answer<As<'_, Transaction<'_>>> for Kv {
     }
 }
 
-/// Each lease comes with its time to live. The caller must be allowed to read their keys.
+/// Lists leases with their times to live. The caller must be allowed to read the keys of all leases in the page.
 impl Answer<As<'_, Leases>> for Kv {
     type Output<'a> = Result<Vec<(i64, u64)>, Refused>;
 

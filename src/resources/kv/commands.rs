@@ -1,4 +1,4 @@
-//! The commands of `kv`, their outputs, and its event.
+//! Defines the basic commands of the `kv` machine, their outputs, and the machine's event.
 
 use super::auth::Denial;
 use super::keys::Keys;
@@ -9,16 +9,16 @@ use core::error::Error;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// Why an operation changed nothing, or has no answer.
+/// The reason why a command changed nothing, or a query has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Refused {
-    /// The history before this revision is gone.
+    /// The history before this revision was compacted.
     Compacted(u64),
     /// The store has not reached the revision.
     FutureRevision,
-    /// A put was to keep the value or the lease of a key that is not there, or that an earlier step deletes.
+    /// A put tried to keep the value or the lease of a key that does not exist, or that an earlier step deletes.
     NoKey,
     /// The lease has ended, or never existed.
     NoLease,
@@ -30,9 +30,9 @@ pub enum Refused {
     Full,
     /// A key is too long, or there are too many steps, keys or leases for one command.
     TooLarge,
-    /// The first piece of the transaction is not there, or could not be kept. Send both again.
+    /// The pieces of the transaction that were sent ahead are missing, or could not be stored. Send all pieces again.
     NotStaged,
-    /// Users and roles are against it.
+    /// The checks of users and roles rejected the operation.
     Denied(Denial),
 }
 
@@ -66,32 +66,34 @@ impl From<Denial> for Refused {
     }
 }
 
-/// A transaction: all its changes get one revision, or it is refused whole. Its comparisons see the state before it.
+/// An atomic transaction: either all its changes get one revision, or the whole transaction is refused. Its comparisons
+/// see the state before the transaction.
 ///
-/// Branches are not nested but follow their [`Step::If`], so that no input can make a decoder recurse.
+/// The steps are a flat list, in which the two branches follow their [`Step::If`]. So no input can make a decoder
+/// recurse.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Txn<'a> {
-    /// What it does, in order.
+    /// The steps of the transaction, in order.
     #[serde(borrow)]
     pub steps: Vec<Step<'a>>,
 }
 
 impl<'a> Txn<'a> {
-    /// Sets a key's value, without a lease.
+    /// Creates a transaction that sets a key's value, without a lease.
     #[must_use]
     pub fn put(key: &'a [u8], value: &'a [u8]) -> Self {
         Step::Put(Put::new(key, value)).into()
     }
 
-    /// Removes keys.
+    /// Creates a transaction that deletes keys.
     #[must_use]
     pub fn delete(keys: Keys<'a>) -> Self {
         Step::Delete(keys).into()
     }
 
-    /// Does `then` if all comparisons hold, and `otherwise` if not.
+    /// Creates a transaction that runs `then` if all comparisons hold, and `otherwise` if not.
     #[must_use]
     pub fn when(compares: Vec<Compare<'a>>, then: Self, otherwise: Self) -> Self {
         let count = |branch: &Self| u32::try_from(branch.steps.len()).unwrap_or(u32::MAX);
@@ -103,7 +105,7 @@ impl<'a> Txn<'a> {
         Self::from(head).and(then).and(otherwise)
     }
 
-    /// Does `next` as well.
+    /// Appends the steps of `next` to this transaction.
     #[must_use]
     pub fn and(mut self, mut next: Self) -> Self {
         self.steps.append(&mut next.steps);
@@ -117,17 +119,19 @@ impl<'a> From<Step<'a>> for Txn<'a> {
     }
 }
 
-/// A [`Txn`] that may compare and delete any number of keys, and give a lease any number. Send it with
-/// [`As`](super::As): as a command, or as a query like [`Check`](super::Check), which has the plain limits.
+/// A [`Txn`] with higher limits: it may compare and delete any number of keys, and attach any number to a lease. Send
+/// it with [`As`](super::As). When it is sent as a query, it works like [`Check`](super::Check), and has the limits of
+/// a plain `Txn`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Transaction<'a> {
-    /// What it does. With more than [`DIRECT_STEPS_MAX`](super::DIRECT_STEPS_MAX) steps, it must be
-    /// [uploaded](super::Upload).
+    /// The steps of the transaction. With more than [`DIRECT_STEPS_MAX`](super::DIRECT_STEPS_MAX) steps, the
+    /// transaction must be [uploaded](super::Upload).
     #[serde(borrow)]
     pub txn: Txn<'a>,
-    /// The keys that the sender will read for the caller afterwards, in either branch.
+    /// The keys that the sender will read for the caller after the transaction, in either branch. The caller must be
+    /// allowed to read them.
     #[serde(borrow)]
     #[cfg_attr(feature = "json", serde(default))]
     pub reads: Vec<Keys<'a>>,
@@ -155,12 +159,12 @@ pub enum Step<'a> {
     Read(u64),
     /// Chooses one of the two branches that follow it: see [`Txn::when`].
     If {
-        /// All must hold for the first branch.
+        /// The comparisons. The first branch is taken if all of them hold.
         #[serde(borrow)]
         compares: Vec<Compare<'a>>,
-        /// The length of the first branch.
+        /// The number of steps in the first branch.
         then_steps: u32,
-        /// The length of the second.
+        /// The number of steps in the second branch.
         else_steps: u32,
     },
 }
@@ -173,15 +177,15 @@ pub struct Put<'a> {
     /// The key.
     #[serde(serialize_with = "whole")]
     pub key: &'a [u8],
-    /// `None` keeps the value that the key has.
+    /// The new value. `None` keeps the key's current value.
     #[serde(borrow, serialize_with = "whole_or_none")]
     pub value: Option<&'a [u8]>,
-    /// The lease with which the key ends, or 0. `None` keeps the lease that the key has.
+    /// The id of the lease whose end deletes the key, or 0 for no lease. `None` keeps the key's current lease.
     pub lease: Option<i64>,
 }
 
 impl<'a> Put<'a> {
-    /// A value without a lease.
+    /// Creates a put that sets a key's value, without a lease.
     #[must_use]
     pub const fn new(key: &'a [u8], value: &'a [u8]) -> Self {
         Self {
@@ -192,23 +196,24 @@ impl<'a> Put<'a> {
     }
 }
 
-/// A condition on each of some keys. If there is none, its numbers are taken to be 0, and no value matches.
+/// A condition that must hold for each existing key in a set. If no key of the set exists, numeric fields are taken to
+/// be 0, and a comparison of the value fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Compare<'a> {
-    /// The keys to look at.
+    /// The keys to test.
     #[serde(borrow)]
     pub keys: Keys<'a>,
-    /// What is compared, and with what.
+    /// The field to compare, and the operand to compare it with.
     #[serde(borrow)]
     pub field: Field<'a>,
-    /// How the key's field must stand to the given one.
+    /// The required relation between the key's field and the operand.
     pub relation: Relation,
 }
 
 impl<'a> Compare<'a> {
-    /// The condition that the field of each key stands in this relation to the given one.
+    /// Creates the condition that the field of each key has this relation to the operand in `field`.
     #[must_use]
     pub const fn new(keys: Keys<'a>, field: Field<'a>, relation: Relation) -> Self {
         Self {
@@ -219,35 +224,35 @@ impl<'a> Compare<'a> {
     }
 }
 
-/// A field of a [`Pair`](super::Pair), with what it is compared to.
+/// A field of a [`Pair`](super::Pair), together with the operand that it is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Field<'a> {
     /// The number of puts since the key was created.
     Version(i64),
-    /// The revision that created it.
+    /// The revision that created the key.
     Created(i64),
-    /// The revision of its last put.
+    /// The revision of the key's last put.
     Modified(i64),
-    /// Its value.
+    /// The key's value.
     Value(#[serde(serialize_with = "whole")] &'a [u8]),
-    /// Its lease.
+    /// The id of the key's lease.
     Lease(i64),
 }
 
-/// How a key's field stands to a given one.
+/// The comparison operator between a key's field and an operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Relation {
-    /// They are the same.
+    /// The key's field equals the operand.
     Equal,
-    /// The key's is greater.
+    /// The key's field is greater than the operand.
     Greater,
-    /// The key's is less.
+    /// The key's field is less than the operand.
     Less,
-    /// They differ.
+    /// The key's field differs from the operand.
     NotEqual,
 }
 
@@ -256,24 +261,25 @@ pub enum Relation {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Committed {
-    /// The revision of the store after it.
+    /// The revision of the store after the transaction.
     pub revision: u64,
-    /// The number of its changes. If it is 0, the revision is an earlier transaction's.
+    /// The number of changes that the transaction made. If it is 0, the transaction did not create a new revision.
     pub changes: u32,
-    /// For each step that was taken: the keys that it changed, or 1 for an `If` that held and 0 for one that did not.
+    /// The result of each step that was taken: the number of keys that the step changed. For an `If`, the result is 1
+    /// if its comparisons held, and 0 if not.
     pub steps: Vec<u32>,
 }
 
 impl Committed {
-    /// Whether the comparisons of a [`Txn::when`] held.
+    /// Returns whether the comparisons held, for a transaction that was built with [`Txn::when`].
     #[must_use]
     pub fn has_succeeded(&self) -> bool {
         self.steps.first() == Some(&1)
     }
 }
 
-/// Keeps the first piece of an encoded [`Txn`] that is too large for one command. A session has one such piece, until
-/// its next `Stage` or [`Staged`], or its end.
+/// Stores the first piece of an encoded [`Txn`] that is too large for one command, and returns a ticket. A session has
+/// at most one such piece. The piece is kept until the session sends its next `Stage` or [`Staged`], or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Stage<'a>(#[serde(serialize_with = "whole")] pub &'a [u8]);
@@ -282,45 +288,45 @@ pub struct Stage<'a>(#[serde(serialize_with = "whole")] pub &'a [u8]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Staged<'a>(
-    /// The output of the [`Stage`].
+    /// The ticket that the [`Stage`] returned.
     pub u64,
     /// The rest of the transaction.
     #[serde(serialize_with = "whole")]
     pub &'a [u8],
 );
 
-/// Creates a lease. It belongs to no session, and ends unless it is renewed in time.
+/// Creates a lease. The lease belongs to no session, and expires unless it is renewed in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Grant {
-    /// Its id; 0 lets the machine draw one.
+    /// The id of the lease. With 0, the machine chooses a random id.
     #[cfg_attr(feature = "json", serde(default))]
     pub id: i64,
-    /// Its time to live, in log time.
+    /// The time to live of the lease, by the group's replicated clock (log time).
     pub ttl_seconds: u64,
 }
 
 impl Grant {
-    /// A lease whose id the machine draws.
+    /// Creates a request for a lease whose id the machine chooses.
     #[must_use]
     pub const fn new(ttl_seconds: u64) -> Self {
         Self { id: 0, ttl_seconds }
     }
 }
 
-/// A lease, as [`Grant`] and [`Remaining`] tell of it.
+/// The state of a lease, as returned by [`Grant`] and [`Remaining`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Lease {
     /// The revision of the store.
     pub revision: u64,
-    /// Its id.
+    /// The id of the lease.
     pub id: i64,
-    /// The time that each renewal gives it; 0 if it has ended.
+    /// The time to live that each renewal gives the lease, or 0 if the lease has ended.
     pub ttl_seconds: u64,
-    /// The whole seconds that it has left; `None` if it has ended.
+    /// The whole seconds until the lease expires, or `None` if it has ended.
     pub remaining_seconds: Option<u64>,
 }
 
@@ -329,7 +335,7 @@ pub struct Lease {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Revoke(pub i64);
 
-/// Gives each of these leases its whole time again.
+/// Renews the leases with these ids, so that each has its full time to live again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Renew(pub Vec<i64>);
@@ -341,34 +347,39 @@ pub struct Renew(pub Vec<i64>);
 pub struct Renewed {
     /// The revision of the store.
     pub revision: u64,
-    /// The time to live of each lease; 0 for one that has ended.
+    /// The time to live of each lease, or 0 if the lease has ended.
     pub ttl_seconds: Vec<u64>,
 }
 
-/// Tells how long the lease with this id has left. It is a command, because the time of a query can be old.
+/// Returns the time that the lease with this id has left. This is a command and not a query, because the clock that a
+/// query sees can be out of date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Remaining(pub i64);
 
-/// Gives up the history before this revision. Returns the revision of the store.
+/// Discards the history before this revision. Returns the revision of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Compact(pub u64);
 
-/// What leaders submit every two seconds while disks or memory stay full. Returns the revision of the store.
+/// Frees space. The leader submits this command every two seconds while disks or memory stay full. Returns the revision
+/// of the store.
 ///
-/// It gives up all but a small history, and leaves reads that are under way only 1.5 seconds. If leases have many
-/// keys, they expire only here for the next three seconds, as fast as their history is freed.
+/// The command compacts the whole history, unless the history is small. Reads that are in progress then have only 1.5
+/// seconds to finish. If many keys are attached to leases, the command also takes over the expiry of leases for the
+/// next three seconds, so that keys expire only as fast as their history is freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct FreeRoom;
 
-/// Whether this session gets [`Moved`] from now on. Returns the revision of the store.
+/// Subscribes this session to [`Moved`] events (`true`), or unsubscribes it (`false`). Returns the revision of the
+/// store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Listen(pub bool);
 
-/// The store has reached this revision. [`Changes`](super::Changes) tells how, so a lost event does no harm.
+/// The event that the store has reached this revision. The changes themselves are read with
+/// [`Changes`](super::Changes), so a lost event does no harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Moved(pub u64);

@@ -1,44 +1,56 @@
-//! Keeps a lease alive while no door is there to renew it.
+//! Gives leases a grace period, so that they do not expire during an outage of the doors.
+//!
+//! A *door* is a proxy that serves etcd's API from this store. While no door is running, its clients cannot renew their
+//! leases. A door *attends* by sending the command `Attend`, which proves that the door is serving. An open session
+//! would not prove that, because the session of a killed door remains open for seconds. Doors attend while a lease is
+//! about to expire, so these commands are rarely logged while clients renew in time.
+//!
+//! When a lease that is entitled to a grace period reaches its deadline, there are three cases:
 //!
 //! ```text
-//!   deadline ─┬─ the doors have served for long enough ───────────────────────────────> ends
-//!             ├─ they have come back lately ─────────────────────> one more TTL ──────> ends
-//!             └─ none attends ──> waits ── a door attends ───────> one more TTL ──────> ends
+//!   deadline ─┬─ doors have served for at least one TTL ──────────────────────────────────────────> expires
+//!             ├─ doors came back less than one TTL ago ────────────> one TTL from their return ───> expires
+//!             └─ no door attends ──> lease waits ── door attends ──> one TTL from then ───────────> expires
 //! ```
 //!
-//! A renewal begins all this anew. The session of a killed door lives on for seconds, so it proves nothing. Instead,
-//! doors attend while a lease is about to end. If holders renew in time, nothing is logged.
+//! In this diagram, a TTL is capped at `GRACE_SECONDS_MAX`. A lease gets at most one grace period between two renewals.
 
 use super::leases::{LeaseTable, SECOND_NS};
 use alloc::vec::Vec;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// No door serves if none has attended for this long. It is less than a punctual holder leaves of the shortest lease.
+/// If no door has attended for this long, the store assumes that no door is serving. A client that renews the shortest
+/// lease on time always has more time left than this.
 const SILENCE_NS: u64 = 750_000_000;
 
-/// The longest time to come back. Clients of gRPC try to connect at least this often.
+/// The maximum time that a client gets to reconnect, even if its TTL is longer. gRPC clients try to connect at least
+/// this often.
 const GRACE_SECONDS_MAX: u64 = 120;
 
-/// The longest wait for a door. The store may have other clients, and never a door again.
+/// The maximum time that a lease waits for a door. The store may have other clients, and a door may never return.
 const WAIT_SECONDS_MAX: u64 = 3_600;
 
-/// Waiting leases that one command sets going.
+/// The maximum number of waiting leases whose countdown one command restarts.
 const RESUMED_AT_ONCE: usize = 2_048;
 
-/// What version 4 has added. Under older versions it stays empty.
+/// The state of the grace periods, which version 4 of the machine added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeaseGrace {
-    /// Queries are not told the version.
+    /// Whether the group runs at least version 4. This is stored because queries have no access to the version.
     pub(super) is_in_force: bool,
+    /// The log time since which doors have served without a break, as they reported it.
     served_since_ns: u64,
+    /// The log time at which a door last attended.
     attended_ns: u64,
-    /// When leases last stopped waiting. No door served before, whatever one of them believes.
+    /// The log time at which a door last attended while leases were waiting. Service before this time does not count,
+    /// even if a door reports it.
     resumed_ns: u64,
+    /// The ids of the leases that are entitled to a grace period.
     entitled: shared::Map<i64, ()>,
-    /// Those of them that have had their grace since their last renewal.
+    /// The entitled leases that have used up their grace period since their last renewal.
     spent: shared::Map<i64, ()>,
-    /// Those of them that wait for a door, with the seconds that they get then.
+    /// The leases in `spent` that wait for a door, each with the seconds that it gets when a door attends.
     waiting: shared::Map<i64, u64>,
 }
 
@@ -52,7 +64,8 @@ impl LeaseGrace {
         self.reset(id);
     }
 
-    /// Moves the deadline of a lease that has run out, if its holder has lacked a door. Returns whether it did.
+    /// Postpones the deadline of an overdue lease if its client had no door at which to renew it. Returns whether the
+    /// deadline was postponed.
     pub(super) fn extend_if_unserved(
         &mut self,
         leases: &mut LeaseTable,
@@ -79,17 +92,18 @@ impl LeaseGrace {
         true
     }
 
-    /// Returns the time to live, or 0 if the lease has ended.
+    /// Renews a lease. Returns its time to live, or 0 if the lease has ended.
     pub(super) fn renew(&mut self, leases: &mut LeaseTable, id: i64, now_ns: u64) -> u64 {
         let mut renewed = leases.renew(id, now_ns);
-        // The timer takes leases in batches, and may not have come to this one.
+        // The expiry timer processes leases in batches, and may not have given this lease its grace period yet.
         if renewed.is_none() && self.extend_if_unserved(leases, id, now_ns) {
             renewed = leases.renew(id, now_ns);
         }
         renewed.inspect(|_| self.reset(id)).unwrap_or(0)
     }
 
-    /// The seconds that a lease can count on, of those until its deadline.
+    /// Returns the seconds that a lease is certain to have left, given the `seconds` until its deadline. A waiting
+    /// lease has a distant deadline, which moves closer as soon as a door attends.
     pub(super) fn certain_seconds(&self, id: i64, seconds: u64) -> u64 {
         self.waiting.get(&id).map_or(seconds, |it| seconds.min(*it))
     }
@@ -108,12 +122,15 @@ impl LeaseGrace {
         self.served_since_ns
     }
 
-    /// When a lease needs a door next.
+    /// Returns the log time by which a door should attend next: 0 if leases are waiting, and otherwise the earliest
+    /// deadline of any lease. Returns `None` if no lease is entitled to a grace period.
     pub(super) fn due_ns(&self, leases: &LeaseTable) -> Option<u64> {
         let (deadline_ns, _) = leases.first().filter(|_| !self.entitled.is_empty())?;
         Some(if self.has_waiting() { 0 } else { deadline_ns })
     }
 
+    /// Records that a door is serving, and restarts the countdown of a batch of waiting leases. `since_ns` is the log
+    /// time since which that door knows of uninterrupted service, or `None` if it has just come back.
     pub(super) fn attend(&mut self, leases: &mut LeaseTable, since_ns: Option<u64>, now_ns: u64) {
         if self.has_waiting() {
             self.resumed_ns = now_ns;
@@ -124,7 +141,7 @@ impl LeaseGrace {
         let first: Vec<(i64, u64)> = first.map(|(id, seconds)| (*id, *seconds)).collect();
         for (id, seconds) in first {
             self.waiting.remove(&id);
-            // Its holder may have been told that it has ended.
+            // An overdue lease is not revived, because its client may have been told that the lease has ended.
             if leases.overdue(id, now_ns).is_none() {
                 leases.set_remaining(id, seconds, now_ns);
             }

@@ -1,4 +1,5 @@
-//! The operations with which doors get a [grace](super::grace) for their leases. They need version 4 of the machine.
+//! The operations with which doors (proxies that serve etcd's API) get a [grace period](super::grace) for their
+//! clients' leases, so that an outage of the doors does not make the leases expire. They need version 4 of the machine.
 
 use super::auth::As;
 use super::commands::{Grant, Lease, Refused};
@@ -6,30 +7,33 @@ use super::machine::{Kv, OUTPUT_BYTES};
 use margay_machine::{Answer, Apply, Commit, Context, View};
 use serde::{Deserialize, Serialize};
 
-/// Grants a lease that waits while no door serves. Only a program that sends [`Attend`] should use it, with [`As`].
+/// Grants a lease whose expiry is postponed while no door (etcd proxy) is serving. Send it with [`As`]. Only a program
+/// that also sends [`Attend`] should use this command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct GrantWithGrace(pub Grant);
 
-/// Says that a door serves, and since which log time doors have served without a break. A door that has just come back
-/// does not know. Returns the log time.
+/// Reports that a door (etcd proxy) is serving. Returns the current log time, which is the group's replicated clock.
+///
+/// The field is the log time since which doors have served without a break. It is `None` from a door that has just come
+/// back, and so does not know that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Attend(pub Option<u64>);
 
-/// Asks when a door must attend. `None` before version 4.
+/// Asks when a door (etcd proxy) must next send `Attend`. The answer is `None` before version 4 of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Attendance;
 
-/// The answer to [`Attendance`], in log times.
+/// The answer to [`Attendance`]. Its times are log times (readings of the group's replicated clock), in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Attended {
-    /// Since when doors are known to have served without a break.
+    /// The time since which doors (etcd proxies) are known to have served without a break.
     pub since_ns: u64,
-    /// When a lease needs a door next.
+    /// The time by which a door should next send `Attend`, or `None` if no lease depends on a door.
     pub due_ns: Option<u64>,
 }
 

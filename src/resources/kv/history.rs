@@ -1,31 +1,32 @@
-//! The revision of a store, and how far back it can be read.
+//! Tracks the current revision of a `kv` store, and how far back its history can be read.
 //!
 //! ```text
-//!   ── reclaimed ──┬── for reads under way ──┬── for all ──┐
-//!                floor                   compacted      revision
+//!   ── reclaimed ──┬── only for reads in progress ──┬── for all reads ──┐
+//!                floor                          compacted            revision
 //! ```
 //!
-//! A transaction's old values and the later pages of a range are read after their request was accepted. A compaction
-//! must not break that, so the floor follows it only after [`GRACE`].
+//! A client reads the old values of a transaction, and the later pages of a range, after its request was accepted. A
+//! compaction must not break these reads. So a compaction only moves `compacted`, and new requests for older revisions
+//! are refused. The *floor*, below which history is freed, follows after a grace period, which is normally [`GRACE`].
 
 use super::commands::Refused;
 use super::keys::Position;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The least time between a compaction and the loss of its history.
+/// The normal grace period: the minimum time between a compaction and the freeing of the compacted history.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
-/// The same when the nodes are full, or history is about to fill the store. It is enough for watchers that are current,
-/// and ends before the leader's next cleanup would begin it anew.
+/// The grace period when the nodes are full, or when history is about to fill the store. It is long enough for watchers
+/// that are up to date. It ends before the leader's next `FreeRoom` command would restart it.
 pub(super) const SHORT_GRACE: Duration = Duration::from_millis(1_500);
 
-/// The three revisions of the picture.
+/// The three revisions in the diagram at the top of this file.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct History {
     revision: u64,
     compacted: u64,
     floor: u64,
-    /// Where the floor goes when the present grace ends.
+    /// The revision to which the floor moves when the current grace period ends. `None` if no grace period is running.
     next_floor: Option<u64>,
 }
 
@@ -57,7 +58,7 @@ impl History {
         self.revision += 1;
     }
 
-    /// Whether a new request may read at this revision.
+    /// Checks that a new request may read at this revision.
     pub(super) const fn check_revision(&self, revision: u64) -> Result<(), Refused> {
         if revision > self.revision {
             Err(Refused::FutureRevision)
@@ -68,7 +69,7 @@ impl History {
         }
     }
 
-    /// Whether a read that is under way may go on here.
+    /// Checks that a read in progress may continue at this position.
     pub(super) fn check_position(&self, position: Position) -> Result<(), Refused> {
         if position > Position::after(self.revision) {
             Err(Refused::FutureRevision)
@@ -88,8 +89,10 @@ impl History {
         Ok(())
     }
 
-    /// Gives up all history, and begins a grace in the place of any that runs. The floor may stay where it is, and yet
-    /// have changes that came after [`Self::pass_floor`].
+    /// Compacts the whole history, and starts a new grace period in place of any that is running.
+    ///
+    /// The grace period is needed even if the floor is at the current revision already. [`Self::pass_floor`] may have
+    /// moved the floor there before that revision's changes were made.
     pub(super) const fn compact_all(&mut self) {
         self.compacted = self.revision;
         self.next_floor = Some(self.compacted);
@@ -99,8 +102,8 @@ impl History {
         self.next_floor.is_some()
     }
 
-    /// Gives up the older half of the history, unless an earlier compaction has yet to take effect. Returns how many
-    /// revisions it has kept.
+    /// Compacts the older half of the history, and returns the number of revisions that remain. Does nothing and
+    /// returns `None` if the floor has not yet caught up with an earlier compaction.
     pub(super) fn compact_half(&mut self, oldest_change: u64) -> Option<u64> {
         (self.floor >= self.compacted).then(|| {
             let oldest = oldest_change.max(self.compacted);
@@ -109,7 +112,8 @@ impl History {
         })
     }
 
-    /// Begins a grace if one is needed and none runs. Returns whether it did.
+    /// Starts a grace period if none is running, and either the floor is behind the last compaction or `is_floor_large`
+    /// is set. Returns whether a period was started.
     pub(super) const fn begin_grace(&mut self, is_floor_large: bool) -> bool {
         let is_due = self.next_floor.is_none() && (self.floor < self.compacted || is_floor_large);
         if is_due {
@@ -122,17 +126,19 @@ impl History {
         self.floor = self.floor.max(self.next_floor.take().unwrap_or_default());
     }
 
-    /// Gives up the changes of the floor's own revision, too. The state after them can still be read.
+    /// Advances the floor by one, so that the changes of the floor's own revision can be freed too. The state after
+    /// these changes can still be read.
     pub(super) fn pass_floor(&mut self) {
         self.floor = (self.floor + 1).min(self.revision + 1);
     }
 
-    /// Takes the revisions of another system's store.
+    /// Adopts the revisions of a store that is imported from another system.
     pub(super) const fn import(&mut self, revision: u64, compacted: u64) {
         (self.revision, self.compacted, self.floor) = (revision, compacted, compacted);
     }
 
-    /// Goes on from a revision that no client can have seen. No read that is under way may continue.
+    /// Jumps to a revision that no client can have seen, and discards the history without a grace period. Reads in
+    /// progress cannot continue.
     pub(super) fn bump(&mut self, revision: u64) {
         self.revision = revision.max(self.revision + 1);
         self.compacted = self.revision;

@@ -1,4 +1,4 @@
-//! Builds a store from the data of another system, which is not trusted.
+//! Builds a `kv` store from the data of another system, such as an etcd snapshot. The data is not trusted.
 
 use super::accounts::require;
 use super::auth::Manage;
@@ -12,7 +12,8 @@ use super::state::State;
 use crate::shared_bytes::SharedBytes;
 use margay_machine::Residual;
 
-/// A store that is being built. Give it its leases, users and roles, and its changes in their order.
+/// A builder for a store with imported data. Add the leases, the users and roles, and the changes in the order in which
+/// they were made. Then call `finish`.
 #[derive(Debug)]
 pub struct Import {
     state: State,
@@ -22,8 +23,10 @@ pub struct Import {
 }
 
 impl Import {
-    /// A store whose history before `compacted` is gone. Unless it `keeps_revision`, it gets a far higher one when its
-    /// group opens, as after any restore. It then has no use for a history.
+    /// Starts an import whose history before the revision `compacted` is gone.
+    ///
+    /// Unless `keeps_revision` is set, the store jumps to a far higher revision when its group opens for clients, as
+    /// after any restore. The history would then be useless, so it is not kept.
     #[must_use]
     pub fn new(compacted: u64, keeps_revision: bool) -> Self {
         let mut state = State {
@@ -41,10 +44,10 @@ impl Import {
         }
     }
 
-    /// Adds a lease, which has `remaining_seconds` left once the store is used.
+    /// Adds a lease, which has `remaining_seconds` left when the first session opens on the store.
     ///
     /// # Errors
-    /// There is such a lease, or the id is 0.
+    /// Fails if a lease with this id exists already, or if the id is 0.
     pub fn add_lease(
         &mut self,
         id: i64,
@@ -63,15 +66,16 @@ impl Import {
     /// Changes users or roles.
     ///
     /// # Errors
-    /// As for the command.
+    /// Fails if the change is invalid, with the same errors as the command `Manage`.
     pub fn manage(&mut self, change: &Manage<'_>) -> Result<(), Refused> {
         self.state.added.accounts.manage(change)
     }
 
-    /// Adds a change, which has its whole value. Its place within its revision follows from the order.
+    /// Adds a change. `pair` must have the whole value. The changes of one revision are numbered in the order in which
+    /// they are added.
     ///
     /// # Errors
-    /// Its key is too long, or its revision is 0 or before that of the last change.
+    /// Fails if the key is too long, or if the revision is 0 or lower than that of the previous change.
     pub fn add_change(&mut self, pair: &Pair<'_>) -> Result<(), Refused> {
         let revision = pair.position.revision;
         require(pair.key.len() <= LONG_KEY_BYTES_MAX, Refused::TooLarge)?;
@@ -91,25 +95,26 @@ impl Import {
         Ok(())
     }
 
-    /// The revision of the store.
+    /// Returns the revision of the store.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.next.revision.max(self.compacted).max(1)
     }
 
-    /// Its size, as it counts towards [`Limits::bytes_max`].
+    /// Returns the size of the store, as it counts towards [`Limits::bytes_max`].
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.state.versions.bytes() + self.state.leases.count() * LEASE_BYTES
     }
 
-    /// The number of its keys.
+    /// Returns the number of keys in the store.
     #[must_use]
     pub fn key_count(&self) -> u64 {
         self.state.versions.key_count()
     }
 
-    /// The machine. `id` is that of [`Standing`](super::Standing), and `account_changes` that of
+    /// Finishes the import, and returns the state machine. `id` becomes the store's id in
+    /// [`Standing`](super::Standing), and `account_changes` becomes the count of the same name in
     /// [`Situation`](super::Situation).
     #[must_use]
     pub fn finish(mut self, limits: Limits, id: u64, account_changes: u64) -> Kv {

@@ -1,10 +1,10 @@
-//! Sets of keys, and places in their history.
+//! Defines `Keys`, a range of keys, and `Position`, which identifies a change in the history of a `kv` store.
 
 use crate::shared_bytes::whole;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Keys that follow each other in the order of their bytes.
+/// A contiguous range of keys. Keys are ordered by their bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -15,7 +15,7 @@ pub enum Keys<'a> {
     Prefix(#[serde(serialize_with = "whole")] &'a [u8]),
     /// This key and all later ones.
     From(#[serde(serialize_with = "whole")] &'a [u8]),
-    /// The keys from the first one to before the second.
+    /// The keys from the first field (inclusive) to the second field (exclusive).
     Between(
         #[serde(serialize_with = "whole")] &'a [u8],
         #[serde(serialize_with = "whole")] &'a [u8],
@@ -23,7 +23,8 @@ pub enum Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    /// The keys that etcd means by a key and an end: one key if the end is empty, and all later ones if it is a zero.
+    /// Converts etcd's notation for a range. An empty `range_end` means `key` alone, and a single zero byte means `key`
+    /// and all later keys. Any other `range_end` is the exclusive end of the range.
     #[must_use]
     pub const fn of_range(key: &'a [u8], range_end: &'a [u8]) -> Self {
         match range_end {
@@ -33,7 +34,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// The first key after the set, unless it has no end.
+    /// Returns the first key after the range, or `None` if the range is unbounded.
     pub(super) fn end(self) -> Option<Vec<u8>> {
         match self {
             Self::One(key) => Some([key, &[0]].concat()),
@@ -46,7 +47,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// No key of the set is before this one.
+    /// Returns the inclusive lower bound of the range.
     #[must_use]
     pub const fn start(self) -> &'a [u8] {
         match self {
@@ -57,7 +58,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Whether the key is in the set.
+    /// Returns whether `key` is in the range.
     #[must_use]
     pub fn contains(self, key: &[u8]) -> bool {
         match self {
@@ -69,25 +70,25 @@ impl<'a> Keys<'a> {
     }
 }
 
-/// The place of a change in the history of a store.
+/// The position of a change in the history of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Position {
     /// The revision that made the change.
     pub revision: u64,
-    /// The changes of that revision before it.
+    /// The number of the change within its revision, counted from 0.
     pub change: u32,
 }
 
 impl Position {
-    /// The place of a revision's change, counted from 0.
+    /// Returns the position of a change within a revision. `change` counts from 0.
     #[must_use]
     pub const fn new(revision: u64, change: u32) -> Self {
         Self { revision, change }
     }
 
-    /// The first place after all changes of a revision.
+    /// Returns the first position after all changes of `revision`.
     #[must_use]
     pub const fn after(revision: u64) -> Self {
         Self::new(revision.saturating_add(1), 0)

@@ -1,4 +1,9 @@
-//! The commands about leases, and their expiry.
+//! Implements the lease commands of the `kv` machine, and the expiry of leases. When a lease ends, its keys are
+//! deleted.
+//!
+//! A lease can have very many keys, so ending it can *pause*: the callback saves its progress, returns, and is called
+//! again for the same log entry. A *door* is a proxy that serves etcd's API. While no door is serving, `grace`
+//! postpones the expiry of the leases that doors have granted.
 
 use super::auth::{Access, Caller};
 use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
@@ -14,10 +19,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::{Apply, Commit, Context, Shortage};
 
-/// A call of the timer ends no further lease once it has ended this many leases and keys.
+/// One timer callback starts on no further lease once the leases and keys that it has removed add up to this number.
 const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
-/// Longer than the time between two cleanups.
+/// The delay by which `pace_expiry` postpones the expiry timer. It is longer than the interval between two `FreeRoom`
+/// commands, so the timer does not fire while they keep coming.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(3);
 
 impl Kv {
@@ -25,13 +31,15 @@ impl Kv {
         self.expire_up_to(EXPIRED_AT_ONCE, context, may_pause);
     }
 
-    /// Could the expiry of all leases take more memory than full nodes have left?
+    /// Returns whether so many keys have leases that their expiry could take more memory than a full node has left.
     pub(super) fn has_many_leased_keys(&self) -> bool {
         self.state.leases.attached_count() > TIGHT_VERSIONS_MAX
     }
 
-    /// An expired key takes more memory than a living one, until it is reclaimed. So on full nodes, each batch waits
-    /// until the history of the last one is gone.
+    /// Expires leases at a pace that full nodes can afford. Called for a `FreeRoom` command.
+    ///
+    /// An expired key takes more memory than a live key until its history is reclaimed. So a batch of leases expires
+    /// only after the history of the previous batch has been freed.
     pub(super) fn pace_expiry(&mut self, context: &mut Context<Self>) {
         let State {
             history, versions, ..
@@ -64,7 +72,8 @@ impl Kv {
         self.arm_expiry_timer(context);
     }
 
-    /// Deletes the keys of a lease in one revision, and the lease. Returns the number of keys, unless it has paused.
+    /// Deletes all keys of a lease in one revision, and then the lease. Returns the number of deleted keys, or `None`
+    /// if the callback has paused.
     fn end_lease(
         &mut self,
         id: i64,
@@ -118,7 +127,8 @@ impl Kv {
         Ok(self.state.history.revision())
     }
 
-    /// Renewals leave the timer alone: if it comes too early, it is set again.
+    /// Sets the expiry timer to the earliest deadline. A renewal need not call this: if the timer fires too early, it
+    /// is set again.
     pub(super) fn arm_expiry_timer(&self, context: &mut Context<Self>) {
         if let Some((deadline_ns, _)) = self.state.leases.first() {
             let left_ns = deadline_ns.saturating_sub(context.time().number());
@@ -126,7 +136,8 @@ impl Kv {
         }
     }
 
-    /// Deadlines only move ahead, but for those of leases that wait for a door. Then the timer is set again.
+    /// Runs `change`, and sets the expiry timer again if leases were waiting for a door. The deadline of such a lease
+    /// can move to an earlier time, while other deadlines only move to later times.
     pub(super) fn move_deadlines<T>(
         &mut self,
         context: &mut Context<Self>,
@@ -140,7 +151,8 @@ impl Kv {
         output
     }
 
-    /// Doors of older versions never attend. But only a door names other callers than the owner.
+    /// Treats a command as proof that a door is serving, if leases are waiting for a door and the caller is not
+    /// `Caller::Owner`. Only doors name other callers, and doors of older versions never send `Attend`.
     pub(super) fn note_door(&mut self, caller: Caller<'_>, context: &mut Context<Self>) {
         let State { grace, leases, .. } = &mut self.state;
         if grace.has_waiting() && caller != Caller::Owner {
@@ -149,7 +161,7 @@ impl Kv {
         }
     }
 
-    /// Returns the time to live, or 0 if the lease has ended.
+    /// Renews a lease. Returns its time to live, or 0 if the lease has ended.
     pub(super) fn renew(&mut self, id: i64, context: &mut Context<Self>) -> u64 {
         let now_ns = context.time().number();
         self.move_deadlines(context, |kv| {

@@ -1,4 +1,4 @@
-//! Leases, their deadlines and their keys.
+//! Stores the leases of a `kv` store, with their deadlines and the keys that are attached to them.
 
 use super::commands::Refused;
 use crate::shared_bytes::SharedBytes;
@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use margay_machine::{TIMER_NS_MAX, shared};
 use serde::{Deserialize, Serialize};
 
-/// Size of a lease, as it counts towards the limit of the store.
+/// The size of a lease, as it counts towards the size limit of the store.
 pub(super) const LEASE_BYTES: u64 = 128;
 
-/// A lease with this many keys is large: its expiry takes noticeable memory.
+/// A lease with at least this many keys is *large*: its expiry takes a noticeable amount of memory.
 const LARGE_KEY_COUNT: usize = 4_096;
 
 pub(super) const SECOND_NS: u64 = 1_000_000_000;
@@ -21,13 +21,13 @@ struct Lease {
     key_count: usize,
 }
 
-/// All leases of a store. Times are log times.
+/// All leases of a store. Times are log times, which are readings of the group's replicated clock.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeaseTable {
     leases: shared::Map<i64, Lease>,
     deadlines: shared::Map<(u64, i64), ()>,
     attached: shared::Map<(i64, SharedBytes), ()>,
-    /// The leases that have been large. No result depends on it.
+    /// The ids of the leases that have reached `LARGE_KEY_COUNT` keys. The result of no operation depends on this list.
     #[serde(skip)]
     large: Vec<i64>,
 }
@@ -37,17 +37,17 @@ impl LeaseTable {
         self.leases.len() as u64
     }
 
-    /// The number of all keys that have a lease.
+    /// Returns the number of keys that are attached to any lease.
     pub(super) fn attached_count(&self) -> usize {
         self.attached.len()
     }
 
-    /// The number of keys of all large leases, which may expire together.
+    /// Returns the total number of keys of the large leases, which may all expire at the same time.
     pub(super) fn large_key_count(&self) -> usize {
         self.large.iter().filter_map(|id| self.key_count(*id)).sum()
     }
 
-    /// A table that was read from a checkpoint does not know its large leases yet.
+    /// Rebuilds the list of large leases, which a checkpoint does not contain.
     pub(super) fn find_large(&mut self) {
         let large = self
             .leases
@@ -56,12 +56,12 @@ impl LeaseTable {
         self.large = large.map(|(id, _)| *id).collect();
     }
 
-    /// The number of a lease's keys, if there is such a lease.
+    /// Returns the number of keys of a lease, or `None` if there is no such lease.
     pub(super) fn key_count(&self, id: i64) -> Option<usize> {
         self.leases.get(&id).map(|it| it.key_count)
     }
 
-    /// The id and the time to live of each lease from this id on.
+    /// Returns the id and the time to live of each lease, in ascending order from `id` on.
     pub(super) fn from(&self, id: i64) -> impl Iterator<Item = (i64, u64)> {
         self.leases
             .range(id..)
@@ -77,18 +77,18 @@ impl LeaseTable {
         all.map_while(move |((of, key), ())| (*of == id).then_some(key))
     }
 
-    /// The deadline and the id of the lease that ends first.
+    /// Returns the deadline and the id of the lease that expires first.
     pub(super) fn first(&self) -> Option<(u64, i64)> {
         self.deadlines.first().map(|(first, ())| *first)
     }
 
-    /// The time to live of a lease that has not run out, and the whole seconds that are left of it.
+    /// Returns the time to live of a lease and the whole seconds that it has left, unless its deadline has passed.
     pub(super) fn remaining(&self, id: i64, now_ns: u64) -> Option<(u64, u64)> {
         let lease = self.leases.get(&id).filter(|it| now_ns < it.deadline_ns)?;
         Some((lease.ttl_seconds, (lease.deadline_ns - now_ns) / SECOND_NS))
     }
 
-    /// The time to live and the deadline of a lease that has run out.
+    /// Returns the time to live and the deadline of a lease, if the deadline has passed.
     pub(super) fn overdue(&self, id: i64, now_ns: u64) -> Option<(u64, u64)> {
         let lease = self.leases.get(&id).filter(|it| it.deadline_ns <= now_ns)?;
         Some((lease.ttl_seconds, lease.deadline_ns))
@@ -109,7 +109,8 @@ impl LeaseTable {
         Ok(())
     }
 
-    /// Returns the time to live, unless the lease has run out.
+    /// Renews a lease and returns its time to live. Returns `None` if the lease does not exist or its deadline has
+    /// passed.
     pub(super) fn renew(&mut self, id: i64, now_ns: u64) -> Option<u64> {
         let lease = self
             .leases
@@ -121,7 +122,7 @@ impl LeaseTable {
         Some(lease.ttl_seconds)
     }
 
-    /// Lets a lease end after this time, unless it is renewed.
+    /// Sets the deadline of a lease to `seconds` after `now_ns`, without changing its time to live.
     pub(super) fn set_remaining(&mut self, id: i64, seconds: u64, now_ns: u64) {
         if let Some(lease) = self.leases.get_mut(&id) {
             self.deadlines.remove(&(lease.deadline_ns, id));
@@ -130,7 +131,7 @@ impl LeaseTable {
         }
     }
 
-    /// Forgets a lease whose keys are gone.
+    /// Removes a lease. Its keys must have been detached already.
     pub(super) fn remove(&mut self, id: i64) {
         if let Some(lease) = self.leases.take(&id) {
             assert_eq!(lease.key_count, 0, "lease {id} ends before its keys");
@@ -139,12 +140,13 @@ impl LeaseTable {
         }
     }
 
-    /// Moves a key from one lease to another. No lease has the id 0.
+    /// Moves a key from the lease `from` to the lease `to`. The id 0 stands for no lease.
     pub(super) fn attach(&mut self, key: &SharedBytes, from: i64, to: i64) {
         if from == to {
             return;
         }
-        // An imported key may name a lease that its source had lost, and whose id was granted again.
+        // The key may not be attached to `from`: an imported key can name a lease that the source system had lost, and
+        // whose id was granted again later.
         if let Some(lease) = self.leases.get_mut(&from) {
             lease.key_count -= usize::from(self.attached.remove(&(from, key.clone())));
         }

@@ -1,4 +1,10 @@
-//! The machine: its options, its history and its timers.
+//! Implements the `Machine` trait for `kv`: its options, its timers, and the automatic compaction of its history.
+//!
+//! Compaction has two stages, which `history` explains. New requests for compacted revisions are refused at once. After
+//! a *grace period*, the *floor* moves up to the compacted revision, and the changes below the floor are reclaimed.
+//!
+//! A callback with much work can *pause*: it saves its progress in `PausedWork`, returns, and is called again for the
+//! same log entry.
 
 use super::auth::{As, Caller};
 use super::commands::Transaction;
@@ -19,22 +25,23 @@ use margay_machine::{
 };
 use serde::{Deserialize, Serialize};
 
-/// One timer serves all leases, so that their number has no limit of its own and one entry ends a bounded number.
+/// The timer that expires leases. All leases share it, so that the limit on timers does not limit their number, and so
+/// that one log entry expires a bounded number of them.
 pub(super) const EXPIRY: TimerKey = (0, 0);
 const GRACE_END: TimerKey = (1, 0);
 const RECLAIM: TimerKey = (2, 0);
 pub(super) const TOKEN_END: TimerKey = (3, 0);
 
-/// How often a store whose history is pinned looks whether it still is.
+/// The interval at which a store checks whether its history is still pinned, once a grace period is over.
 const PINNED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Changes that one call of a timer reclaims.
+/// The maximum number of changes that one timer callback reclaims.
 pub(super) const RECLAIMED_AT_ONCE: usize = 1_000;
 
-/// The largest output of a transaction: most of its steps need one byte.
+/// The maximum size of a transaction's output. The result of most steps takes one byte.
 pub(super) const COMMITTED_BYTES_MAX: usize = 2_048;
 
-/// The largest output of the other commands, but for `Renew`.
+/// The maximum output size of the commands that return only a few numbers.
 pub(super) const OUTPUT_BYTES: usize = 48;
 
 /// The options of a store.
@@ -42,11 +49,11 @@ pub(super) const OUTPUT_BYTES: usize = 48;
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Limits {
-    /// Size limit of keys, history and leases. A full store refuses puts and grants, and nothing else.
+    /// Size limit of keys, history and leases. A full store refuses only puts and new leases.
     pub bytes_max: u64,
-    /// With more history than this, the store compacts half of it by itself. 0 means a quarter of `bytes_max`.
+    /// History size above which the store compacts half of it by itself. 0 means a quarter of `bytes_max`.
     pub history_bytes_max: u64,
-    /// The revision of the new store, for clients that remember those of another one. At most 10^15.
+    /// First revision of a new store, for clients that remember the revisions of another store. At most 10^15.
     #[serde(deserialize_with = "super::bounds::first_revision")]
     pub first_revision: u64,
 }
@@ -70,20 +77,20 @@ impl Default for Limits {
     }
 }
 
-/// A lease whose end has paused.
+/// The progress of ending a lease, saved while the callback is paused.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LeaseEndProgress {
-    /// The keys that it has lost.
+    /// The number of the lease's keys that have been deleted so far.
     pub(super) deleted: u32,
-    /// The leases and keys that the same expiry has ended before it.
+    /// The number of leases and keys that the same expiry run removed before it came to this lease.
     pub(super) ended_before: usize,
 }
 
-/// What a callback that has paused remembers. It is empty between entries, so no checkpoint needs it.
+/// The progress that a paused callback has saved. It is empty between log entries, so checkpoints do not contain it.
 #[derive(Debug, Default)]
 pub(super) struct PausedWork {
     pub(super) transaction: Option<Box<TransactionRun>>,
-    /// The bytes of an upload.
+    /// The encoded transaction, if it was staged or uploaded in pieces.
     pub(super) upload_bytes: Option<Vec<u8>>,
     pub(super) ending: Option<LeaseEndProgress>,
 }
@@ -94,10 +101,11 @@ impl PausedWork {
     }
 }
 
-/// The output of a callback that has paused is dropped.
+/// The placeholder error that a paused callback returns. No client sees it, because the output of a paused callback is
+/// discarded.
 pub(super) const PAUSED: Refused = Refused::NotStaged;
 
-/// The machine for keyspaces with revisions, transactions and leases.
+/// The state machine for keyspaces with revisions, transactions and leases.
 #[derive(Debug)]
 pub struct Kv {
     pub(super) state: State,
@@ -117,7 +125,7 @@ impl Kv {
         }
     }
 
-    /// The same for a write, which raises or clears the alarm.
+    /// Checks that a write of `bytes` fits into the store, and raises or clears the alarm that reports a full store.
     pub(super) fn admit_write(&mut self, bytes: u64) -> Result<(), Refused> {
         let checked = self.check_capacity(bytes);
         if bytes > 0 && self.state.added.is_in_force {
@@ -130,7 +138,11 @@ impl Kv {
         space_policy::is_worth_cleaning(&self.state.versions, self.state.history.floor())
     }
 
-    /// Every callback runs inside of this.
+    /// Runs `change`, which is the body of a callback, together with the work that all callbacks share. Every command,
+    /// timer and session change goes through this function.
+    ///
+    /// Before `change`, it records the machine's version and handles a restore or a recovery. Afterwards, unless
+    /// `change` has paused, it compacts the history if needed, and notifies the listeners of a new revision.
     pub(super) fn run_callback<T>(
         &mut self,
         context: &mut Context<Self>,
@@ -142,7 +154,7 @@ impl Kv {
         self.follow_era(context);
         if !self.state.has_timers {
             self.state.has_timers = context.has_events();
-            // Only the callback itself can be called again.
+            // This expiry must not pause, because only `change` could resume after a pause.
             self.expire(context, false);
         }
         let output = change(self, context);
@@ -157,19 +169,23 @@ impl Kv {
                 .listeners
                 .iter()
                 .map(|(id, ())| SessionId::new(*id));
-            // A listener that misses it asks again by itself.
+            // A failure is harmless, because a listener that misses the event queries again by itself.
             let _ = context.publish_to(listeners, &Moved(revision));
         }
         output
     }
 
+    /// Jumps to a higher revision and revokes all tokens if the group has begun a new *era*. That happens when its log
+    /// indexes may have gone back, as after a restore or a forced recovery. An import that keeps its revision is
+    /// exempt.
     fn follow_era(&mut self, context: &mut Context<Self>) {
         let era = era_of(context.serial());
         let known = self.state.era.replace(era);
         if known.is_none() {
             self.state.id = context.random().max(1);
         }
-        // Also at the first entry: clients may have seen a store of this name, or what came after an empty backup.
+        // The jump can also happen at the first entry. Clients may have seen a deleted store of the same name, or the
+        // changes that followed a backup of the empty store.
         if known.unwrap_or(0) != era && !self.state.added.arrival.keeps_revision {
             self.state.added.accounts.tokens = Tokens::default();
             let State {
@@ -207,12 +223,14 @@ impl Kv {
                     free_bytes,
                 )
             {
-                // Halved once more, it leaves room for the next whole grace.
+                // Halving the history once more leaves enough space for the next grace period to have its full length.
                 let _ = history.compact(history.revision() - kept_revisions / 2);
                 grace = SHORT_GRACE;
             }
         }
-        // A floor that has passed a revision is at the next one before that is made.
+        // After `pass_floor`, the floor can be at a revision before that revision is made. Compacting up to that
+        // revision then does not move the floor, but a grace period must still start if the revision's changes are
+        // large.
         let is_floor_large = context.version() >= 2
             && history.floor() == history.revision()
             && history.compacted() == history.revision()
@@ -228,7 +246,8 @@ impl Kv {
         Ok(self.state.history.revision())
     }
 
-    /// Does a snapshot read the history, and is there room to wait for it?
+    /// Returns whether a session has pinned the history, as the export of a snapshot does, and the store has enough
+    /// free space to respect the pin.
     fn is_pinned(&self) -> bool {
         !self.state.added.pins.is_empty()
             && !space_policy::is_nearly_full(self.bytes(), self.limits.bytes_max)
@@ -244,11 +263,12 @@ impl Kv {
 }
 
 pub(super) fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
-    // There are four timers, and none is too far ahead. `run_callback` makes up for a group that has none yet.
+    // Scheduling fails only if the group does not support timers yet, and `run_callback` makes up for that. The limits
+    // cannot be exceeded: there are only four timers, and none is too far ahead.
     let _ = context.schedule(key, after, None);
 }
 
-/// The machine takes no commands without a session.
+/// Returns the id of the session that sent a command. The machine accepts no client commands without a session.
 pub(super) fn session_of<C>(commit: &Commit<C>) -> u64 {
     commit.session.map_or(0, SessionId::number)
 }
@@ -257,9 +277,11 @@ impl Machine for Kv {
     type Options = Limits;
     type Event = Moved;
     const NAME: Option<&'static str> = Some("kv");
-    /// Version 2 compacts when the store or its nodes are nearly full, and frees a large deletion without a later
-    /// revision. Version 3 has users and roles, and transactions without limits. Version 4 has leases that wait for
-    /// doors, tokens of any lifetime, several puts in one command, and a short grace for history that grows too fast.
+    /// * Version 2 compacts when the store or its nodes are nearly full, and frees the history of a large deletion even
+    ///   if no later revision follows.
+    /// * Version 3 adds users and roles, and transactions without limits on their steps and keys.
+    /// * Version 4 adds leases that outlast an outage of the etcd proxies, tokens of any lifetime, several puts in one
+    ///   command, and a short grace period for history that grows too fast.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
 

@@ -1,4 +1,4 @@
-//! The ids of all operations.
+//! Assigns the numeric ids of all commands and queries of the `kv` machine.
 
 use super::auth::{
     As, Authorize, KeepTokens, KeepTokensFor, Login, Manage, Names, PasswordOf, Permissions, Salt,

@@ -1,13 +1,14 @@
-//! The versions of keys that are no longer the living ones, in the order in which that happened.
+//! Stores the *past*: the versions of keys that were overwritten or deleted, in the order in which they were replaced.
 //!
 //! ```text
 //!   past    ── a1 ── b1 ── a2 ── b2 ── a3 ──>      grows at its end, and is reclaimed at its front
 //!              ▲           │▲          │▲
-//!              └───────────┘└──────────┘└── a4     each version names the one before it
+//!              └───────────┘└──────────┘└── a4     each version links to the previous version of its key
 //! ```
 //!
-//! A version also names one further back, by the skew-binary rule of Myers (1983). So a search takes a few dozen steps
-//! even if one key has all the history.
+//! Following these links one by one would be slow for a key with many versions. So a version also has a *jump link* to
+//! an older version, chosen by the skew-binary rule of Myers (1983). A search then takes a few dozen steps, even if the
+//! whole history belongs to one key.
 
 use super::keys::Position;
 use super::sequence::{ItemNumber, Sequence};
@@ -16,22 +17,26 @@ use core::borrow::Borrow;
 use core::iter;
 use serde::{Deserialize, Serialize};
 
-/// A version is linked further back only if the one before it is near: reading a distant one would wait for memory. A
-/// search can take only about this many such long steps.
+/// A version gets no jump link if its predecessor is further away than the length of the past divided by this number,
+/// because reading a distant predecessor would cause a cache miss. A search can take only about this many such long
+/// steps.
 const LONG_STEPS_MAX: u32 = 64;
+/// A predecessor within this distance always counts as near, however short the past is.
 const LINKED_DISTANCE_MIN: u32 = 4_096;
 
-/// What a change made of a key.
+/// The state of a key after one change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Version {
-    /// These two are its position, with the same encoding. Apart, they leave room for `previous`.
+    /// `revision` and `change` form the version's `Position`, and are encoded like one. As separate fields, they leave
+    /// space for `previous` where a `Position` would have padding.
     pub(super) revision: u64,
     pub(super) change: u32,
-    /// The version before it, which may be a deletion, or reclaimed.
+    /// The number of the key's previous version in the past. That version may be a deletion, or may have been
+    /// reclaimed.
     #[serde(skip, default = "unlinked")]
     pub(super) previous: ItemNumber,
     pub(super) created: u64,
-    /// 0 for a deletion.
+    /// The number of puts since the key was created, or 0 if this version is a deletion.
     pub(super) number: u64,
     pub(super) lease: i64,
     pub(super) value: SharedBytes,
@@ -57,17 +62,17 @@ impl Version {
     }
 }
 
-/// A version in the past.
+/// A version in the past, with its jump link.
 #[derive(Clone, Debug)]
 pub(super) struct PastVersion {
     pub(super) version: Version,
-    /// The version of its key that is `span` before it.
+    /// The number of the version of the same key that is `span` versions older.
     jump: ItemNumber,
     span: u32,
 }
 
 impl PastVersion {
-    /// It knows no way back but its `previous`.
+    /// Wraps a version without giving it a shortcut: the jump link points to `previous`.
     pub(super) const fn new(version: Version) -> Self {
         Self {
             jump: version.previous,
@@ -80,7 +85,8 @@ impl PastVersion {
 pub(super) type PastVersions = Sequence<PastVersion>;
 
 impl PastVersions {
-    /// The version, as it belongs at a place behind all earlier ones of its key.
+    /// Computes the jump link for a version that will be stored at `index`. All older versions of its key must be at
+    /// lower indexes.
     pub(super) fn linked(&self, version: Version, index: u32) -> PastVersion {
         let distance = index.wrapping_sub(self.index_of(version.previous));
         if distance > LINKED_DISTANCE_MIN.max(self.len() / LONG_STEPS_MAX) {
@@ -105,12 +111,13 @@ impl PastVersions {
         self.push(self.linked(version, self.len()))
     }
 
-    /// This version of a key, and all before it.
+    /// Returns the version `newest` and all older versions of the same key, newest first.
     pub(super) fn back_from(&self, newest: ItemNumber) -> impl Iterator<Item = &Version> {
         iter::successors(self.get(newest), |it| self.get(it.version.previous)).map(|it| &it.version)
     }
 
-    /// The versions that a search looks at, until one is early enough.
+    /// Searches backwards from `newest` for the first version whose position satisfies `is_early`. Yields each version
+    /// that the search visits, so the last one is the result if there is a match.
     pub(super) fn search(
         &self,
         newest: ItemNumber,

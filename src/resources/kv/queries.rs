@@ -1,4 +1,4 @@
-//! The queries of `kv`, and their answers. Long answers come in pages.
+//! Defines the basic queries of the `kv` machine, and their answers. Long answers are split into pages.
 
 use super::commands::Txn;
 use super::keys::{Keys, Position};
@@ -6,16 +6,17 @@ use crate::shared_bytes::{whole, whole_or_none};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Which state a query reads.
+/// The point in the store's history at which a query reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum At {
-    /// The newest.
+    /// The newest state.
     Now,
-    /// That after a revision which is not compacted.
+    /// The state after this revision, which must not be compacted.
     Revision(u64),
-    /// That before a change. This is for reads that are under way: it works for ten more seconds after a compaction.
+    /// The state just before the change at this position. Use it to continue a read that is in progress: it normally
+    /// works for ten more seconds after a compaction.
     Before(Position),
 }
 
@@ -24,27 +25,27 @@ pub enum At {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Range<'a> {
-    /// The keys.
+    /// The keys to read.
     #[serde(borrow)]
     pub keys: Keys<'a>,
-    /// The state.
+    /// The point in the history at which to read.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::now"))]
     pub at: At,
-    /// Keys before this one are passed over.
-    // A schema cannot have both. The bytes are the same either way.
+    /// Keys before this key are skipped.
+    // A JSON schema cannot be derived with both `serialize_with` and `default`. The encoding is the same either way.
     #[cfg_attr(not(feature = "json"), serde(serialize_with = "whole"))]
     #[cfg_attr(feature = "json", serde(default))]
     pub from: &'a [u8],
-    /// Keys beyond this many are only counted.
+    /// The maximum number of keys to return. Further keys are only counted.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::all"))]
     pub pairs_max: u64,
-    /// Whether the pairs have their values.
+    /// Whether to return the values too.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::yes"))]
     pub has_values: bool,
 }
 
 impl<'a> Range<'a> {
-    /// The first page of these keys, with their newest values.
+    /// Creates a query for the first page of these keys, with their newest values.
     #[must_use]
     pub const fn new(keys: Keys<'a>) -> Self {
         Self {
@@ -62,21 +63,21 @@ impl<'a> Range<'a> {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Page<'a> {
-    /// The revision of the store, whichever was read.
+    /// The current revision of the store, even if an older state was read.
     pub revision: u64,
-    /// The state that was read. Ask for the next page [`At::Before`] it.
+    /// The position of the state that was read. To get the next page of the same state, pass it as [`At::Before`].
     pub before: Position,
-    /// The keys, up to the limit. There may be none, even if another page follows.
+    /// The keys that were found, up to the query's limit. The list may be empty even if another page follows.
     #[serde(borrow)]
     pub pairs: Vec<Pair<'a>>,
-    /// The keys of this page, also those beyond the limit.
+    /// The number of keys that this page covers, including those beyond the query's limit.
     pub count: u64,
     /// [`Range::from`] of the next page, if there is one.
     #[serde(borrow, serialize_with = "whole_or_none")]
     pub next: Option<&'a [u8]>,
 }
 
-/// A key as a change has left it. After a deletion its version is 0, and it has only its key and position.
+/// The state of a key after a change. After a deletion, `version` is 0, and only `key` and `position` are set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -84,16 +85,16 @@ pub struct Pair<'a> {
     /// The key.
     #[serde(serialize_with = "whole")]
     pub key: &'a [u8],
-    /// The change.
+    /// The position of the change that produced this state.
     pub position: Position,
     /// The revision that created the key.
     pub created: u64,
-    /// The number of puts since then.
+    /// The number of puts since the key was created.
     pub version: u64,
-    /// The lease with which it ends, or 0.
+    /// The id of the lease whose end deletes the key, or 0 for no lease.
     pub lease: i64,
-    /// The value, or the beginning of a long one: at most 128 KiB, or 640 for a [`Range`] that names its caller.
-    /// [`Value`] reads the rest.
+    /// The value, or only its beginning if it is long: at most 128 KiB, or 640 KiB for a [`Range`] that names its
+    /// caller. The query [`Value`] reads the rest.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
     /// The length of the whole value; 0 if values were not asked for.
@@ -101,7 +102,8 @@ pub struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
-    /// What a deletion leaves. For [`Import`](super::Import), set the other fields of a put.
+    /// Creates the pair that a deletion of `key` leaves. To describe a put for [`Import`](super::Import), start from
+    /// this pair and set the other fields.
     #[must_use]
     pub const fn deleted(key: &'a [u8], revision: u64) -> Self {
         Self {
@@ -124,15 +126,15 @@ pub struct Value<'a> {
     /// The key.
     #[serde(serialize_with = "whole")]
     pub key: &'a [u8],
-    /// The change that put the value.
+    /// The position of the change that put the value.
     pub position: Position,
-    /// The bytes that the caller has.
+    /// The offset of the piece, which is the number of bytes that the caller has already.
     #[cfg_attr(feature = "json", serde(default))]
     pub offset: u64,
 }
 
 impl<'a> Value<'a> {
-    /// What follows the first `offset` bytes of a pair's value.
+    /// Creates a query for the bytes that follow the first `offset` bytes of a pair's value.
     #[must_use]
     pub const fn of(pair: &Pair<'a>, offset: u64) -> Self {
         Self {
@@ -143,30 +145,30 @@ impl<'a> Value<'a> {
     }
 }
 
-/// Asks for the changes of some keys, in the order in which they were made. Like [`At::Before`], it works for ten more
-/// seconds after a compaction.
+/// Asks for the changes of a range of keys, in the order in which they were made. Like [`At::Before`], it normally
+/// works for ten more seconds after a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Changes<'a> {
-    /// The keys.
+    /// The keys whose changes are wanted.
     #[serde(borrow)]
     pub keys: Keys<'a>,
-    /// The first change.
+    /// The position from which changes are returned.
     pub from: Position,
-    /// The last revision.
+    /// The last revision whose changes are returned.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::all"))]
     pub through: u64,
-    /// Whether each change has what it replaced.
+    /// Whether each change comes with the version that it replaced.
     #[cfg_attr(feature = "json", serde(default))]
     pub has_previous: bool,
-    /// Longer values come only in part, so that a page has more changes.
+    /// Values are truncated to this many bytes, so that a page can hold more changes.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub value_bytes_max: u32,
 }
 
 impl<'a> Changes<'a> {
-    /// All changes from a position on.
+    /// Creates a query for all changes of `keys` from the position `from` on.
     #[must_use]
     pub const fn new(keys: Keys<'a>, from: Position) -> Self {
         Self {
@@ -189,7 +191,8 @@ pub struct ChangePage<'a> {
     /// The changes. The page may end inside a revision.
     #[serde(borrow)]
     pub changes: Vec<Change<'a>>,
-    /// Where the next page begins. The caller has caught up when its revision is above that of the store.
+    /// The position at which the next page begins. The caller has caught up when the revision of this position is above
+    /// the revision of the store.
     pub next: Position,
 }
 
@@ -198,46 +201,46 @@ pub struct ChangePage<'a> {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Change<'a> {
-    /// The key after it.
+    /// The state of the key after the change.
     #[serde(borrow)]
     pub pair: Pair<'a>,
-    /// The key before it, if it was there and was asked for.
+    /// The state of the key before the change, if the key existed and the query asked for previous versions.
     #[serde(borrow)]
     pub previous: Option<Pair<'a>>,
 }
 
-/// Asks which way a transaction would take now. It makes no change, and counts none.
+/// Asks which branches a transaction would take now, without running it. The answer counts no changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Check<'a>(#[serde(borrow)] pub Txn<'a>);
 
-/// Asks for the ids of leases, in ascending order from this one on. There are no more when the answer has none.
+/// Asks for a page of lease ids, in ascending order from this id on. An empty answer means that there are no more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Leases(pub i64);
 
-/// Asks for the keys of a lease, in their order. There are no more when the answer has none.
+/// Asks for a page of the keys of a lease, in ascending order. An empty answer means that there are no more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Attached<'a>(
     /// The id of the lease.
     pub i64,
-    /// Keys before this one are passed over.
+    /// Keys before this key are skipped.
     #[serde(serialize_with = "whole")]
     pub &'a [u8],
 );
 
-/// Asks how the store stands.
+/// Asks for the status of the store: its revision, its size, and its numbers of keys and leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Status;
 
-/// The answer to [`Status`].
+/// The status of a store, which is the answer to [`Status`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Standing {
-    /// Drawn when the store was first used. A restored store keeps it.
+    /// A random id, chosen when the store was first used. A restored store keeps its id.
     pub id: u64,
     /// The revision of the store.
     pub revision: u64,
@@ -245,9 +248,9 @@ pub struct Standing {
     pub compacted: u64,
     /// The size of keys, history and leases, as it counts towards the limit.
     pub bytes: u64,
-    /// The part of it that compacting can free.
+    /// The part of `bytes` that compaction can free.
     pub history_bytes: u64,
-    /// The limit.
+    /// The size limit of the store.
     pub bytes_max: u64,
     /// The number of keys.
     pub keys: u64,

@@ -1,4 +1,5 @@
-//! The answers to queries. No answer takes long, or is too large for a frame.
+//! Answers the basic queries of the `kv` machine. Long answers are split into pages, so that no answer takes long to
+//! compute or is too large for a network frame.
 
 use super::commands::{Committed, Refused};
 use core::cell::LazyCell;
@@ -20,24 +21,27 @@ use margay_machine::{Answer, View};
 /// A page ends when it has this many bytes. Test: `pages_of_a_pinned_state_add_up_to_it`.
 const PAGE_BYTES_MAX: usize = 512 << 10;
 
-/// A page ends when it has looked at this many keys or changes. Test: `pages_of_a_pinned_state_add_up_to_it`.
+/// A page ends when this many keys or changes have been visited for it. Test: `pages_of_a_pinned_state_add_up_to_it`.
 pub(super) const PAGE_VISITS_MAX: usize = 2_048;
 
-/// Up to this many keys are asked where they change next, which spares reading the changes of all others.
-/// Test: `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
+/// If a `Changes` query covers at most this many keys, a page that ends among changes of other keys looks up the next
+/// change of each covered key. The next page starts there, and skips the changes in between. Test:
+/// `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
 const SKIP_KEYS_MAX: usize = 4_096;
 
-/// A count of an older state undoes up to this many changes. Beyond that, its keys are counted page by page.
-/// Test: `one_page_counts_all_keys_unless_its_state_is_long_past`.
+/// The keys of an older state are counted by starting from the current count and undoing up to this many changes. For a
+/// state that is further back, the keys are counted page by page. Test:
+/// `one_page_counts_all_keys_unless_its_state_is_long_past`.
 pub(super) const UNDONE_CHANGES_MAX: usize = 16_384;
 
-/// To step over so few keys or changes is cheaper than any short cut.
+/// Below this number of keys or changes, visiting them one by one is cheaper than any shortcut.
 const STEPS_MIN: usize = 32;
 
-/// What a pair has of a long value. Test: `a_large_transaction_comes_in_two_pieces`.
+/// The maximum number of bytes of a long value that a pair normally contains. Test:
+/// `a_large_transaction_comes_in_two_pieces`.
 const VALUE_HEAD_BYTES_MAX: usize = 128 << 10;
 
-/// The encoded numbers of a pair have at most this many bytes.
+/// The maximum encoded size of a pair, apart from its key and its value.
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
 fn pair<'a>(
@@ -62,7 +66,8 @@ const fn pair_bytes(pair: &Pair<'_>) -> usize {
     pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
 }
 
-/// `count_from` may know how many keys there are from one on.
+/// Fills `page` from the keys in `found`. `count_from` returns the number of keys from a given key on, or `None` if it
+/// cannot count them cheaply. It is used for the keys beyond the query's limit.
 fn fill<'a>(
     page: &mut Page<'a>,
     (range, head_bytes): (&Range<'_>, usize),
@@ -95,17 +100,17 @@ fn fill<'a>(
     }
 }
 
-/// Which version a change comes with.
+/// Selects which previous version of a key is returned with a change.
 #[derive(Clone, Copy)]
 pub(super) enum PreviousVersion {
-    /// The one that it has replaced.
+    /// The version that the change replaced.
     OfChange,
-    /// The one before its revision.
+    /// The version that the key had before the change's whole revision.
     OfRevision,
 }
 
 impl Kv {
-    /// A pair has at most `head_bytes` of its value.
+    /// Returns one page of a range. Each pair contains at most `head_bytes` of its value.
     pub(super) fn range(&self, range: &Range<'_>, head_bytes: usize) -> Result<Page<'_>, Refused> {
         let (history, versions) = (&self.state.history, &self.state.versions);
         let now = Position::after(history.revision());
@@ -159,7 +164,8 @@ impl Kv {
             visits += 1;
             if !query.keys.contains(key.borrow()) {
                 misses += 1;
-                // By now, asking the keys costs no more than these misses have.
+                // At this point, looking up the next change of each covered key costs no more than these misses have
+                // cost.
                 if misses >= STEPS_MIN && misses >= *key_count {
                     listed = versions.changes(versions.next_change(query.keys, position));
                 }
@@ -265,7 +271,7 @@ impl Answer<Check<'_>> for Kv {
     }
 }
 
-/// It cannot be refused, so it is empty while users are enabled. So is the next.
+/// This query's answer cannot express a refusal, so the answer is empty while users are enabled.
 impl Answer<Leases> for Kv {
     type Output<'a> = Vec<i64>;
 
@@ -282,6 +288,7 @@ impl Answer<Leases> for Kv {
     }
 }
 
+/// This query's answer cannot express a refusal, so the answer is empty while users are enabled.
 impl Answer<Attached<'_>> for Kv {
     type Output<'a> = Vec<&'a [u8]>;
 

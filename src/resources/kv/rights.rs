@@ -1,4 +1,5 @@
-//! What one caller may do. Permissions add up over all roles, so ranges that touch each other cover their union.
+//! Checks whether a caller may read or write keys of a `kv` store. A user has the union of the permissions of all the
+//! user's roles, so adjacent or overlapping permissions can together cover a requested range.
 
 use super::accounts::{Accounts, ROOT, User};
 use super::auth::{Access, Caller, Denial, Permission};
@@ -10,13 +11,13 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cell::OnceCell;
 
-/// The rights of a caller who is known.
+/// The rights of an identified caller.
 #[derive(Clone, Copy)]
 pub(super) struct Rights<'a> {
     accounts: &'a Accounts,
-    /// `None` if the caller is above all users.
+    /// The caller's user name. `None` if the caller is unrestricted, because it is the owner or users are not enabled.
     name: Option<&'a str>,
-    /// `None` also if a certificate names nobody who exists.
+    /// The caller's account. `None` if `name` is `None`, or if a certificate names a user that does not exist.
     user: Option<&'a User>,
     is_root: bool,
 }
@@ -65,7 +66,7 @@ impl<'a> Rights<'a> {
         AllowedKeys::new(self, access).require(keys)
     }
 
-    /// The right to each key of a lease.
+    /// Checks that the caller has `access` to every key of a lease.
     pub(super) fn require_lease(
         self,
         access: Access,
@@ -75,7 +76,7 @@ impl<'a> Rights<'a> {
         AllowedKeys::new(self, access).require_lease(leases, id)
     }
 
-    /// The rights to both branches, whichever is taken.
+    /// Checks that the caller has the rights for all steps of a transaction, including the branches that are not taken.
     pub(super) fn require_transaction(
         self,
         transaction: &Transaction<'_>,
@@ -110,21 +111,23 @@ impl<'a> Rights<'a> {
             })
     }
 
-    /// The permissions of each role, in the order of their first keys.
+    /// Returns the permissions of each of the caller's roles. Each list is sorted by first key.
     fn roles(self) -> impl Iterator<Item = &'a Vec<Permission>> {
         let roles = self.user.into_iter().flat_map(|it| &it.roles);
         roles.filter_map(move |role| self.accounts.roles.get(role.as_str()))
     }
 }
 
-/// The first key of a range, and the first one after it unless it has no end.
+/// A range of keys: its first key, and its exclusive end, or `None` if it is unbounded.
 type Span<'a> = (&'a [u8], Option<Vec<u8>>);
 
-/// The keys that a caller may read, or write. One request may ask thousands of times about thousands of permissions.
+/// The keys to which a caller has one kind of access. One request may check thousands of keys against thousands of
+/// permissions, so the permissions are merged into sorted spans when needed.
 struct AllowedKeys<'a> {
     rights: Rights<'a>,
     access: Access,
-    /// The union of the permissions, in order and with gaps between them. Most requests do without it.
+    /// The union of the permissions, as sorted spans that do not touch each other. It is computed lazily, because most
+    /// requests do not need it.
     spans: OnceCell<Vec<Span<'a>>>,
 }
 
@@ -146,7 +149,8 @@ impl<'a> AllowedKeys<'a> {
         has_all.then_some(()).ok_or(Denial::Forbidden)
     }
 
-    /// It takes a step for each span with keys of the lease, however many keys there are.
+    /// Checks that every key of a lease is allowed. This takes one step for each span that contains keys of the lease,
+    /// however many keys there are.
     fn require_lease(&self, leases: &LeaseTable, id: i64) -> Result<(), Denial> {
         let mut from = (!self.rights.is_root).then_some(&[][..]);
         while let Some(key) = from.and_then(|from| leases.keys(id, from).next()) {
@@ -155,7 +159,8 @@ impl<'a> AllowedKeys<'a> {
         Ok(())
     }
 
-    /// Nearly always, the permission of a role that begins last before the keys has all of them.
+    /// Returns whether a single permission covers all of `keys`. This fast path tries only one permission of each role:
+    /// the last one that begins at or before the first key. That is nearly always enough.
     fn is_in_nearest(&self, keys: Keys<'_>) -> bool {
         let has_all = |it: &Permission| match (it.keys(), keys) {
             (own, Keys::One(key)) => own.contains(key),
@@ -171,7 +176,8 @@ impl<'a> AllowedKeys<'a> {
             .any(|it| self.is_given_by(it) && has_all(it))
     }
 
-    /// The end of the span that has this key.
+    /// Returns the exclusive end of the span that contains `key`, or `None` if that span is unbounded. Fails if no span
+    /// contains the key.
     fn reach(&self, key: &[u8]) -> Result<Option<&[u8]>, Denial> {
         let spans = self.spans.get_or_init(|| self.merge());
         let before = spans[..spans.partition_point(|it| it.0 <= key)].last();

@@ -1,27 +1,33 @@
-//! A queue whose items keep their numbers, and whose copies share its blocks.
+//! A FIFO queue whose items have stable numbers, and which is cheap to clone.
+//!
+//! The history of a `kv` store is kept in such queues, and is cloned for each checkpoint. So the items are stored in
+//! blocks, which the clones share.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem;
 
-/// A copy costs a count for each block, and the items of two.
+/// The number of items in a block. A clone increments one reference count for each block, and copies the items at the
+/// two ends, which are at most two blocks' worth.
 const BLOCK_ITEMS: usize = 128;
 
-/// The number of an item. Numbers wrap around, so one that is kept for billions of pushes may name another item.
+/// The number of an item, which stays the same when earlier items are removed. Numbers wrap around, so a number that is
+/// kept for billions of pushes may refer to another item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ItemNumber(u32);
 
 impl ItemNumber {
-    /// No item of a new sequence has it.
+    /// A number that no item of a new sequence has.
     pub(super) const NONE: Self = Self(u32::MAX);
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Sequence<T> {
-    /// The ends belong to this copy alone, so that a change need not ask whether they are shared.
+    /// The oldest items. `front` and `back` are not shared with clones, so that `pop` and `push` usually need not check
+    /// for sharing.
     front: VecDeque<T>,
-    /// Each is full.
+    /// The items between `front` and `back`. Each block is full.
     blocks: VecDeque<Arc<Vec<T>>>,
     back: Vec<T>,
     first: u32,
@@ -53,22 +59,22 @@ impl<T: Clone> Sequence<T> {
         self.len
     }
 
-    /// The number of the item at this place, counted from the first one.
+    /// Returns the number of the item at `index`, where the oldest item has the index 0.
     pub(super) const fn number_at(&self, index: u32) -> ItemNumber {
         ItemNumber(self.first.wrapping_add(index))
     }
 
-    /// The number that the next item gets.
+    /// Returns the number that the next pushed item will get.
     pub(super) const fn end(&self) -> ItemNumber {
         self.number_at(self.len)
     }
 
-    /// A number that names no item.
+    /// Returns a number that refers to no item.
     pub(super) const fn none(&self) -> ItemNumber {
         self.number_at(u32::MAX)
     }
 
-    /// The place of a number; beyond all items if it names none.
+    /// Returns the index of the item with this number. If there is no such item, the result is at least `len`.
     pub(super) const fn index_of(&self, number: ItemNumber) -> u32 {
         number.0.wrapping_sub(self.first)
     }
@@ -106,7 +112,8 @@ impl<T: Clone> Sequence<T> {
     }
 
     pub(super) fn push(&mut self, item: T) -> ItemNumber {
-        // So many items would take over a hundred gigabytes. A number that has left must not look like a new one.
+        // The number of a removed item must not look like that of a new item. Reaching this limit would take over a
+        // hundred gigabytes.
         assert!(self.len < u32::MAX / 2, "a sequence has {} items", self.len);
         let number = self.end();
         if self.back.len() == BLOCK_ITEMS {
@@ -128,7 +135,7 @@ impl<T: Clone> Sequence<T> {
         Some(item)
     }
 
-    /// The number of items at the front for which this holds.
+    /// Returns the number of leading items for which `is_before` holds, by binary search.
     pub(super) fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> u32 {
         let (mut low, mut high) = (0, self.len);
         while low < high {

@@ -1,40 +1,51 @@
-//! How much history a store keeps when it, or its node, is short of room.
+//! Decides how much history a `kv` store keeps when the store is close to its size limit, or when its nodes are short
+//! of disk space or memory.
+//!
+//! A compaction frees history only after a *grace period*, in which reads in progress can finish. So the store must
+//! compact before it is full.
 
 use super::versions::Versions;
 use margay_machine::Shortage;
 
-/// A store with less room than this share of its limit is nearly full.
+/// A store is nearly full if its free space is below its size limit divided by this number.
 const NEARLY_FULL_DIVISOR: u64 = 10;
-/// History up to this share of the limit stays until a put is refused.
+/// A nearly full store may keep history up to its size limit divided by this number, until a put is refused.
 const KEPT_HISTORY_DIVISOR: u64 = 100;
-/// A history up to this size stays when the nodes are full.
+/// A history of at most this size is kept even when the nodes are full.
 const KEPT_HISTORY_BYTES_MAX: u64 = 512 << 10;
-/// While memory is tight, deletions wait for the cleanup of a larger history that has more versions than this.
+/// While memory is tight, deletions are refused if the history has more versions than this, and is larger than
+/// `KEPT_HISTORY_BYTES_MAX`. The history must be freed first.
 pub(super) const TIGHT_VERSIONS_MAX: usize = 4_096;
-/// A compaction keeps the changes of its own revision for watchers, unless they hold more than this. After the deletion
-/// of everything, no later revision may come while the nodes are full.
+/// A compaction keeps the changes of the compacted revision itself, for watchers, unless they take more than this many
+/// bytes. Large changes cannot be left until a later revision is compacted: after a deletion of all keys, no later
+/// revision may come while the nodes are full.
 pub(super) const FLOOR_BYTES_MAX: u64 = 4 << 20;
-/// So many of the newest revisions keep their whole grace when writers outrun the compaction. One of them may be a
-/// huge deletion, whose caller still reads the old values.
+/// The minimum number of newest revisions that stay uncompacted when the grace period is shortened because writers
+/// outrun the compaction. One of these revisions may be a huge deletion whose caller is still reading the old values.
 pub(super) const SPARED_REVISIONS: u64 = 128;
 
-/// About what the history adds to the memory of a key that is deleted.
+/// The approximate memory that the history needs for each deleted key, in addition to the memory of the live key.
 pub(super) const DELETION_BYTES: usize = 256;
 
-/// A deleted key takes more memory than a living one, until it is compacted.
+/// Returns whether deletions must be refused until the history has been freed. A deleted key takes more memory than a
+/// live key until it is compacted.
 pub(super) fn must_compact_first(versions: &Versions, shortage: Shortage) -> bool {
     shortage.is_memory_tight
         && versions.past_count() > TIGHT_VERSIONS_MAX
         && versions.history_bytes() > KEPT_HISTORY_BYTES_MAX
 }
 
-/// Can full nodes gain anything here? The list of changes takes memory, too, and is reclaimed in its order.
+/// Returns whether full nodes would gain anything from cleaning this store. Changes below `floor`, which only remain to
+/// be reclaimed, count too: the list of changes takes memory itself, and is reclaimed only from its front.
 pub(super) fn is_worth_cleaning(versions: &Versions, floor: u64) -> bool {
     versions.history_bytes() > KEPT_HISTORY_BYTES_MAX || versions.has_changes_before(floor)
 }
 
-/// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
-/// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
+/// Returns the history size above which the store compacts half of its history.
+///
+/// In a nearly full store, the history must not be larger than the free space, or puts would be refused before the
+/// grace period is over. A very small history is kept anyway, because freeing it is not worth ending the watchers that
+/// lag behind.
 pub(super) fn history_bytes_max(usual: u64, used_bytes: u64, bytes_max: u64) -> u64 {
     let free_bytes = bytes_max.saturating_sub(used_bytes);
     match is_nearly_full(used_bytes, bytes_max) {
@@ -43,8 +54,9 @@ pub(super) fn history_bytes_max(usual: u64, used_bytes: u64, bytes_max: u64) -> 
     }
 }
 
-/// Might history fill the store during another whole grace? With slow writers it is halved right at its limit. So a
-/// history well above the limit has grown faster than the last compaction has freed it.
+/// Returns whether the history might fill the store during another full grace period. With slow writers, the history is
+/// halved as soon as it reaches its limit. So a history that is well above the limit has grown faster than the last
+/// compaction freed it.
 pub(super) const fn is_growing_too_fast(
     history_bytes: u64,
     history_bytes_max: u64,

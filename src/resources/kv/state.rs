@@ -1,4 +1,5 @@
-//! The state of a store, and how older versions of the machine wrote it: without its last fields.
+//! Defines the state of a `kv` store that goes into a checkpoint. Also reads and writes the encodings of older versions
+//! of the machine, which lack the last fields.
 
 use super::accounts::Accounts;
 use super::grace::LeaseGrace;
@@ -10,7 +11,7 @@ use crate::shared_bytes::SharedBytes;
 use margay_machine::{Arena, Decode, DecodeError, Encode, Sink, Stream, shared};
 use serde::{Deserialize, Serialize};
 
-/// The frozen state of a store.
+/// The state of a `kv` store, as a checkpoint contains it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct State {
     pub(super) history: History,
@@ -18,42 +19,48 @@ pub struct State {
     pub(super) versions: Versions,
     pub(super) leases: LeaseTable,
     pub(super) id: u64,
-    /// The era of the last entry; `None` before the first.
+    /// The era of the last applied entry, or `None` before the first. A group begins a new era when its log indexes may
+    /// have gone back, as after a restore.
     pub(super) era: Option<u32>,
-    /// Whether the group had timers at the last entry. One of an old cluster gets them when its upgrade is finalized.
+    /// Whether the group supported timers at the last applied entry. A group of an old cluster gets timers when the
+    /// cluster's upgrade is finalized.
     pub(super) has_timers: bool,
+    /// The sessions that receive `Moved` events.
     pub(super) listeners: shared::Map<u64, ()>,
-    /// The ticket and the piece of each session.
+    /// The ticket and the bytes of each pending `Stage` command, by session.
     pub(super) staged: shared::Map<u64, (u64, SharedBytes)>,
     pub(super) added: Version3State,
     pub(super) grace: LeaseGrace,
 }
 
-/// What version 3 has added. Under older versions it stays empty.
+/// The state that version 3 of the machine added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Version3State {
-    /// Queries are not told the version.
+    /// Whether the group runs at least version 3. This is stored because queries have no access to the version.
     pub(super) is_in_force: bool,
     pub(super) accounts: Accounts,
     pub(super) uploads: Uploads,
-    /// The sessions for which the floor of the history stays where it is.
+    /// The sessions that have pinned the history, so that compacted changes are not freed yet.
     pub(super) pins: shared::Map<u64, ()>,
-    /// The size of the last write that found the store full, unless one has fitted since.
+    /// The size of the last write that was refused because the store was full. It is 0 if a write has fitted since, or
+    /// if the alarm was cleared.
     pub(super) refused_bytes: u64,
     pub(super) arrival: PendingImport,
 }
 
-/// What an imported store has yet to do.
+/// The parts of an import that take effect only when the imported store goes into service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct PendingImport {
-    /// The entry that opens the group does not raise the revision. Any later restore does.
+    /// Whether the entry that opens the group for clients leaves the revision unchanged. Any later restore raises the
+    /// revision as usual.
     pub(super) keeps_revision: bool,
-    /// The seconds that each lease has left. They begin with the first session: nobody could renew them before.
+    /// The seconds that each imported lease has left. The countdown starts when the first session opens, because no
+    /// client could renew the lease before that.
     pub(super) waiting: shared::Map<i64, u64>,
 }
 
 impl PendingImport {
-    /// Returns whether there were any.
+    /// Starts the countdown of the imported leases. Returns whether there were any.
     pub(super) fn start_leases(&mut self, leases: &mut LeaseTable, now_ns: u64) -> bool {
         let waiting = core::mem::take(&mut self.waiting);
         for (id, seconds) in waiting.iter() {

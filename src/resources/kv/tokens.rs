@@ -1,4 +1,5 @@
-//! The tokens of users who have logged in. Times are log times.
+//! Stores the login tokens of the users of a `kv` store. Times are log times, which are readings of the group's
+//! replicated clock.
 
 use super::auth::TokenHash;
 use super::bounds::{TOKENS_AT_ONCE_MAX, TOKENS_MAX};
@@ -7,10 +8,11 @@ use alloc::vec::Vec;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// How long an idle token is valid. It is etcd's five minutes, and the time in which a door tells of a use.
+/// The time after which an unused token expires. It is etcd's five minutes, plus the time that an etcd proxy may take
+/// to report a use.
 pub(super) const IDLE_NS: u64 = 305_000_000_000;
 
-/// Each token has its user, and the time at which it ends.
+/// The valid tokens, each with its user and its deadline.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Tokens {
     tokens: shared::Map<TokenHash, (String, u64)>,
@@ -45,7 +47,7 @@ impl Tokens {
         }
     }
 
-    /// Ends up to `count` tokens whose time is over.
+    /// Removes up to `count` tokens whose deadline has passed.
     pub(super) fn expire(&mut self, now_ns: u64, count: usize) {
         for _ in 0..count {
             let Some((&(_, token), ())) = self.deadlines.first().filter(|(it, ())| it.0 <= now_ns)

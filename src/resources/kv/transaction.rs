@@ -1,4 +1,8 @@
-//! Transactions: which way one takes, whether it may, and its changes. A long one does that a slice at a time.
+//! Runs a transaction of the `kv` machine in two phases. `plan` evaluates the comparisons and validates the steps that
+//! are taken. `execute` then makes the changes.
+//!
+//! A long transaction must not block its thread, so both phases work in slices, between which the machine can pause.
+//! The size of a slice is given as *fuel*: one unit is about the work for one key.
 
 use super::accounts::require;
 use super::bounds::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, LONG_KEY_BYTES_MAX, STEPS_MAX};
@@ -13,10 +17,11 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 
-/// The keys that are compared or changed between two pauses: a few milliseconds. It has no effect on any result.
+/// The fuel of a slice: the number of keys that are compared or changed between two pauses, which takes a few
+/// milliseconds. This number does not affect any result.
 pub(super) const SLICE_KEYS: usize = 4_096;
 
-/// To copy so much of a value takes as long as to change a key.
+/// Copying this many bytes of a value takes as long as changing one key, and so costs one unit of fuel.
 const VALUE_BYTES_PER_KEY: usize = 2 << 10;
 
 /// The limits of a transaction.
@@ -28,13 +33,13 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    /// Those of the plain operations.
+    /// The limits of a `Txn` that is sent on its own.
     pub(super) const PLAIN: Self = Self {
         steps: STEPS_MAX,
         keys: KEYS_AT_ONCE_MAX,
         key_bytes: KEY_BYTES_MAX,
     };
-    /// Those of a [`Transaction`](super::Transaction).
+    /// The limits of a [`Transaction`](super::Transaction).
     pub(super) const WIDE: Self = Self {
         steps: usize::MAX,
         keys: usize::MAX,
@@ -42,30 +47,35 @@ impl Bounds {
     };
 }
 
-/// How far a transaction is. It is checked whole, against the state before it, before it changes anything.
+/// The progress of a transaction. The whole transaction is validated against the state before it, and only then makes
+/// its first change.
 #[derive(Debug)]
 pub(super) struct TransactionRun {
     bounds: Bounds,
-    /// The step to check next.
+    /// The index of the next step to validate.
     next: usize,
-    /// The second branches that lie ahead and are not taken, the nearest last.
+    /// The start and end indexes of the `else` branches that lie ahead and must be skipped. The nearest branch is last.
     skipped: Vec<(usize, usize)>,
-    /// In an `If`: the comparisons that have held, and the key at which the next one goes on.
+    /// The progress within an `If`: the number of comparisons that have held, and the key at which the next comparison
+    /// resumes.
     compared: (usize, Option<SharedBytes>),
-    /// The numbers of the steps that are taken, and their results so far.
+    /// The indexes of the steps that are taken. `results` has their results so far.
     taken: Vec<usize>,
     results: Vec<u32>,
-    /// Of the taken steps, the last one that sets or deletes each single key, and those that delete ranges. They are
-    /// noted only for a put that keeps a value or a lease, up to the step `noted`.
+    /// For each single key, the index of the last taken step that sets its value or deletes it. `range_deletions` has
+    /// the indexes of the taken steps that delete ranges. Both are filled lazily, when a put keeps a value or a lease,
+    /// and cover the first `noted` taken steps.
     last_writes: BTreeMap<SharedBytes, usize>,
     range_deletions: Vec<usize>,
     noted: usize,
-    /// What the steps so far need.
+    /// The number of keys that have counted towards the limit so far.
     key_count: usize,
+    /// The number of puts so far that attach a key to another lease.
     attachments: usize,
     bytes: u64,
-    /// The taken steps that have made all their changes, and the position of the next change.
+    /// The number of taken steps that have made all their changes.
     done: usize,
+    /// The position of the next change.
     position: Position,
 }
 
@@ -90,17 +100,17 @@ impl TransactionRun {
         })
     }
 
-    /// The room that its puts take.
+    /// Returns the space that the transaction's puts need in the store.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Has it begun to make changes?
+    /// Returns whether the transaction has begun to make changes.
     pub(super) const fn has_begun(&self) -> bool {
         self.done > 0 || self.position.change > 0
     }
 
-    /// Checks steps while there is `fuel`. Returns whether all are checked.
+    /// Validates steps and evaluates comparisons until `fuel` runs out. Returns whether all steps are validated.
     pub(super) fn plan(
         &mut self,
         state: &State,
@@ -116,7 +126,7 @@ impl TransactionRun {
             match step {
                 _ if *fuel == 0 => return Ok(false),
                 Step::Put(put) => self.check_put(state, txn, put)?,
-                // Keys are counted only where there is a limit.
+                // The keys of a deletion are counted only if their number is limited.
                 Step::Delete(_) if self.bounds.keys == usize::MAX => {}
                 Step::Delete(keys) => state
                     .versions
@@ -149,7 +159,7 @@ impl TransactionRun {
         Ok(true)
     }
 
-    /// Makes changes while there is `fuel`. Returns whether all are made.
+    /// Makes changes until `fuel` runs out. Returns whether all changes are made.
     pub(super) fn execute(&mut self, state: &mut State, txn: &Txn<'_>, fuel: &mut usize) -> bool {
         while let Some(step) = self.taken.get(self.done).map(|it| &txn.steps[*it]) {
             let first = self.position.change;
@@ -184,7 +194,7 @@ impl TransactionRun {
         true
     }
 
-    /// Its output, if the store is at `revision` now.
+    /// Returns the output of the transaction. `revision` is the current revision of the store.
     pub(super) fn into_output(self, revision: u64) -> Committed {
         Committed {
             revision,
@@ -202,7 +212,7 @@ impl TransactionRun {
         require(self.key_count <= self.bounds.keys, Refused::TooLarge)
     }
 
-    /// `None` if the fuel has run out.
+    /// Returns whether all comparisons hold, or `None` if the fuel ran out first.
     fn all_hold(
         &mut self,
         state: &State,
@@ -261,7 +271,8 @@ impl TransactionRun {
         Ok(())
     }
 
-    /// What the steps so far make of a key's value; `None` if they leave the key deleted.
+    /// Returns the value that `key` will have after the steps taken so far, given its current `value`. Returns `None`
+    /// if those steps leave the key deleted.
     fn value_after<'a>(&mut self, txn: &Txn<'a>, key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
         for &number in &self.taken[core::mem::replace(&mut self.noted, self.taken.len())..] {
             match txn.steps[number] {

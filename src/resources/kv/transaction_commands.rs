@@ -1,4 +1,8 @@
-//! The commands that run a transaction, and what leaders ask about them.
+//! Implements the commands of the `kv` machine that run a transaction. Also estimates the space that a transaction
+//! needs, which the leader uses to decide whether to accept it.
+//!
+//! A long transaction runs in slices. Between two slices, the callback can *pause*: it saves its progress, returns, and
+//! is called again for the same log entry.
 
 use super::bounds::{KEYS_AT_ONCE_MAX, STAGED_MAX};
 use super::commands::{Committed, Refused, Stage, Staged, Step, Txn};
@@ -14,7 +18,8 @@ use core::borrow::Borrow;
 use margay_machine::{Apply, Commit, Context, Decode, Shortage};
 
 impl Kv {
-    /// Which way a transaction would take. A query cannot pause, so it has the plain limits.
+    /// Returns which branches a transaction would take, without running it. A query cannot pause, so the lower limits
+    /// of `Bounds::PLAIN` apply.
     pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
         let revision = self.state.history.revision();
         let mut run = TransactionRun::new(txn, Bounds::PLAIN, revision)?;
@@ -23,7 +28,7 @@ impl Kv {
         Ok(run.into_output(revision))
     }
 
-    /// Runs a transaction, or goes on with the one that has paused.
+    /// Runs a transaction, or resumes the transaction that has paused.
     pub(super) fn commit(
         &mut self,
         txn: &Txn<'_>,
@@ -47,7 +52,8 @@ impl Kv {
             history.advance();
         }
         let committed = run.into_output(history.revision());
-        // Writers help, so that reclaiming keeps up with any number of them.
+        // Each transaction also reclaims some compacted history, so that reclaiming keeps up with any number of
+        // writers.
         versions.reclaim(
             history.floor(),
             (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE),
@@ -55,14 +61,15 @@ impl Kv {
         Ok(committed)
     }
 
-    /// Returns whether the transaction has made all its changes.
+    /// Runs one slice of a transaction. Returns whether the transaction has made all its changes.
     fn run_slice(
         &mut self,
         run: &mut TransactionRun,
         txn: &Txn<'_>,
         version: u32,
     ) -> Result<bool, Refused> {
-        // A long transaction is decoded again after each pause, which should not take most of its time.
+        // The transaction is decoded again after each pause. A long transaction gets larger slices, so that decoding
+        // does not take most of the time.
         let fuel = &mut SLICE_KEYS.max(txn.steps.len() / 16);
         if !run.plan(&self.state, txn, fuel)? {
             return Ok(false);
@@ -73,7 +80,8 @@ impl Kv {
             let State {
                 history, versions, ..
             } = &mut self.state;
-            // Halving takes a grace for each step, and frees nothing while the room is held by the newest revisions.
+            // The store is full, so compact the whole history. Halving it would take a grace period (the delay before
+            // compacted history is freed) for each step, and would free nothing if the newest revisions hold the space.
             if versions.history_bytes() > self.limits.history_bytes() * u64::from(version == 1) {
                 let _ = history.compact(history.revision());
             }
@@ -82,7 +90,7 @@ impl Kv {
         Ok(run.execute(&mut self.state, txn, fuel))
     }
 
-    /// The number of keys in each range that a transaction may delete.
+    /// Returns the number of keys in each range that a transaction may delete. Deletions of single keys are left out.
     fn deletion_sizes(&self, txn: &Txn<'_>) -> impl Iterator<Item = usize> {
         txn.steps.iter().filter_map(|step| match step {
             Step::Delete(keys) if !matches!(keys, Keys::One(_)) => {
@@ -92,7 +100,7 @@ impl Kv {
         })
     }
 
-    /// About the memory that the deletions of a [`Transaction`](super::Transaction) take.
+    /// Estimates the memory that the range deletions of a [`Transaction`](super::Transaction) need.
     pub(super) fn deletion_bytes(&self, txn: &Txn<'_>) -> usize {
         let count: usize = self.deletion_sizes(txn).sum();
         count.min(self.state.versions.live.len()) * DELETION_BYTES
@@ -112,7 +120,7 @@ impl Apply<Txn<'_>> for Kv {
     }
 
     fn growth_bytes(&self, txn: &Txn<'_>) -> usize {
-        // A deletion of more keys is refused.
+        // A deletion of more than `KEYS_AT_ONCE_MAX` keys will be refused, and so needs no memory.
         let allowed = self
             .deletion_sizes(txn)
             .filter(|it| *it <= KEYS_AT_ONCE_MAX);

@@ -1,4 +1,5 @@
-//! Applies and answers the operations about uploads.
+//! Implements the operations with which a client uploads a long transaction in pieces, runs it, and reads its results.
+//! `uploads` defines them, and stores the pieces.
 
 use super::auth::As;
 use super::commands::{Committed, Refused, Transaction};

@@ -1,4 +1,7 @@
-//! Transactions that are too long for one command, or whose results are too long for one output.
+//! Supports transactions that are too long for one command, or whose results are too long for one output.
+//!
+//! A client sends the encoded transaction in pieces with `Upload`, runs it with `Uploaded`, and reads the remaining
+//! results with `LaterSteps`. A *ticket* identifies the upload in these operations. A session has at most one upload.
 
 use super::accounts::require;
 use super::bounds::{DIRECT_STEPS_MAX, UPLOAD_BYTES_MAX};
@@ -9,42 +12,44 @@ use core::borrow::Borrow;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// An upload that has not changed for this long makes way for others.
+/// An upload that has not changed for this long is discarded when another session uploads a piece.
 const ABANDONED_NS: u64 = 60_000_000_000;
 
-/// The results of one [`LaterSteps`].
+/// The maximum number of step results in the answer to one [`LaterSteps`].
 const PAGE_STEPS_MAX: usize = 65_536;
 
-/// Adds a piece to the encoded [`Transaction`](super::Transaction) of this session, and returns its ticket.
+/// Appends a piece to the encoded [`Transaction`](super::Transaction) that this session is uploading. Returns the
+/// ticket that identifies the upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Upload<'a>(
-    /// The ticket. 0 drops the session's last upload, and begins another unless the piece is empty.
+    /// The ticket of the upload. 0 discards the session's previous upload, and starts a new one unless the piece is
+    /// empty.
     pub u64,
-    /// The piece.
+    /// The next bytes of the encoded transaction.
     #[serde(serialize_with = "whole")]
     pub &'a [u8],
 );
 
-/// Runs the transaction that was uploaded. Send it with [`As`](super::As). Its output has at most
-/// [`DIRECT_STEPS_MAX`] steps; if it has that many, [`LaterSteps`] reads the others.
+/// Runs the transaction that was uploaded. Send it with [`As`](super::As). The output has the results of at most
+/// [`DIRECT_STEPS_MAX`] steps. If it has that many, read the others with [`LaterSteps`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Uploaded(
-    /// The ticket.
+    /// The ticket that `Upload` returned.
     pub u64,
-    /// Whether it may delete ranges of keys. The leader then looks whether it has the memory for that.
+    /// Whether the transaction may delete ranges of keys. If so, the leader checks that it has enough memory for that.
     pub bool,
 );
 
-/// Asks for a page of [`Committed::steps`](super::Committed::steps), in the session of the upload. There are no more
-/// when the answer has none.
+/// Asks for a page of the [`Committed::steps`](super::Committed::steps) of an uploaded transaction. Send it in the
+/// session of the upload. An empty answer means that there are no more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct LaterSteps(
-    /// The ticket.
+    /// The ticket that `Upload` returned.
     pub u64,
-    /// The steps that the caller has.
+    /// The number of step results that the caller has already.
     pub u64,
 );
 
@@ -53,7 +58,7 @@ struct Slot {
     ticket: u64,
     changed_ns: u64,
     pieces: Vec<SharedBytes>,
-    /// Those of a transaction that has run, with four bytes each.
+    /// The results of all steps, four bytes each, after the transaction has run.
     steps: Option<SharedBytes>,
 }
 
@@ -71,7 +76,7 @@ fn bytes_of(shared: &SharedBytes) -> &[u8] {
     shared.borrow()
 }
 
-/// The upload of each session that has one.
+/// The current upload of each session, by session id.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Uploads(shared::Map<u64, Slot>);
 
@@ -151,7 +156,8 @@ impl Uploads {
             .collect())
     }
 
-    /// Keeps the steps that the output has no room for.
+    /// Truncates `steps` to the length that fits into an output, and stores the whole list for `LaterSteps`. Does
+    /// nothing if the list is shorter than that length.
     pub(super) fn cut(
         &mut self,
         session: u64,

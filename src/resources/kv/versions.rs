@@ -1,12 +1,16 @@
-//! The keys with all their versions that are not reclaimed.
+//! Stores the keys of a `kv` store, with all their versions that have not been reclaimed.
 //!
-//! Old versions and deletions stand apart from the living keys. So whatever works on the newest state, as all commands
-//! do, never has to step over history. A put searches the living keys, and appends to two sequences.
+//! The current versions (`live`) are stored apart from the *past*, which has the replaced versions and the deletions.
+//! So an operation on the newest state, as every command is, never has to skip over history. A put searches the live
+//! keys, and appends to two sequences: the past, and the list of changes.
+//!
+//! History is reclaimed from the front of the list of changes, up to the revision that is called the *floor*. Each
+//! change *owns* the past versions that are freed together with it.
 //!
 //! Invariants:
-//! * A change owns the version that it has replaced, and a deletion also its own version. The past has just the
-//!   versions that listed changes own, in their order.
-//! * A key is among the deleted ones if it does not live, and has a version in the past.
+//! * A change owns the version that it replaced. A deletion also owns the version that marks the key as deleted. The
+//!   past contains exactly the versions that the listed changes own, in the order of these changes.
+//! * A key is in `deleted` if it is not live, and has a version in the past.
 
 use super::keys::{Keys, Position};
 use super::past_versions::{PastVersions, Version};
@@ -22,20 +26,21 @@ use core::ops::Bound::{Included, Unbounded};
 use core::ops::Range;
 use margay_machine::shared::BytesMap;
 
-/// Size of a version besides its key and value, with its entry in the list of changes. All replicas must agree on it,
-/// so it is a constant and not a measurement.
+/// The size of a version apart from its key and value, including its entry in the list of changes. All replicas must
+/// agree on the size, so it is a constant and not a measurement.
 const VERSION_OVERHEAD_BYTES: u64 = 240;
 
-/// Keys that are deleted together. They fit into the nearest cache.
+/// The number of keys that a range deletion processes in one batch. A batch fits into the CPU's first-level cache.
 const RUN_KEYS: usize = 256;
 
-/// Reclaiming fetches what it will free this many changes ahead.
+/// The number of changes by which `reclaim` prefetches ahead of the change that it frees.
 const RECLAIM_AHEAD: u32 = 8;
 
-/// Later than any change.
+/// A position that is later than that of any change.
 const NEVER: Position = Position::new(u64::MAX, u32::MAX);
 
-/// The size of a version, as it counts towards the limit. The list of changes has the key a second time.
+/// Returns the size of a version, as it counts towards the store's limit. The key counts twice, because the list of
+/// changes has it too.
 pub(super) const fn version_bytes(key_bytes: usize, value_bytes: usize) -> u64 {
     2 * key_bytes as u64 + value_bytes as u64 + VERSION_OVERHEAD_BYTES
 }
@@ -49,12 +54,13 @@ fn ranks<V: Clone>(map: &BytesMap<SharedBytes, V>, keys: Keys<'_>, from: &[u8]) 
     start..keys.end().map_or(map.len(), |end| map.rank(Key::of(&end)))
 }
 
-/// A change of a key.
+/// An entry in the list of changes.
 #[derive(Clone, Debug)]
 pub(super) struct ChangeRecord {
     revision: u64,
     change: u32,
-    /// Where its versions begin in the past. They end where those of the next change begin.
+    /// The number of the first past version that this change owns. Its versions end where those of the next change
+    /// begin.
     pub(super) owns_from: ItemNumber,
     pub(super) key: SharedBytes,
 }
@@ -74,18 +80,19 @@ impl ChangeRecord {
     }
 }
 
-/// The versions of all keys. `stored` has their encoding.
+/// The versions of all keys. `versions_encoding` serializes them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Versions {
     pub(super) live: BytesMap<SharedBytes, Version>,
-    /// The last deletion of each key that does not live.
+    /// For each deleted key, the number of its last deletion in `past`.
     pub(super) deleted: BytesMap<SharedBytes, ItemNumber>,
     pub(super) past: PastVersions,
     pub(super) changes: Sequence<ChangeRecord>,
     pub(super) live_bytes: u64,
     pub(super) past_bytes: u64,
-    /// The part of `past_bytes` that the changes of the floor's own revision hold. It does not count towards the limit:
-    /// only a later revision can free it, and a full store without keys could never make one.
+    /// The part of `past_bytes` that the changes of the floor's own revision own. It does not count towards the store's
+    /// limit, because only a later revision can free it, and a full store without keys could never make such a
+    /// revision.
     pub(super) floor_bytes: u64,
 }
 
@@ -102,7 +109,7 @@ impl Versions {
         self.past_bytes - self.floor_bytes
     }
 
-    /// The size of all history, also of that which does not count towards the limit.
+    /// Returns the size of the whole history, including the part that does not count towards the limit.
     pub(super) const fn past_bytes(&self) -> u64 {
         self.past_bytes
     }
@@ -111,7 +118,7 @@ impl Versions {
         self.past.len() as usize
     }
 
-    /// Must be called when the floor has moved, before anything is reclaimed.
+    /// Recomputes `floor_bytes`. Must be called after the floor has moved, and before anything is reclaimed.
     pub(super) fn on_floor_moved(&mut self, floor: u64) {
         let index = |position| self.changes.partition_point(|it| it.position() < position);
         let indexes = index(Position::new(floor, 0))..index(Position::after(floor));
@@ -121,7 +128,7 @@ impl Versions {
             .sum();
     }
 
-    /// Where the versions are in the past that the change at this place owns.
+    /// Returns the indexes in `past` of the versions that the change at `index` owns.
     pub(super) fn indexes_owned_at(&self, index: u32) -> Range<u32> {
         let [start, end] = [index, index + 1].map(|index| {
             self.changes
@@ -131,7 +138,7 @@ impl Versions {
         start..end
     }
 
-    /// Those versions, with their key.
+    /// Returns the versions that the change at `index` owns, each with the key.
     pub(super) fn owned_at(&self, index: u32) -> impl Iterator<Item = (&SharedBytes, &Version)> {
         self.indexes_owned_at(index)
             .filter_map(move |at| Some((&self.changes.at(index)?.key, &self.past.at(at)?.version)))
@@ -145,7 +152,7 @@ impl Versions {
         let _ = self.live.prefetch(keys.map(Key::of));
     }
 
-    /// The living keys of a set, from `from` on.
+    /// Returns the live keys in `keys` from `from` on, with their versions.
     pub(super) fn living<'a: 'k, 'k>(
         &'a self,
         keys: Keys<'k>,
@@ -156,18 +163,18 @@ impl Versions {
         all.take_while(move |(key, _)| keys.contains((*key).borrow()))
     }
 
-    /// The ranks of those keys among all living ones.
+    /// Returns the ranks (indexes in sort order among all live keys) of the live keys in `keys` from `from` on.
     pub(super) fn ranks(&self, keys: Keys<'_>, from: &[u8]) -> Range<usize> {
         ranks(&self.live, keys, from)
     }
 
-    /// The number of a set's keys that are or were there.
+    /// Returns the number of keys in `keys` that are live, or are deleted but still have history.
     pub(super) fn count_all(&self, keys: Keys<'_>) -> usize {
         self.ranks(keys, &[]).len() + ranks(&self.deleted, keys, &[]).len()
     }
 
-    /// The number of a set's keys, from `from` on, that lived before a position. `None` if that would take a look at
-    /// more than `changes_max` changes.
+    /// Returns the number of keys in `keys`, from `from` on, that existed just before `position`. It undoes the later
+    /// changes, and returns `None` if there are more than `changes_max` of them.
     pub(super) fn count_before(
         &self,
         keys: Keys<'_>,
@@ -181,7 +188,7 @@ impl Versions {
         }
         let (mut count, mut end) = (self.ranks(keys, from).len() as u64, self.past.len());
         for record in since.rev().filter_map(|it| self.changes.at(it)) {
-            // A creation owns no version, a deletion two, and any other change one.
+            // A creation owns no version, a deletion owns two, and any other change owns one.
             let start = self.past.index_of(record.owns_from);
             let (owned, key) = (mem::replace(&mut end, start) - start, record.key.borrow());
             if owned != 1 && keys.contains(key) && key >= from {
@@ -191,7 +198,9 @@ impl Versions {
         Some(count)
     }
 
-    /// The version before a living one. That one may be so old that the number names a version of another key by now.
+    /// Returns the number of the predecessor of a live version, or a number that refers to nothing if there is none.
+    /// The stored link is not trusted if the live version's change has been reclaimed: numbers wrap around, so an old
+    /// link may refer to a version of another key.
     fn before_living(&self, version: &Version) -> ItemNumber {
         let is_listed = self
             .changes
@@ -204,7 +213,8 @@ impl Versions {
         }
     }
 
-    /// Each key of a set that is or was there, with its living version, and its newest one in the past.
+    /// Returns each live or deleted key in `keys` from `from` on, with its live version and the number of its newest
+    /// past version.
     pub(super) fn all<'a: 'k, 'k>(
         &'a self,
         keys: Keys<'k>,
@@ -224,7 +234,8 @@ impl Versions {
         })
     }
 
-    /// The newest of a key's versions that is early enough.
+    /// Returns the newest version of a key whose position satisfies `is_early`. `live` is the key's live version, and
+    /// `past` is the number of its newest past version.
     fn newest<'a>(
         &'a self,
         live: Option<&'a Version>,
@@ -236,7 +247,8 @@ impl Versions {
             .or_else(|| self.past.search(past, is_early).last().filter(is_meant))
     }
 
-    /// Each key of a set that is or was there, with the version that it had before a position, if any.
+    /// Returns each live or deleted key in `keys` from `from` on, with the version that it had just before `position`.
+    /// The version is `None` if the key did not exist then.
     pub(super) fn before<'a: 'k, 'k>(
         &'a self,
         keys: Keys<'k>,
@@ -249,7 +261,7 @@ impl Versions {
         })
     }
 
-    /// The version that a change made.
+    /// Returns the version of `key` that the change at `position` created.
     pub(super) fn made_at(&self, key: &SharedBytes, position: Position) -> Option<&Version> {
         let live = self.live.get(key);
         let past = live
@@ -259,12 +271,14 @@ impl Versions {
             .filter(|it| it.position() == position)
     }
 
-    /// The version that a listed change has replaced, given the one that it made.
+    /// Returns the version that `version` replaced, unless the key did not exist before. The change that created
+    /// `version` must still be listed.
     pub(super) fn replaced_by(&self, version: &Version) -> Option<&Version> {
         Some(&self.past.get(version.previous)?.version).filter(|it| !it.is_deletion())
     }
 
-    /// The version that a key had before the revision of a listed change, unless that revision has created the key.
+    /// Returns the version that a key had before the revision of `version`, unless that revision created the key. The
+    /// change that created `version` must still be listed.
     pub(super) fn before_revision_of(&self, version: &Version) -> Option<&Version> {
         let before = self.newest(None, version.previous, |it| it.revision < version.revision);
         before.filter(|it| !it.is_deletion() && version.created != version.revision)
@@ -277,7 +291,8 @@ impl Versions {
             .map(|it| (it.position(), &it.key))
     }
 
-    /// The first change of these keys from `from` on. It looks at each of them.
+    /// Returns the position of the first change to any of `keys` at or after `from`, or `NEVER`. This visits every key
+    /// in the range.
     pub(super) fn next_change(&self, keys: Keys<'_>, from: Position) -> Position {
         let first_of_each = self.all(keys, &[]).filter_map(|(_, live, past)| {
             let versions = live
@@ -301,7 +316,7 @@ impl Versions {
             .push(ChangeRecord::new(position, key.clone(), self.past.end()));
     }
 
-    /// Moves a version that has lived to the past.
+    /// Moves a version that was live to the past, and returns its number there.
     fn retire(&mut self, key: &SharedBytes, mut version: Version) -> ItemNumber {
         version.previous = self.before_living(&version);
         self.live_bytes -= bytes_of(key, &version);
@@ -309,7 +324,8 @@ impl Versions {
         self.past.append(version)
     }
 
-    /// Sets a key, and returns the lease that it had and the one that it has. `None` keeps what is there.
+    /// Sets a key, and returns the ids of its old and its new lease. A `value` or `lease` of `None` keeps the current
+    /// one.
     pub(super) fn put(
         &mut self,
         key: &SharedBytes,
@@ -348,7 +364,7 @@ impl Versions {
         leases
     }
 
-    /// Deletes a key, and returns the lease that it had.
+    /// Deletes a key, and returns the id of the lease that it had.
     pub(super) fn delete(&mut self, key: &SharedBytes, position: Position) -> i64 {
         let Some(old) = self.live.take(key) else {
             return 0;
@@ -358,7 +374,8 @@ impl Versions {
         lease
     }
 
-    /// Deletes up to `count` keys of a set, and returns how many. `on_deleted` gets each with the lease that it had.
+    /// Deletes the first `count` keys in `keys`, or all if there are fewer, and returns how many were deleted. Calls
+    /// `on_deleted` with each key and the id of its lease.
     pub(super) fn delete_first(
         &mut self,
         keys: Keys<'_>,
@@ -382,7 +399,7 @@ impl Versions {
         count
     }
 
-    /// Records the deletion of a version that was taken from the living ones.
+    /// Records the deletion of a key whose version `old` has already been removed from `live`.
     fn record_deletion(
         &mut self,
         key: &SharedBytes,
@@ -413,7 +430,8 @@ impl Versions {
         self.past.append(deletion)
     }
 
-    /// Makes a change of another system, whose earlier changes of the key may have been compacted.
+    /// Applies a change that is imported from another system. That system may have compacted the earlier changes of the
+    /// key.
     pub(super) fn import(&mut self, key: &SharedBytes, pair: &Pair<'_>, position: Position) {
         if pair.version > 0 {
             self.put(key, Some(pair.value), Some(pair.lease), position);
@@ -429,14 +447,15 @@ impl Versions {
         }
     }
 
-    /// Whether a change before this revision is still listed.
+    /// Returns whether the list of changes still has a change before `revision`.
     pub(super) fn has_changes_before(&self, revision: u64) -> bool {
         self.changes
             .at(0)
             .is_some_and(|first| first.revision < revision)
     }
 
-    /// Forgets up to `count` changes before a revision, with what only a read before them could see.
+    /// Removes up to `count` changes before `revision`, together with the versions that they own. Only a read of a
+    /// state before these changes could see those versions.
     pub(super) fn reclaim(&mut self, revision: u64, mut count: usize) {
         while count > 0
             && self.has_changes_before(revision)

@@ -1,4 +1,10 @@
-//! The encodings of [`Versions`], which have no links. Version 4 writes the history as it lies in memory:
+//! Encodes and decodes [`Versions`], the keys of a `kv` store with their history, for checkpoints.
+//!
+//! The *past* is the sequence of replaced versions and deletions. Each change *owns* the past version that it replaced,
+//! and a deletion also owns its own version. The links between the versions of a key are not encoded, but rebuilt after
+//! decoding.
+//!
+//! Version 4 of the machine writes the history in the order that it has in memory:
 //!
 //! ```text
 //!   live      key -> version
@@ -6,7 +12,7 @@
 //!   three sizes
 //! ```
 //!
-//! Older versions use `Serialize` and `Deserialize` of the type itself:
+//! Older versions of the machine use the `Serialize` and `Deserialize` implementations of the type itself:
 //!
 //! ```text
 //!   live      key -> version
@@ -15,7 +21,8 @@
 //!   three sizes
 //! ```
 //!
-//! The past is read in that order and then sorted in place, so that a start needs little more memory than the state.
+//! In the older encoding, the past is read in key order and then sorted in place, so that loading a checkpoint needs
+//! little more memory than the state itself.
 
 use super::keys::{Keys, Position};
 use super::past_versions::{PastVersion, PastVersions, Version};
@@ -70,7 +77,8 @@ impl Serialize for Versions {
     }
 }
 
-/// Reads a map, and gives each pair to the function. The trial of a checkpoint keeps none.
+/// Deserializes a map by passing each entry to a function. The entries are discarded instead if the checkpoint is being
+/// decoded only to verify it.
 struct ForEachEntry<'a, K, V>(&'a mut dyn FnMut(K, V));
 
 impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> DeserializeSeed<'de>
@@ -100,11 +108,12 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for ForEachEntr
     }
 }
 
-/// The position of the change that owns a version, and the place at which the version was read. A deletion is read
-/// before the version that it has replaced, and belongs behind it.
+/// The sort key of a past version: the revision and number of the change that owns it, and the index at which it was
+/// read. The index is reversed because a deletion is read before the version that it replaced, but must be stored after
+/// it.
 type Owner = (u64, u32, Reverse<u32>);
 
-/// The past, as it is read.
+/// The past versions, in the order in which the older encoding has them.
 #[derive(Default)]
 struct UnsortedPast {
     past: PastVersions,
@@ -123,7 +132,8 @@ impl UnsortedPast {
             true => Some(version.position()),
             false => newer.or_else(|| live.get(&key).map(Version::position)),
         };
-        // No change has the first position, so a version without an owner is noticed.
+        // A version without an owner gets the default position. No change has that position, so `assign` detects the
+        // error.
         let owner = owner.unwrap_or_default();
         self.owners
             .push((owner.revision, owner.change, Reverse(self.past.len())));
@@ -131,7 +141,7 @@ impl UnsortedPast {
         self.past.push(PastVersion::new(version));
     }
 
-    /// Puts the versions in the order of their owners, one cycle of the permutation after the other.
+    /// Sorts the versions in place into the order of their owners, by following each cycle of the permutation.
     fn sort(&mut self) -> Option<()> {
         self.owners.sort_unstable();
         for start in 0..self.past.len() {
@@ -151,7 +161,7 @@ impl UnsortedPast {
     }
 }
 
-/// Gives each change its versions. `None` if a version is left over.
+/// Sets `owns_from` of each change. Returns `None` if a version belongs to no change.
 fn assign(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
     let mut next = 0;
     for index in 0..versions.changes.len() {
@@ -165,7 +175,7 @@ fn assign(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
     (next == versions.past.len()).then_some(())
 }
 
-/// Links the versions of each key.
+/// Rebuilds the links between the versions of each key, and the map of deleted keys.
 fn link(versions: &mut Versions) -> Option<()> {
     for index in 0..versions.changes.len() {
         for owned in versions.indexes_owned_at(index) {
@@ -192,7 +202,7 @@ fn link(versions: &mut Versions) -> Option<()> {
     Some(())
 }
 
-/// A change with the versions that it owns.
+/// The key of a change, and the up to two versions that the change owns.
 type Change<K, V> = (K, [Option<V>; 2]);
 
 fn live_of(versions: &Versions) -> impl Serialize {
@@ -231,7 +241,7 @@ pub(super) fn serialize<S: Serializer>(
     (live_of(versions), history, sizes).serialize(serializer)
 }
 
-/// Versions that have only their changes and their past.
+/// A partly decoded `Versions`, in which only `changes` and `past` are filled in.
 struct History(Versions);
 
 impl<'de> Deserialize<'de> for History {

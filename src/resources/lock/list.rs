@@ -1,18 +1,19 @@
-//! The query for the locks that are held, and its answer.
+//! Defines the query that lists the held locks of a group, and its answer.
 
 use alloc::string::String;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The longest names of a page fit into an answer.
+/// The maximum number of locks in a page. A full page with the longest names still fits into an answer.
 pub(super) const PAGE_LOCKS_MAX: usize = 256;
 
-/// Asks for the next locks of a group that are held, in the order of their names. The last page is empty.
+/// Asks for a page of the held locks of a group, in the order of their names. An empty page means that there are no
+/// more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ListLocks<'a> {
-    /// The last name of the page before.
+    /// The last name of the previous page, or `None` for the first page.
     #[serde(borrow)]
     pub after: Option<&'a str>,
 }
@@ -22,14 +23,15 @@ pub struct ListLocks<'a> {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct HeldLock {
-    /// Its name.
+    /// The name of the lock.
     pub name: String,
-    /// The fence of the grant.
+    /// The fencing token of the grant.
     pub fence: u64,
-    /// The session that holds it.
+    /// The session that holds the lock.
     pub session: u64,
-    /// The log time from the grant to the last entry. Version 1 of the machine did not note it.
+    /// The time from the grant to the group's last log entry, by the group's replicated clock. `None` if the lock was
+    /// granted under version 1 of the machine, which did not record the time.
     pub age: Option<Duration>,
-    /// The requests that wait for it.
+    /// The number of requests that wait for the lock.
     pub waiters: u64,
 }

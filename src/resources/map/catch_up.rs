@@ -1,6 +1,7 @@
-//! The queries by which a watcher finds what it has missed: the values written after a version, and the deletions.
+//! Implements the queries with which a watcher of a map finds the changes that it has missed: the values that were
+//! written after a version, and the deletions.
 //!
-//! They change nothing, so every version of the machine answers them. Nodes with an older binary refuse them.
+//! These queries change nothing, so every version of the machine answers them. Nodes with an older binary refuse them.
 
 use super::list::{LISTED_OVERHEAD_BYTES, Listed, PAGE_BYTES_MAX};
 use super::watchers::CUT_KEY_BYTES;
@@ -11,35 +12,37 @@ use core::borrow::Borrow;
 use margay_machine::{Answer, View};
 use serde::{Deserialize, Serialize};
 
-/// Asks for the keys with a prefix whose values were written after a version, in the order of their bytes.
+/// Asks for the keys that have a prefix and whose values were written after a version. The keys come in byte order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct ChangedAfter<'a> {
     /// The prefix. If it is empty, all keys match.
     #[serde(serialize_with = "whole")]
     pub prefix: &'a [u8],
-    /// What [`ChangedPage::next_after`] of the previous page has returned.
+    /// The result of [`ChangedPage::next_after`] on the previous page, or `None` for the first page.
     #[serde(borrow, serialize_with = "whole_or_none")]
     pub after: Option<&'a [u8]>,
-    /// The last version that the asker knows.
+    /// The last version that the client has seen.
     pub version: u64,
 }
 
-/// One page of changed keys. It looks at a bounded number of keys, so it may be empty although more follow.
+/// One page of changed keys. Only a bounded number of keys is examined for a page, so a page may be empty even if more
+/// changed keys follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct ChangedPage<'a> {
     /// The entries, with their whole values.
     #[serde(borrow)]
     pub entries: Vec<Listed<'a>>,
-    /// The last key that was looked at, unless it is that of the last entry: a long key fits into an answer only once.
+    /// The last key that was examined. `None` if that is the key of the last entry, because a long key fits into an
+    /// answer only once.
     #[serde(borrow, serialize_with = "whole_or_none")]
     passed: Option<&'a [u8]>,
     has_more: bool,
 }
 
 impl<'a> ChangedPage<'a> {
-    /// The key after which the next page begins; `None` if this is the last page.
+    /// Returns the key after which the next page begins, or `None` if this is the last page.
     #[must_use]
     pub fn next_after(&self) -> Option<&'a [u8]> {
         let last = self.entries.last().map(|entry| entry.key);
@@ -47,7 +50,8 @@ impl<'a> ChangedPage<'a> {
     }
 }
 
-/// Like [`DeletedAfter`], but also reports the deletions of which the map remembers only the beginning of the key.
+/// Asks for deletions like [`DeletedAfter`], but also reports those for which the map remembers only the beginning of
+/// the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletionsAfter<'a>(#[serde(borrow)] pub DeletedAfter<'a>);
@@ -59,10 +63,10 @@ pub struct DeletionsAfter<'a>(#[serde(borrow)] pub DeletedAfter<'a>);
 pub struct Deletion<'a> {
     /// The version of the deletion.
     pub version: u64,
-    /// The key, or its beginning.
+    /// The deleted key, or only its beginning if `is_cut` is set.
     #[serde(serialize_with = "whole")]
     pub key: &'a [u8],
-    /// Whether the key may have been longer. Only keys that fit into no event are cut.
+    /// Whether the key may have been truncated. Only keys that are too long for an event are truncated.
     pub is_cut: bool,
 }
 
@@ -74,7 +78,7 @@ impl Answer<ChangedAfter<'_>> for Map {
         for (key, versioned) in self.with_prefix(query.prefix, query.after) {
             let value: &[u8] = versioned.value.borrow();
             let is_changed = versioned.version > query.version;
-            // A key that is passed over counts, too. That bounds the work.
+            // An unchanged key counts towards the page size too, which bounds the work for one page.
             let size = LISTED_OVERHEAD_BYTES + key.len() + if is_changed { value.len() } else { 0 };
             if bytes > 0 && bytes + size > PAGE_BYTES_MAX {
                 page.has_more = true;

@@ -1,4 +1,4 @@
-//! The event of a map.
+//! Defines the event that a map sends to the sessions that watch a key.
 
 use crate::shared_bytes::{whole, whole_or_none};
 use alloc::borrow::{Cow, ToOwned};
@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use margay_machine::EVENT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-/// The most that an encoded change has besides its key and value.
+/// The maximum size of an encoded change, apart from its key and value.
 const OVERHEAD_BYTES: usize = 32;
 
-/// The most bytes of key and value that fit into an event.
+/// The maximum combined size of key and value that fits into an event.
 pub(super) const EVENT_PAYLOAD_BYTES_MAX: usize = EVENT_BYTES_MAX - OVERHEAD_BYTES;
 
 /// A change of a key that a session watches. A session gets each change once, however many of its watches cover it.
@@ -32,10 +32,11 @@ pub enum Change {
         /// The key.
         #[serde(serialize_with = "whole")]
         key: Vec<u8>,
-        /// The serial number of the entry that removed it.
+        /// The version of the deletion, which is the serial number of the log entry that removed the key.
         version: u64,
     },
-    /// A key has changed that does not fit into an event itself. Catch up as after lost events.
+    /// A key has changed, but the key itself is too long for an event. The watcher must catch up as if it had lost
+    /// events.
     Untold {
         /// The version of the change.
         version: u64,
@@ -43,7 +44,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The version of the change.
+    /// Returns the version of the change.
     #[must_use]
     pub const fn version(&self) -> u64 {
         let (Self::Put { version, .. } | Self::Deleted { version, .. } | Self::Untold { version }) =
@@ -51,7 +52,8 @@ impl Change {
         *version
     }
 
-    /// The change of a key to this value, or to none. A put uses the memory of `last_put` again.
+    /// Builds the event for a key's new value, or for its deletion if the value is `None`. The event for a put reuses
+    /// the buffers of `last_put`.
     pub(super) fn of<'a>(
         (new_key, new_value): (&[u8], Option<&[u8]>),
         new_version: u64,

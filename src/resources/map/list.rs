@@ -1,7 +1,7 @@
-//! Lists keys by prefix, in pages, because a whole map may be larger than any answer.
+//! Lists the keys of a map by prefix. The list comes in pages, because a whole map may be larger than any answer.
 //!
-//! Each page shows a later state than the one before. A key that exists all the time is listed exactly once. A key that
-//! is created or deleted meanwhile may be missing.
+//! Each page shows the state at the time of its own query. A key that exists throughout the listing is listed exactly
+//! once. A key that is created or deleted in the meantime may be missing.
 
 use super::{Map, Versioned};
 use crate::shared_bytes::whole;
@@ -12,31 +12,31 @@ use core::ops::Bound;
 use margay_machine::{Answer, View};
 use serde::{Deserialize, Serialize};
 
-/// Size limit of a page, in bytes. Only a single entry may exceed it. Commands wait while a page is created, so the
-/// limit is far below the largest answer.
+/// The size limit of a page, in bytes. Only a page with a single entry may exceed it. Commands wait while a page is
+/// built, so the limit is far below the maximum size of an answer.
 pub(super) const PAGE_BYTES_MAX: usize = 256 << 10;
 
-/// Largest size of an entry besides its key and value, in bytes.
+/// The maximum encoded size of an entry, in bytes, apart from its key and value.
 pub(super) const LISTED_OVERHEAD_BYTES: usize = 24;
 
-/// Asks for the keys that begin with a prefix, with their values, in the order of their bytes.
+/// Asks for the keys that begin with a prefix, with their values. The keys come in byte order.
 ///
-/// It changes nothing, so it did not need a new version of the machine. Nodes with an older binary refuse it.
+/// This query changes nothing, so every version of the machine answers it. Nodes with an older binary refuse it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct List<'a> {
     /// The prefix. If it is empty, all keys match.
-    // A schema cannot have both. The bytes are the same either way.
+    // A JSON schema cannot be derived with both `serialize_with` and `default`. The encoding is the same either way.
     #[cfg_attr(not(feature = "json"), serde(serialize_with = "whole"))]
     #[cfg_attr(feature = "json", serde(default))]
     pub prefix: &'a [u8],
     /// The last key of the previous page. Only keys after it are listed.
     #[serde(borrow, serialize_with = "whole_or_none")]
     pub after: Option<&'a [u8]>,
-    /// Most keys in the page. A page with fewer keys need not be the last one.
+    /// The maximum number of keys in the page. A page with fewer keys need not be the last one.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub keys_max: u32,
-    /// Most bytes of each value. Longer values are cut.
+    /// The maximum number of bytes of each value. Longer values are truncated.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub value_bytes_max: u32,
 }
@@ -59,17 +59,17 @@ pub struct Listed<'a> {
     /// The whole key, including the prefix.
     #[serde(serialize_with = "whole")]
     pub key: &'a [u8],
-    /// The serial number of the entry that wrote its value.
+    /// The version of the value, which is the serial number of the log entry that wrote it.
     pub version: u64,
     /// Full size of the value, in bytes.
     pub value_bytes: u64,
-    /// The value, cut to the requested number of bytes.
+    /// The value, truncated to the requested number of bytes.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
 }
 
 impl Map {
-    /// The entries whose keys have this prefix and follow `after`.
+    /// Returns the entries whose keys begin with `prefix` and come after `after`.
     pub(super) fn with_prefix<'a, 'q>(
         &'a self,
         prefix: &'q [u8],

@@ -1,7 +1,8 @@
-//! What a checkpoint holds of a map: its entries, and since version 3 its watchers.
+//! Defines the state of a map that goes into a checkpoint: its entries and, since version 3 of the machine, its
+//! watchers.
 //!
-//! The watchers follow the entries, and only if there are any. So all versions read a state in the same way, piece by
-//! piece, however large it is.
+//! In the encoding, the watchers follow the entries, and are omitted if the map has no `Watchers` yet. So the
+//! checkpoints of all versions are read by the same code, which decodes them piece by piece however large they are.
 
 use super::watchers::Watchers;
 use crate::prefetched_map::PrefetchedMap;
@@ -12,11 +13,12 @@ use margay_machine::shared;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Size of an entry besides its key and value: its version, the partly filled nodes of the tree, reference counts, and
-/// the allocator's overhead. All replicas must agree on it, so it is a constant and not a measurement.
+/// The size that counts towards a map's limit for each entry, in addition to its key and value. It stands for the
+/// version, the partly filled nodes of the tree, reference counts, and the allocator's overhead. All replicas must
+/// agree on the size, so it is a constant and not a measurement.
 pub const ENTRY_OVERHEAD_BYTES: u64 = 160;
 
-/// The size of an entry, as it counts towards the limit.
+/// Returns the size of an entry, as it counts towards the map's limit.
 pub(super) fn entry_bytes(key: &[u8], value: &[u8]) -> u64 {
     key.len() as u64 + value.len() as u64 + ENTRY_OVERHEAD_BYTES
 }
@@ -28,16 +30,18 @@ pub struct Versioned {
     pub(super) value: SharedBytes,
 }
 
-/// The frozen state of a map. Nothing may follow it in its encoding.
+/// The state of a map, as a checkpoint contains it. No other data may follow its encoding, because the last part is
+/// optional.
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) entries: shared::BytesMap<SharedBytes, Versioned>,
-    /// Not encoded. It is counted where the state is read, which is apart from the shard's thread.
+    /// The total size of the entries. It is not encoded, but recomputed during decoding, which does not run on the
+    /// thread that serves requests.
     pub(super) state_bytes: u64,
     pub(super) watchers: Option<Watchers>,
 }
 
-/// The byte before the watchers.
+/// The tag byte that precedes the watchers in the encoding.
 const WATCHERS: u8 = 1;
 
 impl Serialize for State {
@@ -69,7 +73,7 @@ impl<'de> Visitor<'de> for StateVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<State, A::Error> {
         let entries: shared::BytesMap<SharedBytes, Versioned> =
             parts.next_element()?.unwrap_or_default();
-        // Reading one byte fails only at the end.
+        // Reading the tag byte fails only at the end of the input, which means that there are no watchers.
         let watchers = match parts.next_element().ok().flatten() {
             Some(WATCHERS) => parts.next_element()?,
             Some(_) => return Err(A::Error::custom("an unknown part")),

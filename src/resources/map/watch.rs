@@ -1,7 +1,7 @@
-//! Sessions watch keys of a map, and get their changes as events. Since version 3 of the machine.
+//! Lets sessions watch keys of a map, and receive their changes as events. This needs version 3 of the machine.
 //!
-//! These operations are what the watch of the client library is made of. Use that one: it has a session of its own,
-//! and catches up after lost events.
+//! These operations are the building blocks of the client library's watch. Applications should use that watch instead:
+//! it has its own session, and catches up after lost events.
 
 use super::Map;
 use super::watchers::{CUT_KEY_BYTES, Reach};
@@ -11,26 +11,29 @@ use core::fmt;
 use margay_machine::{Answer, Apply, Commit, Context, SessionId, View};
 use serde::{Deserialize, Serialize};
 
-/// The longest key or prefix of a watch. Test: `watches_beyond_the_limits_are_refused`.
+/// The maximum length, in bytes, of a watched key or prefix. Test: `watches_beyond_the_limits_are_refused`.
 pub const WATCHED_BYTES_MAX: usize = 1_024;
 
-/// Watches of one session. Test: `watches_beyond_the_limits_are_refused`.
+/// The maximum number of watches of one session. Test: `watches_beyond_the_limits_are_refused`.
 pub const SESSION_WATCHES_MAX: usize = 1_024;
 
-/// Watches of a group. Further ones are refused: `NotWatched::TooMany`.
+/// The maximum number of watches in a group. Further watches are refused with `NotWatched::TooMany`.
 pub const WATCHES_MAX: usize = 200_000;
 const _: () = assert!(
     WATCHES_MAX <= margay_machine::TIMERS_MAX,
     "each ended session can have a timer"
 );
 
-/// Watches of one key and of its beginnings together, since version 4: each is an event for each change of the key.
-/// Further ones are refused: `NotWatched::TooMany`. Test: `no_key_has_more_watches_than_its_limit`.
+/// The maximum total number of watches on one key and on its prefixes, because each of them can cause an event for
+/// every change of the key. Since version 4 of the machine, further watches are refused with `NotWatched::TooMany`.
+/// Test: `no_key_has_more_watches_than_its_limit`.
 pub const KEY_WATCHES_MAX: usize = 16_384;
 
-/// Lets the session watch keys, until it ends. Returns a version: it gets all later changes as events.
+/// Makes the session watch a key or a prefix until the session ends. Returns a version. The session receives all
+/// changes after that version as events.
 ///
-/// A session has a watch only once: one [`Unwatch`] ends it for all who share the session.
+/// Repeating a watch does not add a second one. So a single [`Unwatch`] ends the watch for all users of a shared
+/// session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Watch<'a> {
@@ -41,7 +44,7 @@ pub struct Watch<'a> {
         schemars(extend("x-routing-key" = {"unless": ["reach", "Prefix"]}))
     )]
     pub key: &'a [u8],
-    /// Which of the two it is.
+    /// Whether `key` is a single key or a prefix.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::key"))]
     pub reach: Reach,
 }
@@ -59,7 +62,7 @@ pub enum NotWatched {
     TooLong,
     /// The session, the group or one of the keys has too many watches.
     TooMany,
-    /// The group has no events yet.
+    /// The group does not support events until `margay upgrade finalize` has run.
     NotInForce,
 }
 
@@ -80,18 +83,19 @@ impl fmt::Display for NotWatched {
 
 impl core::error::Error for NotWatched {}
 
-/// Asks which of these keys were deleted after a version. Returns version and key of each deletion, oldest first;
-/// `None` if the map does not remember so far back, or remembers only the beginning of one of them.
+/// Asks which of these keys were deleted after a version. Returns the version and the key of each deletion, oldest
+/// first. Returns `None` if the map does not remember that far back, or remembers only the beginning of one of the
+/// keys.
 ///
-/// The memory of a map begins with its first change or watch, not at version 0. It covers each version that the map has
-/// given out, until [`super::DELETED_BYTES_MAX`] is reached.
+/// A map starts to record deletions at its first change or watch, not at version 0. The record covers every version
+/// that the map has issued, until it reaches [`super::DELETED_BYTES_MAX`] and the oldest deletions are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletedAfter<'a> {
-    /// The keys.
+    /// The key or the prefix whose deletions are wanted.
     #[serde(borrow)]
     pub keys: Watch<'a>,
-    /// The last version that the asker knows.
+    /// The last version that the client has seen.
     pub version: u64,
 }
 
@@ -108,7 +112,7 @@ impl Apply<Watch<'_>> for Map {
         if key.len() > WATCHED_BYTES_MAX {
             return Err(NotWatched::TooLong);
         }
-        // A watch that is repeated needs no second place.
+        // A repeated watch is removed first, so that it does not count twice towards the limits.
         let is_new = !watchers.remove(session.number(), reach, key);
         if watchers.len() >= WATCHES_MAX
             || watchers.of_session(session.number()).count() >= SESSION_WATCHES_MAX

@@ -1,7 +1,7 @@
-//! Who watches which keys of a map, and which keys were deleted lately.
+//! Tracks which sessions watch which keys of a map, and which keys were deleted recently.
 //!
-//! A map keeps no old values. A watcher that was away finds what it missed by the versions of the keys that are there,
-//! and by the deletions that are remembered here.
+//! A map keeps no old values. A watcher that was disconnected finds the writes that it missed by the versions of the
+//! existing keys. Deleted keys have no version, so the recent deletions are remembered here.
 
 use super::change::EVENT_PAYLOAD_BYTES_MAX;
 use crate::key::Key;
@@ -12,31 +12,34 @@ use core::ops::Bound;
 use margay_machine::{SessionId, shared};
 use serde::{Deserialize, Serialize};
 
-/// Bytes of the deleted keys that are remembered, with 64 more for each. Beyond that, the oldest are forgotten. All
-/// fit into one answer. Test: `a_watcher_that_was_away_too_long_is_told_so`.
+/// The maximum total size of the deleted keys that a map remembers, counting 64 extra bytes for each key. Beyond this
+/// size, the oldest deletions are forgotten. All remembered deletions fit into one answer. Test:
+/// `a_watcher_that_was_away_too_long_is_told_so`.
 pub const DELETED_BYTES_MAX: u64 = 768 << 10;
 
 const DELETED_OVERHEAD_BYTES: u64 = 64;
 
-/// Since version 4, a deleted key that fits into no event is remembered by this many bytes, so that it does not
-/// displace all others. Test: `one_long_key_does_not_displace_the_other_deletions`.
+/// The length to which a deleted key is truncated if it is too long for an event, since version 4 of the machine.
+/// Otherwise one such key could displace all other deletions. Test:
+/// `one_long_key_does_not_displace_the_other_deletions`.
 pub(super) const CUT_KEY_BYTES: usize = EVENT_PAYLOAD_BYTES_MAX + 1;
 
-/// Watches of an ended session that one callback removes, so that many sessions can end in one entry.
+/// The maximum number of watches of an ended session that one callback removes. It is small so that many sessions can
+/// end in one log entry.
 const CLEARED_AT_ONCE: usize = 16;
 
-/// Which keys a watch is for.
+/// Selects whether a watch covers a single key or a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum Reach {
-    /// This key alone.
+    /// Only the given key.
     Key,
-    /// All keys that begin with it.
+    /// All keys that begin with the given key.
     Prefix,
 }
 
 impl Reach {
-    /// Whether a watch of `watched` is for this key.
+    /// Returns whether a watch on `watched` with this reach covers `key`.
     #[must_use]
     pub fn covers(self, watched: &[u8], key: &[u8]) -> bool {
         match self {
@@ -46,12 +49,13 @@ impl Reach {
     }
 }
 
-/// The watches of a map.
+/// The watches of a map, and its recent deletions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Watchers {
     by_key: shared::Map<SharedBytes, shared::Map<(u64, Reach), ()>>,
     by_session: shared::Map<(u64, Reach, SharedBytes), ()>,
-    /// How many watches have a key of each length. A change looks only for these beginnings of its key.
+    /// The number of watches for each length of the watched key. For a change, only the prefixes of the changed key
+    /// that have these lengths are looked up.
     lengths: shared::Map<usize, u64>,
     /// Deleted keys, by the version of their deletion.
     deleted: shared::Map<u64, SharedBytes>,
@@ -61,7 +65,7 @@ pub(super) struct Watchers {
 }
 
 impl Watchers {
-    /// Nobody watches, and the deletions up to this version are unknown.
+    /// Creates a state without watches, in which the deletions up to the version `complete_after` are unknown.
     pub(super) fn after(complete_after: u64) -> Self {
         Self {
             complete_after,
@@ -69,7 +73,7 @@ impl Watchers {
         }
     }
 
-    /// The number of watches.
+    /// Returns the number of watches.
     pub(super) fn len(&self) -> usize {
         self.by_session.len()
     }
@@ -83,7 +87,7 @@ impl Watchers {
         })
     }
 
-    /// Adds a watch that is not there.
+    /// Adds a watch, which must not exist yet.
     pub(super) fn add(&mut self, session: u64, reach: Reach, key: &[u8]) {
         *self.lengths.get_or_insert_with(&key.len(), || 0) += 1;
         let key = SharedBytes::from(key);
@@ -93,7 +97,7 @@ impl Watchers {
         self.by_session.insert((session, reach, key), ());
     }
 
-    /// Returns whether the watch was there.
+    /// Removes a watch, and returns whether it existed.
     pub(super) fn remove(&mut self, session: u64, reach: Reach, key: &[u8]) -> bool {
         if !self.by_session.remove(&(session, reach, key.into())) {
             return false;
@@ -111,7 +115,7 @@ impl Watchers {
         true
     }
 
-    /// Removes some watches of a session. Returns whether it has more.
+    /// Removes a batch of a session's watches. Returns whether the session has more.
     pub(super) fn remove_some(&mut self, session: u64) -> bool {
         let watches: Vec<_> = self
             .of_session(session)
@@ -146,9 +150,11 @@ impl Watchers {
         }
     }
 
-    /// Whether one of these keys has `limit` watches already, counting all of the key itself and of its beginnings.
+    /// Returns whether any key that the given watch would cover has `limit` watches already. The count for a key
+    /// includes all watches on the key itself and on its prefixes.
     pub(super) fn is_crowded(&self, key: &[u8], reach: Reach, limit: usize) -> bool {
-        // A key has one beginning of each length, and each of the other watched keys has at least one watch.
+        // Fast path: a key has only one prefix of each length, and every other watched key accounts for at least one
+        // watch. That gives an upper bound on the watches of any key.
         if self.len() + self.lengths.len() < limit + self.by_key.len() {
             return false;
         }
@@ -159,7 +165,8 @@ impl Watchers {
         own >= limit || reach == Reach::Prefix && own + self.most_watches_below(key) >= limit
     }
 
-    /// The most watches that a longer key with this prefix has in addition to those of the prefix.
+    /// Returns the highest number of watches that a longer key with this prefix has, not counting the watches on
+    /// `prefix` itself and on shorter prefixes.
     fn most_watches_below(&self, prefix: &[u8]) -> usize {
         let (mut path, mut most) = (Vec::<(&[u8], usize)>::new(), 0);
         let later = (Bound::Excluded(prefix), Bound::Unbounded);
@@ -191,7 +198,7 @@ impl Watchers {
         }
     }
 
-    /// The deletions after a version; `None` if some are forgotten.
+    /// Returns the deletions after `version`, or `None` if some of them have been forgotten.
     pub(super) fn deleted_after(&self, version: u64) -> Option<impl Iterator<Item = (u64, &[u8])>> {
         let later = self.deleted.range(version.saturating_add(1)..);
         (version >= self.complete_after)

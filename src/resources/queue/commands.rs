@@ -1,4 +1,9 @@
-//! What each command and query does.
+//! Implements the commands of the `queue` machine, and its queries `Read` and `List`.
+//!
+//! Each queue has two *lanes*: its waiting items and its dead items. An item is *fresh* if it has never been taken. An
+//! item that has come back from a lease is in a *pile*, of which each lane has one. The *residual* is the part of the
+//! state that goes into checkpoints. It does not include fresh items, which exist only in the log entries of their
+//! pushes.
 
 use crate::queue::item_queries::{Identify, IsSuspect, ListDead};
 use crate::queue::machine::{Queues, Settlement};
@@ -21,14 +26,14 @@ use margay_machine::{
     SessionId, TIMER_NS_MAX, View, operations,
 };
 
-/// The most that an output of a take needs beside its items, and that an item needs beside its bytes.
+/// An upper bound on the encoding overhead of a take's output, and also on the overhead of each item in it.
 const FRAMING_BYTES: usize = 20;
 
-/// About what a leased, returned or dead item adds to a checkpoint.
+/// The approximate size that a leased, returned or dead item adds to a checkpoint.
 const RESIDUAL_BYTES_PER_ITEM: u64 = 40;
-/// While memory is tight, no more items are leased than this: each lease takes some.
+/// While memory is tight, takes are refused once this many items are leased, because each leased item takes memory.
 const TIGHT_LEASES_MAX: usize = 1_024;
-/// The room for items in the output of a take.
+/// The space for items in the output of a take.
 const BATCH_BYTES_MAX: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
 
 operations! { Queues {
@@ -49,7 +54,8 @@ operations! { Queues {
     residual
 } }
 
-/// The log time after a delay, which is cut to what a timer can wait.
+/// Returns the log time (the group's replicated clock) that is `delay` after `time`. The delay is capped at the maximum
+/// delay of a timer.
 fn time_after(time: LogTime, delay: Duration) -> u64 {
     let delay_ns = u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX);
     time.number().saturating_add(delay_ns.min(TIMER_NS_MAX))
@@ -74,7 +80,7 @@ fn batch_size(count: impl TryInto<usize>) -> usize {
     count.try_into().unwrap_or(usize::MAX).min(BATCH_ITEMS_MAX)
 }
 
-/// The items of a take, while they are chosen.
+/// The items that have been chosen for a take so far.
 struct Batch {
     items: Vec<Item>,
     keys: Vec<Key>,
@@ -82,10 +88,12 @@ struct Batch {
 }
 
 impl Batch {
-    /// Returns whether the item has fitted.
+    /// Adds an item if it fits into the batch, and returns whether it did. An item that is too large for any output is
+    /// added without its bytes.
     fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
         let is_left_out = FRAMING_BYTES + bytes.len() > BATCH_BYTES_MAX;
-        // The taker must fetch what is left out before its lease ends. So a batch has about a mebibyte of that.
+        // The worker must fetch omitted bytes before its lease ends. So they count with a sixteenth of their size,
+        // which limits them to about one mebibyte per batch.
         let (cost, bytes) = match is_left_out {
             true => ((bytes.len() / 16).min(BATCH_BYTES_MAX), &[][..]),
             false => (FRAMING_BYTES + bytes.len(), bytes),
@@ -136,7 +144,8 @@ impl Queues {
         }
     }
 
-    /// Stores some items of a push, when it is applied and when it is reinstated.
+    /// Stores the items of a push whose numbers are in `parts`. Called when the push is applied, and when its remaining
+    /// items are reloaded from the log after a checkpoint was restored.
     fn store_parts(
         &mut self,
         (index, time): (Index, LogTime),
@@ -156,7 +165,7 @@ impl Queues {
         self.store.add(&name, cursors.unwrap_or_default(), items);
     }
 
-    /// Takes up to `count` items that are due out of a lane: first those that have returned, then fresh ones.
+    /// Takes up to `count` due items out of a lane: first from its pile, and then fresh items.
     fn choose(&mut self, lane: &Lane, count: usize, now_ns: u64) -> Batch {
         let mut batch = Batch {
             items: Vec::new(),
@@ -175,7 +184,7 @@ impl Queues {
                 || must_wait
                 || bytes.is_some_and(|bytes| !batch.try_add(key, tries, bytes))
             {
-                // An item that has returned is not overtaken by fresh ones.
+                // If this returned item is due, leave no space for fresh items, so that they do not overtake it.
                 batch.free_bytes *= usize::from(due_ns > now_ns);
                 break;
             }
@@ -208,7 +217,8 @@ impl Queues {
         batch
     }
 
-    /// Leaves the items of a lane to the chores, and begins it anew. Returns their number.
+    /// Empties a lane, and returns the number of items that it had. Deferred tasks release the items later. Returns
+    /// `None` if there is no such queue.
     fn purge_lane(&mut self, Lane { name, dead }: Lane, context: &Context<Self>) -> Option<u64> {
         let (index, now_ns) = (context.index().number(), context.time().number());
         let state = &mut self.state;
@@ -273,7 +283,8 @@ impl Apply<Take<'_>> for Queues {
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES_CEILING;
     const GROWS_STATE: bool = false;
 
-    /// A fresh item that is taken enters the residual, and stays there if its worker fails. Dead ones are in it.
+    /// A take can grow the residual: a fresh item enters the residual when it is taken, and stays there if its worker
+    /// fails. Dead items are in the residual already.
     fn needs_room(&self, take: &Take<'_>, shortage: Shortage) -> bool {
         let items = self.state.piled.len() + self.state.leased.len() + batch_size(take.count);
         (!take.dead && items as u64 * RESIDUAL_BYTES_PER_ITEM > shortage.residual_bytes_max)

@@ -1,17 +1,17 @@
-//! The identity of an item that never repeats.
+//! Defines `ItemKey`, an identifier of a queue item that is never reused.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// Names one push of an item for good. Unlike its id, it does not repeat after a restore or a recovery, or in a
-/// keyspace that is created again. As text it is `ERA-ID`.
+/// Identifies a pushed item uniquely. Unlike the item's id, the key is not reused after a restore or a forced recovery,
+/// or in a keyspace that is deleted and created again. Its text form is `ERA-ID`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ItemKey {
-    /// The era of its keyspace in which it was pushed.
+    /// The era in which the item was pushed. A keyspace begins a new era whenever item ids may start to repeat.
     pub era: u32,
-    /// [`Item::id`](super::Item::id).
+    /// The item's [`Item::id`](super::Item::id).
     pub id: u64,
 }
 

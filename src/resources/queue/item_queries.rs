@@ -1,4 +1,5 @@
-//! The queries about single items: their keys, the suspects, and the dead ones.
+//! Implements the queries about individual queue items: their unique keys, whether an item is suspected of crashing its
+//! worker, and the list of dead items (those that have used up their tries).
 
 use crate::queue::item_key::ItemKey;
 use crate::queue::machine::Queues;
@@ -10,21 +11,21 @@ use core::ops::Bound::Excluded;
 use margay_machine::{Answer, View};
 use serde::{Deserialize, Serialize};
 
-/// A page of dead items ends before it passes this size, but has at least one item.
+/// The size limit of a page of dead items. A page has at least one item, even if that item is larger.
 const PAGE_BYTES_MAX: usize = 512 << 10;
 
-/// Asks for the keys of up to 1,024 leased items. An item whose lease has ended has none. The whole answer is `None`
-/// while version 1 of the machine is in force.
+/// Asks for the unique keys of up to 1,024 leased items. The key of an item whose lease has ended is `None`. The whole
+/// answer is `None` while the group runs version 1 of the machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Identify {
-    /// The items.
+    /// The receipts of the items.
     pub receipts: Vec<Receipt>,
 }
 
 impl Identify {
-    /// Asks for the keys of these items.
+    /// Creates a query for the keys of these items.
     #[must_use]
     pub fn new(receipts: impl IntoIterator<Item = Receipt>) -> Self {
         Self {
@@ -33,17 +34,18 @@ impl Identify {
     }
 }
 
-/// Asks whether a leased item has returned without a word of its last taker, who may have died of it.
+/// Asks whether a leased item is suspected of having crashed its previous worker. That is the case if the item returned
+/// to the queue because the worker's lease or session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct IsSuspect {
-    /// The item.
+    /// The receipt of the item.
     pub receipt: Receipt,
 }
 
 impl IsSuspect {
-    /// Asks about this item.
+    /// Creates a query about this item.
     #[must_use]
     pub const fn new(receipt: Receipt) -> Self {
         Self { receipt }
@@ -58,7 +60,8 @@ impl Answer<IsSuspect> for Queues {
     }
 }
 
-/// Asks for dead items without taking them, the longest dead first. `None` if there is no such queue.
+/// Asks for the dead items of a queue without taking them, in the order in which they became dead. The answer is `None`
+/// if there is no such queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -66,15 +69,15 @@ pub struct ListDead<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// The most items. An answer has no more than 1,024, or about 512 KiB.
+    /// The maximum number of items. An answer has no more than 1,024 items, or about 512 KiB.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub count: u32,
-    /// The `next` of the page before.
+    /// The `next` of the previous page, or `None` for the first page.
     pub after: Option<[u64; 4]>,
 }
 
 impl<'a> ListDead<'a> {
-    /// Asks for the first page.
+    /// Creates a query for the first page.
     #[must_use]
     pub fn new(queue: &'a str, count: u32) -> Self {
         Self {

@@ -1,4 +1,11 @@
-//! The machine: how items move between queue, lease and pile, and the work of its one timer.
+//! Implements the `Machine` trait for `queue`: ends leases, wakes waiting workers, and runs deferred tasks.
+//!
+//! Each queue has two *lanes*: its waiting items and its dead items. An item is *fresh* if it has never been taken. An
+//! item that has come back from a lease is in a *pile*, of which each lane has one. A *taker* is a session that waits
+//! for items.
+//!
+//! Work that is due later, or is too much for one callback, is recorded as a `DeferredTask`. A single timer runs these
+//! tasks in slices. Times are log times, which are readings of the group's replicated clock.
 
 use crate::queue::operations::{BATCH_ITEMS_MAX, Limits, QUEUES_MAX, Ready, Receipt};
 use crate::queue::state::{DeferredTask, Lane, Notes, Owner, Queue, State};
@@ -13,21 +20,21 @@ use margay_machine::{
     SessionChange, SessionId, Sink, TimerKey,
 };
 
-/// The timer for the earliest chore.
+/// The machine's only timer, which fires when the earliest deferred task is due.
 const TIMER: TimerKey = (1, 0);
 
-/// Items that one callback of the timer moves or releases. It finishes the lease that it has begun.
-/// Test: `many_items_are_released_in_slices`.
+/// The number of items that one timer callback moves or releases. The callback may exceed it to finish a lease that it
+/// has begun to end. Test: `many_items_are_released_in_slices`.
 const SLICE_ITEMS: usize = 1_024;
 
-/// Takers that are woken at once.
+/// The maximum number of takers that are woken at once.
 const WOKEN_MAX: usize = 64;
 
-/// If items are still ready this long after takers were woken for them, others are woken.
-/// Test: `a_taker_that_does_not_come_delays_the_next_one_only_briefly`.
+/// If items are still ready this long after takers were woken for them, further takers are woken. Test:
+/// `a_taker_that_does_not_come_delays_the_next_one_only_briefly`.
 const WAKE_AGAIN_NS: u64 = 100_000_000;
 
-/// The machine for keyspaces with queues.
+/// The state machine for keyspaces with work queues.
 #[derive(Debug)]
 pub struct Queues {
     pub(super) limits: Limits,
@@ -36,7 +43,7 @@ pub struct Queues {
     pub(super) notes: Notes,
 }
 
-/// What becomes of a leased item.
+/// The way in which an item leaves its lease.
 #[derive(Clone, Copy)]
 pub(super) enum Settlement {
     Acknowledged,
@@ -48,7 +55,8 @@ pub(super) enum Settlement {
 }
 
 impl Queues {
-    /// Takes items out of their leases, and wakes takers for those that return.
+    /// Removes items from their leases, and wakes takers if the items return to their queue. Returns for each receipt
+    /// whether its item was still under that lease.
     pub(super) fn settle(
         &mut self,
         receipts: &[Receipt],
@@ -73,7 +81,8 @@ impl Queues {
         settled
     }
 
-    /// Returns whether the item was under this lease. An item of a deleted queue is released, whatever its fate.
+    /// Removes an item from its lease, and either releases it or puts it on a pile. Returns whether the item was under
+    /// this lease. An item of a deleted queue is always released, regardless of `settlement`.
     fn unlease(
         &mut self,
         Receipt { fence, id }: Receipt,
@@ -138,7 +147,8 @@ impl Queues {
         }
     }
 
-    /// Counts a slice of the fresh items that have become due, and sets the chore for the next one. Returns how many.
+    /// Counts a slice of the fresh items whose delay is over as no longer delayed, and schedules a task for the next
+    /// delayed item. Returns the number of items counted.
     pub(super) fn count_due(&mut self, name: &Name, now_ns: u64) -> usize {
         let Some(queue) = self.state.queues.get_mut(name) else {
             return 0;
@@ -168,7 +178,7 @@ impl Queues {
         (usage.fresh + returned.count - delayed, delayed)
     }
 
-    /// The log time from which a lane has an item to take.
+    /// Returns the earliest time at which an item of the lane can be taken, or `None` if the lane has no items.
     fn due_ns(&self, lane: &Lane) -> Option<u64> {
         let queue = self.state.queues.get(&lane.name)?;
         let piled = self.state.pile(queue.pile(lane.dead).id).next();
@@ -177,7 +187,8 @@ impl Queues {
         piled.into_iter().chain(fresh.map(|it| it.0.due_ns)).min()
     }
 
-    /// Wakes up to `count` takers if an item is ready, and sets an alarm for the others.
+    /// Wakes up to `count` takers if an item is ready. If takers remain, schedules a `DeferredTask::Wake` for the time
+    /// at which an item may be ready for them.
     pub(super) fn wake(&mut self, lane: &Lane, count: usize, context: &mut Context<Self>) {
         let now_ns = context.time().number();
         let due_ns = self.state.first_taker(lane).and_then(|_| self.due_ns(lane));
@@ -193,7 +204,7 @@ impl Queues {
             self.state.stop_waiting(session, lane);
             let session = SessionId::new(session);
             if context.is_open(session) {
-                // This cannot fail: names are short, and a group that keeps entries has events.
+                // This cannot fail: queue names are short, and any group that can run this machine supports events.
                 let _ = context.publish(session, &ready);
             }
         }
@@ -201,7 +212,8 @@ impl Queues {
         self.state.set_alarm(lane, again_ns);
     }
 
-    /// Does a slice of the chores that are due. One that is not finished goes behind the others.
+    /// Runs a slice of the deferred tasks that are due. An unfinished task is queued again, with the current time as
+    /// its due time.
     pub(super) fn run_due_tasks(&mut self, context: &mut Context<Self>) {
         let (now_ns, mut left) = (context.time().number(), SLICE_ITEMS);
         while left > 0
@@ -219,7 +231,7 @@ impl Queues {
         self.set_timer(context);
     }
 
-    /// Returns how many items the step was worth, and whether the chore is finished.
+    /// Runs one step of a task. Returns the cost of the step, measured in items, and whether the task is finished.
     fn run_task(
         &mut self,
         task: &DeferredTask,
@@ -271,7 +283,8 @@ impl Queues {
         }
     }
 
-    /// Returns the items of a lease to their queue. They are at most [`BATCH_ITEMS_MAX`].
+    /// Ends a lease, and moves its items back to their queue. Returns their number, which is at most
+    /// [`BATCH_ITEMS_MAX`].
     fn end_lease(&mut self, fence: u64, context: &mut Context<Self>) -> usize {
         let leased = self.state.leased.range((fence, 0)..=(fence, u64::MAX));
         let receipts: Vec<Receipt> = leased.map(|(it, _)| Receipt::new(fence, it.1)).collect();
@@ -290,8 +303,8 @@ impl Queues {
         receipts.len()
     }
 
-    /// Sets the timer, unless it fires in time anyway. It is not put off: to fire for nothing costs less than to be set
-    /// at each acknowledgement.
+    /// Sets the timer for the earliest task, unless the timer will fire by then anyway. The timer is never postponed,
+    /// because firing needlessly costs less than setting the timer at each acknowledgement.
     pub(super) fn set_timer(&mut self, context: &mut Context<Self>) {
         let now_ns = context.time().number();
         let Some(&(due_ns, _)) = self.state.tasks.first().map(|(first, ())| first) else {
@@ -300,7 +313,7 @@ impl Queues {
         if !(now_ns + 1..=due_ns).contains(&self.state.timer_ns) {
             self.state.timer_ns = due_ns;
             let after = Duration::from_nanos(due_ns.saturating_sub(now_ns));
-            // This cannot fail: it is the only timer, and no chore is further ahead than a timer can be.
+            // This cannot fail: this is the only timer, and no task is due later than the maximum delay of a timer.
             let _ = context.schedule(TIMER, after, None);
         }
     }
@@ -310,7 +323,7 @@ impl Machine for Queues {
     type Options = Limits;
     type Event = Ready;
     const NAME: Option<&'static str> = Some("queue");
-    /// Version 2 charges a failure only to its item, and gives items keys.
+    /// Version 2 counts a worker's failure as a try only for the item that caused it, and gives each item an `ItemKey`.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
@@ -329,7 +342,8 @@ impl Machine for Queues {
         self.limits = limits;
     }
 
-    /// Leaves all work to the timer, because many sessions can end in one entry. It fires before the next command.
+    /// Defers the cleanup of an ended session to the timer, because many sessions can end in one log entry. The timer
+    /// fires before the next command is applied.
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
         let (state, owner) = (&mut self.state, Owner::Session(session.number()));
         if state.first_lease(owner).is_some() || state.first_wait(session.number()).is_some() {
@@ -377,7 +391,7 @@ impl Machine for Queues {
         gauges.age("queue_oldest_seconds", LogTime::new(oldest_ns));
     }
 
-    /// Each queue has limits of its own, so the fullest one counts.
+    /// The limits on items and bytes apply to each queue separately, so the fullest queue determines the result.
     fn fullness(&self) -> Option<Fullness> {
         let (mut state_bytes, mut items, mut bytes) = (0, 0, 0);
         for usage in self.store.usages() {

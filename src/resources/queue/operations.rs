@@ -1,4 +1,9 @@
-//! The commands, queries, outputs and options of queues, as clients and the log have them.
+//! Defines the commands, queries, outputs and options of the `queue` machine, in the form in which clients send them
+//! and the log stores them.
+//!
+//! A worker *takes* items under a *lease*, and acknowledges them when it is done. If the lease ends first, the items
+//! return to their queue. An item that has used up its tries is *dead*, and is kept apart from the waiting items.
+//! Durations are in *log time*, which is the group's replicated clock.
 
 use crate::shared_bytes::whole;
 use alloc::string::String;
@@ -8,23 +13,24 @@ use core::time::Duration;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The longest name of a queue. Test: `requests_beyond_the_limits_are_refused`.
+/// The maximum length of a queue's name, in bytes. Test: `requests_beyond_the_limits_are_refused`.
 pub const NAME_BYTES_MAX: usize = 255;
 
-/// Items of one command. A take gets no more, and other commands with more are refused.
-/// Test: `requests_beyond_the_limits_are_refused`.
+/// The maximum number of items in one command. A `Take` returns no more than this, and a command that lists more is
+/// refused. Test: `requests_beyond_the_limits_are_refused`.
 pub const BATCH_ITEMS_MAX: usize = 1_024;
 
-/// Queues of a group. Test: `a_group_has_only_so_many_queues_and_waiting_takers`.
+/// The maximum number of queues in a group. Test: `a_group_has_only_so_many_queues_and_waiting_takers`.
 pub const QUEUES_MAX: usize = scaled(65_536);
 
-/// Takers that wait, in all queues of a group. Test: `a_group_has_only_so_many_queues_and_waiting_takers`.
+/// The maximum total number of workers that wait for items, in all queues of a group. Test:
+/// `a_group_has_only_so_many_queues_and_waiting_takers`.
 pub const TAKERS_MAX: usize = scaled(200_000);
 
-/// Items of a group that are leased at the same time. Test: `a_group_leases_only_so_many_items`.
+/// The maximum number of items of a group that are leased at the same time. Test: `a_group_leases_only_so_many_items`.
 pub const LEASED_MAX: usize = scaled(250_000);
 
-/// The unit tests of this crate reach a limit by a command for each unit, so theirs are lower.
+/// Lowers a limit for this crate's unit tests, which need one command for each unit to reach the limit.
 const fn scaled(limit: usize) -> usize {
     if cfg!(test) { limit / 32 } else { limit }
 }
@@ -34,13 +40,13 @@ const fn scaled(limit: usize) -> usize {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Limits {
-    /// The largest item. Whatever this says, a push must fit into a command.
+    /// Maximum size of an item, in bytes. Regardless of this limit, a push must fit into one command.
     pub item_bytes_max: u64,
-    /// The items of one queue, with the leased and the dead ones.
+    /// Maximum number of items in one queue, including leased and dead items.
     pub queue_items_max: u64,
-    /// The size of those.
+    /// Maximum total size of the items in one queue, in bytes, including leased and dead items.
     pub queue_bytes_max: u64,
-    /// An item that comes back from this many takes is dead. With 0 no item dies.
+    /// Number of failed tries after which an item is dead (set aside as undeliverable). 0 means no limit.
     pub tries_max: u64,
 }
 
@@ -66,10 +72,10 @@ pub enum Refused {
     BatchTooLarge,
     /// An item is larger than [`Limits::item_bytes_max`].
     ItemTooLarge {
-        /// That limit.
+        /// The maximum size of an item, in bytes.
         bytes_max: u64,
     },
-    /// The queue would pass one of its limits.
+    /// The queue would exceed one of its limits.
     Full {
         /// [`Limits::queue_items_max`].
         items_max: u64,
@@ -78,7 +84,7 @@ pub enum Refused {
     },
     /// The group has 65,536 queues.
     TooManyQueues,
-    /// The group has 200,000 takers that wait.
+    /// The group has 200,000 workers that wait for items.
     TooManyTakers,
     /// The group has leased 250,000 items.
     TooManyLeased,
@@ -117,7 +123,7 @@ pub struct Push<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// They cannot be taken before this much log time has passed.
+    /// The items cannot be taken until this delay has passed, by the group's replicated clock.
     #[cfg_attr(feature = "json", serde(default))]
     pub delay: Duration,
     /// The items.
@@ -126,7 +132,7 @@ pub struct Push<'a> {
 }
 
 impl<'a> Push<'a> {
-    /// A push without a delay.
+    /// Creates a push without a delay.
     #[must_use]
     pub fn new(queue: &'a str, items: impl IntoIterator<Item = &'a [u8]>) -> Self {
         Self {
@@ -137,7 +143,8 @@ impl<'a> Push<'a> {
     }
 }
 
-/// Leases the next items of a queue to the session: as many as are ready, are asked for, and fit into the output.
+/// Leases the next items of a queue to the session. Returns as many items as are ready, up to `count` and up to the
+/// size limit of an output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -145,21 +152,22 @@ pub struct Take<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// The most items.
+    /// The maximum number of items to take.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::one"))]
     pub count: u32,
-    /// They return after this much log time.
+    /// The duration of the lease, by the group's replicated clock. Unacknowledged items then return to the queue.
     pub lease: Duration,
-    /// If it gets nothing, the session is sent one [`Ready`] when it is worth asking again.
+    /// Whether to wait if no item is available. The session then gets one [`Ready`] event when it is worth asking
+    /// again.
     #[cfg_attr(feature = "json", serde(default))]
     pub waits: bool,
-    /// It takes dead items instead. If they return, they are dead again.
+    /// Whether to take dead items instead of waiting items. If these items return, they are dead again.
     #[cfg_attr(feature = "json", serde(default))]
     pub dead: bool,
 }
 
 impl<'a> Take<'a> {
-    /// A take that does not wait.
+    /// Creates a take that does not wait.
     #[must_use]
     pub fn new(queue: &'a str, count: u32, lease: Duration) -> Self {
         Self {
@@ -177,14 +185,14 @@ impl<'a> Take<'a> {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Taken {
-    /// Names the lease. It is greater than the fences of all earlier takes of these items.
+    /// The fencing token that identifies the lease. It is greater than the tokens of all earlier takes of these items.
     pub fence: u64,
-    /// The items. Without any, there is no lease.
+    /// The leased items. If the list is empty, no lease was created.
     pub items: Vec<Item>,
 }
 
 impl Taken {
-    /// The receipts of all items.
+    /// Returns the receipts of all items.
     pub fn receipts(&self) -> impl Iterator<Item = Receipt> {
         self.items.iter().map(|it| Receipt::new(self.fence, it.id))
     }
@@ -195,47 +203,48 @@ impl Taken {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Item {
-    /// Its number, the same at each take. Numbers can repeat after a restore or a recovery, unlike its key.
+    /// The id of the item, which is the same at each take. Unlike an `ItemKey`, an id can be reused after a restore or
+    /// a forced recovery.
     pub id: u64,
-    /// Its tries that have counted, including this one.
+    /// The number of takes that have counted as tries of this item, including this take.
     pub tries: u32,
-    /// Its bytes are too many for an output, and were left out: ask for them with [`Read`].
+    /// Whether the item is too large for an output, so that `bytes` is empty. Fetch the bytes with [`Read`].
     pub is_left_out: bool,
-    /// What was pushed.
+    /// The content of the item, as it was pushed.
     #[serde(serialize_with = "whole", deserialize_with = "copied")]
     pub bytes: Vec<u8>,
 }
 
-/// Names an item under one lease. It is worthless when that lease has ended.
+/// Identifies an item under one lease. A receipt is no longer valid when that lease has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Receipt {
-    /// [`Taken::fence`].
+    /// The lease's [`Taken::fence`].
     pub fence: u64,
-    /// [`Item::id`].
+    /// The item's [`Item::id`].
     pub id: u64,
 }
 
 impl Receipt {
-    /// The receipt of an item.
+    /// Creates the receipt for the item `id` under the lease `fence`.
     #[must_use]
     pub fn new(fence: u64, id: u64) -> Self {
         Self { fence, id }
     }
 }
 
-/// Removes leased items for good. Returns for each receipt whether its item was still under that lease.
+/// Removes leased items permanently. Returns for each receipt whether its item was still under that lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Acknowledge {
-    /// The items, of any leases.
+    /// The receipts of the items, which may belong to different leases.
     pub receipts: Vec<Receipt>,
 }
 
 impl Acknowledge {
-    /// Acknowledges these items.
+    /// Creates a command that acknowledges these items.
     #[must_use]
     pub fn new(receipts: impl IntoIterator<Item = Receipt>) -> Self {
         let receipts = receipts.into_iter().collect();
@@ -243,14 +252,15 @@ impl Acknowledge {
     }
 }
 
-/// Returns leased items to their queue. The output is that of [`Acknowledge`].
+/// Gives leased items back to their queue. As for [`Acknowledge`], the output says for each receipt whether its item
+/// was still under that lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct GiveBack {
-    /// The items, of any leases.
+    /// The receipts of the items, which may belong to different leases.
     pub receipts: Vec<Receipt>,
-    /// They cannot be taken again before this much log time has passed.
+    /// The items cannot be taken again until this delay has passed, by the group's replicated clock.
     #[cfg_attr(feature = "json", serde(default))]
     pub delay: Duration,
     /// Whether the take counts as a try.
@@ -259,7 +269,7 @@ pub struct GiveBack {
 }
 
 impl GiveBack {
-    /// Gives these items back after a try, without a delay.
+    /// Creates a command that gives these items back without a delay, and counts the take as a try.
     #[must_use]
     pub fn new(receipts: impl IntoIterator<Item = Receipt>) -> Self {
         Self {
@@ -270,26 +280,27 @@ impl GiveBack {
     }
 }
 
-/// Gives a lease a new end. Returns whether it still had items.
+/// Changes the time at which a lease ends. Returns whether the lease still had items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Extend {
-    /// [`Taken::fence`].
+    /// The lease's [`Taken::fence`].
     pub fence: u64,
-    /// The time from now until its end.
+    /// The time from now until the lease ends.
     pub lease: Duration,
 }
 
 impl Extend {
-    /// Lets a lease end after this time.
+    /// Creates a command that makes the lease `fence` end after the time `lease`.
     #[must_use]
     pub fn new(fence: u64, lease: Duration) -> Self {
         Self { fence, lease }
     }
 }
 
-/// Returns the items that have been dead longest to their queue, with no tries. `None` if there is no such queue.
+/// Moves the items that have been dead longest back to their queue, and resets their tries to 0. The output is `None`
+/// if there is no such queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -297,12 +308,12 @@ pub struct Retry<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// The most items. One command moves no more than 1,024.
+    /// The maximum number of items to move. One command moves no more than 1,024.
     pub count: u64,
 }
 
 impl<'a> Retry<'a> {
-    /// Retries up to `count` items.
+    /// Creates a command that retries up to `count` dead items.
     #[must_use]
     pub fn new(queue: &'a str, count: u64) -> Self {
         Self { queue, count }
@@ -314,14 +325,14 @@ impl<'a> Retry<'a> {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Retried {
-    /// The items that wait again.
+    /// The number of items that were moved back to the queue.
     pub moved: u64,
-    /// The items that are still dead.
+    /// The number of items that are still dead.
     pub left: u64,
 }
 
-/// Removes the waiting or the dead items of a queue. Leased ones stay. Returns their number; `None` if there is no such
-/// queue.
+/// Removes either the waiting or the dead items of a queue. Leased items stay. Returns the number of removed items, or
+/// `None` if there is no such queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -329,25 +340,26 @@ pub struct Purge<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// Whether it removes the dead items.
+    /// Whether to remove the dead items instead of the waiting items.
     pub dead: bool,
 }
 
 impl<'a> Purge<'a> {
-    /// Removes the items that wait, also those with a delay.
+    /// Creates a command that removes the waiting items, including those whose delay is not over.
     #[must_use]
     pub fn waiting(queue: &'a str) -> Self {
         Self { queue, dead: false }
     }
 
-    /// Removes the dead items.
+    /// Creates a command that removes the dead items.
     #[must_use]
     pub fn dead(queue: &'a str) -> Self {
         Self { queue, dead: true }
     }
 }
 
-/// Removes a queue with all its items, and ends their leases. Returns their number; `None` if there is no such queue.
+/// Removes a queue with all its items, and ends their leases. Returns the number of items, or `None` if there is no
+/// such queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -358,24 +370,24 @@ pub struct Delete<'a> {
 }
 
 impl<'a> Delete<'a> {
-    /// Deletes this queue.
+    /// Creates a command that deletes this queue.
     #[must_use]
     pub fn new(queue: &'a str) -> Self {
         Self { queue }
     }
 }
 
-/// Asks for the bytes of a leased item; `None` if its lease has ended.
+/// Asks for the bytes of a leased item. The answer is `None` if the item's lease has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Read {
-    /// The item.
+    /// The receipt of the item.
     pub receipt: Receipt,
 }
 
 impl Read {
-    /// Reads this item.
+    /// Creates a query for the bytes of this item.
     #[must_use]
     pub fn new(receipt: Receipt) -> Self {
         Self { receipt }
@@ -387,7 +399,7 @@ impl Read {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Content<'a> {
-    /// What was pushed.
+    /// The content of the item, as it was pushed.
     #[serde(serialize_with = "whole")]
     pub bytes: &'a [u8],
 }
@@ -397,42 +409,44 @@ pub struct Content<'a> {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct List<'a> {
-    /// The least name.
+    /// The name at which the list begins. Queues with smaller names are skipped.
     #[cfg_attr(feature = "json", serde(default))]
     pub from: &'a str,
-    /// The most queues. An answer has no more than 1,024.
+    /// The maximum number of queues. An answer has no more than 1,024.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub count: u32,
 }
 
 impl<'a> List<'a> {
-    /// Lists up to `count` queues.
+    /// Creates a query for up to `count` queues, from the name `from` on.
     #[must_use]
     pub fn new(from: &'a str, count: u32) -> Self {
         Self { from, count }
     }
 }
 
-/// How a queue stands.
+/// The status of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Summary {
-    /// Its name.
+    /// The name of the queue.
     pub name: String,
-    /// Items that a taker can get.
+    /// The number of items that a worker can take.
     pub waiting: u64,
-    /// Items whose delay is not over. If very many end at once, they are counted as waiting in slices.
+    /// The number of items whose delay is not over. If very many delays end at once, the items move to `waiting` in
+    /// batches.
     pub delayed: u64,
-    /// Items under a lease.
+    /// The number of items under a lease.
     pub leased: u64,
-    /// Dead items.
+    /// The number of dead items.
     pub dead: u64,
-    /// The size of all its items. Purged ones count until their memory is free.
+    /// The total size of the queue's items. Purged items count until their memory is freed.
     pub bytes: u64,
 }
 
-/// The event for a session whose [`Take`] got nothing and waits. Another taker may still be faster.
+/// The event that items may be available, for a session whose [`Take`] got nothing and waits. Another worker may still
+/// take the items first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -445,7 +459,7 @@ fn each_whole<S: Serializer>(items: &[&[u8]], serializer: S) -> Result<S::Ok, S:
     serializer.collect_seq(items.iter().map(|bytes| Content { bytes }))
 }
 
-/// Reads the bytes as one piece. By default, serde reads a vector byte by byte.
+/// Deserializes the bytes as one piece. By default, serde reads a vector byte by byte.
 fn copied<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
     struct BytesVisitor;
 

@@ -1,6 +1,12 @@
-//! The residual of queues: what has become of items since their push. An item that was never taken is not in it.
+//! Defines the *residual* of the `queue` machine, which is the part of its state that goes into checkpoints. The
+//! residual records what has happened to items since their push. It has no record of an item that was never taken, and
+//! the contents of all items are in `store`.
 //!
-//! A forced recovery can lose the entry of a push, so a key in here may have no item.
+//! A *run* consists of the items that were pushed to one queue between two purges. A lease is identified by its *fence*
+//! (fencing token). Times are log times, which are readings of the group's replicated clock.
+//!
+//! A forced recovery can lose the log entry of a push, so a key in the residual may refer to an item that does not
+//! exist.
 
 use crate::queue::item_key::ItemKey;
 use crate::queue::operations::BATCH_ITEMS_MAX;
@@ -9,19 +15,20 @@ use core::cmp::Reverse;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// The waiting or the dead items of a queue.
+/// Selects either the waiting or the dead items of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Lane {
     pub(super) name: Name,
     pub(super) dead: bool,
 }
 
-/// Items that have come back from a lease. A purge puts a new pile in its place.
+/// The items of a lane that have come back from a lease. The items themselves are listed in `State::piled`. A purge
+/// replaces the pile with a new one.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Pile {
     pub(super) id: u64,
     pub(super) count: u64,
-    /// Those of them that have a [`DeferredTask::EndDelay`].
+    /// The number of the pile's items that are delayed, each of which has a [`DeferredTask::EndDelay`].
     pub(super) delayed: u64,
 }
 
@@ -36,20 +43,22 @@ impl Pile {
     }
 }
 
-/// The pile of an item, the log time from which it can be taken again, and its key.
+/// The position of an item in a pile: the pile's id, the time from which the item can be taken again, and the item's
+/// key.
 pub(super) type PileKey = (u64, u64, Key);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Queue {
-    /// The index of its first push. It tells the queue from a deleted one of the same name.
+    /// The log index of the queue's first push. It distinguishes the queue from a deleted queue of the same name.
     pub(super) id: u64,
-    /// The items of the present run up to this key have been taken. Log time never goes back, so a push lands behind.
+    /// All items of the current run up to this key have been taken. Log time never goes back, so newly pushed items
+    /// sort after the cursor.
     pub(super) cursor: Key,
-    /// The items behind this key count as delayed. It is never before the cursor.
+    /// The items after this key count as delayed. It is never before the cursor.
     pub(super) last_due: Key,
-    /// The time of its one [`DeferredTask::CountDue`].
+    /// The time of the queue's [`DeferredTask::CountDue`], of which there is at most one.
     pub(super) next_due_ns: Option<u64>,
-    /// The returned items, and the dead ones.
+    /// The pile of returned items, and the pile of dead items.
     piles: [Pile; 2],
     pub(super) leased: u64,
 }
@@ -75,40 +84,42 @@ impl Queue {
     }
 }
 
-/// What is left of one take.
+/// The lease that one take has created. `count` is the number of items that are still under it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Lease {
     pub(super) lane: Lane,
-    /// [`Queue::id`].
+    /// The [`Queue::id`] of the queue from which the items were taken.
     pub(super) queue: u64,
     pub(super) session: u64,
     pub(super) end_ns: u64,
     pub(super) count: usize,
 }
 
-/// Whose end also ends a lease.
+/// A session or a queue to which a lease belongs. The lease ends when its session ends or its queue is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Owner {
     Session(u64),
     Queue(u64),
 }
 
-/// Work that waits for its time, or is too much for one callback.
+/// Work that is due at a later time, or is too much for one callback.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum DeferredTask {
-    /// The lease with this fence has run out.
+    /// Ends the lease with this fence, which has expired.
     EndLease(u64),
-    /// A session has ended, or a queue was deleted.
+    /// Ends the leases of an ended session or a deleted queue. A session also stops waiting for items.
     EndAllOf(Owner),
-    /// Items may be ready for takers that wait.
+    /// Wakes sessions that wait in this lane, if items are ready.
     Wake(Lane),
-    /// The items behind this key in its run were purged.
+    /// Releases the purged items that come after this key in the key's run.
     DropRun(Name, Key),
-    /// The items of this pile were purged.
+    /// Releases the items of this purged pile.
     DropPile(Name, u64),
-    /// The delay of a push to this queue is over. A query cannot find that out: its time is that of the last entry.
+    /// Updates the count of delayed items when the delay of a push to this queue is over. A query could not work that
+    /// out itself, because it sees only the time of the last log entry.
     CountDue(Name),
-    /// The same for an item that was given back, by pile and id.
+    /// Updates the count of delayed items when the delay of a returned item is over. The numbers are the ids of the
+    /// pile and the item.
     EndDelay(Name, u64, u64),
 }
 
@@ -116,30 +127,30 @@ pub(super) enum DeferredTask {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct State {
     pub(super) queues: shared::Map<Name, Queue>,
-    /// The runs that have ended and still have items, the newest of a name first.
+    /// The runs that were purged or deleted but still have items, by queue name. The newest run of a name comes first.
     pub(super) old_runs: shared::Map<(Name, Reverse<u64>), ()>,
-    /// The tries of each returned or dead item.
+    /// The returned and dead items, each with its number of tries.
     pub(super) piled: shared::Map<PileKey, u32>,
-    /// By fence.
+    /// The leases, by fence.
     pub(super) leases: shared::Map<u64, Lease>,
-    /// Key and tries of each leased item, by fence and id.
+    /// The key and the number of tries of each leased item, by fence and item id.
     pub(super) leased: shared::Map<(u64, u64), (Key, u32)>,
-    /// The fence of each lease, under both of its owners.
+    /// The fence of each lease, once under its session and once under its queue.
     pub(super) owned: shared::Map<(Owner, u64), ()>,
-    /// The sessions that wait, by lane and the index at which they began to.
+    /// The sessions that wait for items, by lane and by the log index at which they began to wait.
     pub(super) takers: shared::Map<(Lane, u64), u64>,
-    /// That index, by session and lane.
+    /// The log index at which each session began to wait, by session and lane.
     pub(super) waits: shared::Map<(u64, Lane), u64>,
-    /// The time of the one [`DeferredTask::Wake`] of a lane.
+    /// The time of each lane's [`DeferredTask::Wake`], of which a lane has at most one.
     pub(super) alarms: shared::Map<Lane, u64>,
-    /// By the log time at which they are due.
+    /// The deferred tasks, ordered by the time at which they are due.
     pub(super) tasks: shared::Map<(u64, DeferredTask), ()>,
     /// The log time for which the timer was last set.
     pub(super) timer_ns: u64,
 }
 
 impl State {
-    /// The items of a pile in their order, with their tries.
+    /// Returns the items of a pile in order, each with its number of tries.
     pub(super) fn pile(&self, id: u64) -> impl Iterator<Item = (PileKey, u32)> {
         let all = (id, 0, Key::default())..(id + 1, 0, Key::default());
         self.piled
@@ -147,14 +158,14 @@ impl State {
             .map(|(pile_key, tries)| (*pile_key, *tries))
     }
 
-    /// Takes an item out of its pile. Returns whether it has still counted as delayed.
+    /// Removes an item from its pile. Returns whether the item was still counted as delayed.
     pub(super) fn unpile(&mut self, name: &Name, pile_key @ (pile, due_ns, key): PileKey) -> bool {
         self.piled.remove(&pile_key);
         let task = DeferredTask::EndDelay(name.clone(), pile, key.id);
         self.tasks.take(&(due_ns, task)).is_some()
     }
 
-    /// The run to which the push at `index` went.
+    /// Returns the run to which the push at the log index `index` belongs.
     pub(super) fn run_of(&self, name: &Name, index: u64) -> u64 {
         let present = self.queues.get(name).map(|queue| queue.cursor.run);
         present.filter(|run| *run <= index).unwrap_or_else(|| {
@@ -163,13 +174,13 @@ impl State {
         })
     }
 
-    /// The session that has waited longest in a lane.
+    /// Returns the session that has waited longest in a lane.
     pub(super) fn first_taker(&self, lane: &Lane) -> Option<u64> {
         let ((first, _), session) = self.takers.range((lane.clone(), 0)..).next()?;
         (first == lane).then_some(*session)
     }
 
-    /// A lane in which a session waits.
+    /// Returns one of the lanes in which a session waits.
     pub(super) fn first_wait(&self, session: u64) -> Option<Lane> {
         let (name, dead) = (Name::from(&[][..]), false);
         let ((first, lane), _) = self.waits.range((session, Lane { name, dead })..).next()?;
@@ -182,13 +193,13 @@ impl State {
         }
     }
 
-    /// The fence of a lease of this owner.
+    /// Returns the fence of one of the leases of `owner`.
     pub(super) fn first_lease(&self, owner: Owner) -> Option<u64> {
         let mut owned = self.owned.range((owner, 0)..=(owner, u64::MAX));
         owned.next().map(|((_, fence), ())| *fence)
     }
 
-    /// A lease, unless its queue was deleted.
+    /// Returns the lease with this fence, unless its queue was deleted.
     pub(super) fn lease(&self, fence: u64) -> Option<&Lease> {
         let lease = self.leases.get(&fence)?;
         (self.queues.get(&lease.lane.name)?.id == lease.queue).then_some(lease)
@@ -213,7 +224,7 @@ impl State {
         Some(lease)
     }
 
-    /// Replaces the alarm of a lane.
+    /// Replaces the `DeferredTask::Wake` of a lane with one at `at_ns`, or cancels it if `at_ns` is `None`.
     pub(super) fn set_alarm(&mut self, lane: &Lane, at_ns: Option<u64>) {
         if let Some(before_ns) = self.alarms.take(lane) {
             self.tasks
@@ -227,12 +238,14 @@ impl State {
     }
 }
 
-/// What version 2 has added to the residual.
+/// The state that version 2 of the `queue` machine added to its checkpoints.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Notes {
-    /// The ids of the items that have returned without a word of their taker, who may have died of one of them.
+    /// The ids of the items that returned because their worker's lease or session ended. One of them may have crashed
+    /// the worker.
     pub(super) suspects: shared::Map<u64, ()>,
-    /// The era of each entry from this index on. Earlier ones count to the first.
+    /// The era of the log entries from each index on. Entries before the first index count as part of the first era. A
+    /// group begins a new era when its log indexes may have gone back, as after a restore.
     eras: shared::Map<u64, u32>,
 }
 
@@ -248,7 +261,7 @@ impl Notes {
         }
     }
 
-    /// The key of an item; `None` before an era is noted.
+    /// Returns the unique key of the item with this id, or `None` if no era has been recorded yet.
     pub(super) fn key_of(&self, id: u64) -> Option<ItemKey> {
         let index = id / BATCH_ITEMS_MAX as u64;
         let (_, era) = self

@@ -1,4 +1,5 @@
-//! The items of all queues. No checkpoint has any of this: it comes back from the entries of the pushes.
+//! Holds the items of all queues. Checkpoints contain none of this data. Instead, the machine keeps the log entries of
+//! the pushes, and the store is rebuilt from them after a checkpoint is restored.
 
 use crate::queue::operations::BATCH_ITEMS_MAX;
 use crate::shared_bytes::SharedBytes;
@@ -11,18 +12,19 @@ use serde::{Deserialize, Serialize};
 /// The name of a queue.
 pub(super) type Name = SharedBytes;
 
-/// The place of an item. It follows from its push, and never changes.
+/// The sort key of an item. It is determined by the item's push, and never changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Key {
-    /// A run is what was pushed to one queue between two purges. Its number is the index at which it began.
+    /// The item's *run*, which consists of the items that were pushed to one queue between two purges. A run is
+    /// numbered by the log index at which it began.
     pub(super) run: u64,
-    /// The log time from which it can be taken for the first time.
+    /// The time, by the group's replicated clock, from which the item can first be taken.
     pub(super) due_ns: u64,
     pub(super) id: u64,
 }
 
 impl Key {
-    /// A key before all items of a run.
+    /// Returns a key that sorts before all items of a run.
     pub(super) fn start_of(run: u64) -> Self {
         Self {
             run,
@@ -35,21 +37,21 @@ pub(super) fn id_of(push: Index, part: u16) -> u64 {
     push.number() * BATCH_ITEMS_MAX as u64 + u64::from(part)
 }
 
-/// What is stored under one name.
+/// The counts and the total size of the items that are stored under one queue name.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct Usage {
     pub(super) items: u64,
     pub(super) bytes: u64,
-    /// The items of the present run that were never taken.
+    /// The number of *fresh* items: the items of the current run that were never taken.
     pub(super) fresh: u64,
-    /// Those of them that count as delayed.
+    /// The number of fresh items that count as delayed.
     pub(super) delayed: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Store {
     items: kept::Map<Key, Box<[u8]>>,
-    /// Only of names that have items.
+    /// The usage of each queue name that has items.
     usage: BTreeMap<Name, Usage>,
 }
 
@@ -66,14 +68,15 @@ impl Store {
         self.items.get(&key).map(|bytes| &***bytes)
     }
 
-    /// The items of the same run behind `key`.
+    /// Returns the items that come after `key` in the same run.
     pub(super) fn after(&self, key: Key) -> impl Iterator<Item = (Key, &[u8])> {
         let behind = self.items.range((Bound::Excluded(key), Bound::Unbounded));
         let behind = behind.map(|(key, bytes)| (*key, &***bytes));
         behind.take_while(move |(next, _)| next.run == key.run)
     }
 
-    /// Adds items. Those behind `cursor` in its run are fresh, and those behind `last_due` are delayed, too.
+    /// Adds items. An item counts as fresh if it comes after `cursor` in the cursor's run, and also as delayed if it
+    /// comes after `last_due`.
     pub(super) fn add(
         &mut self,
         name: &Name,
@@ -93,7 +96,8 @@ impl Store {
         }
     }
 
-    /// Up to `count` fresh items were taken or purged. Returns how many.
+    /// Lowers the count of fresh items by up to `count`, because they were taken or purged. Returns the amount
+    /// subtracted.
     pub(super) fn spend_fresh(&mut self, name: &Name, count: u64) -> u64 {
         self.usage.get_mut(name).map_or(0, |usage| {
             let count = count.min(usage.fresh);
@@ -102,14 +106,14 @@ impl Store {
         })
     }
 
-    /// Up to `count` delayed items have become due, or were purged.
+    /// Lowers the count of delayed items by up to `count`, because they have become due or were purged.
     pub(super) fn spend_delayed(&mut self, name: &Name, count: u64) {
         if let Some(usage) = self.usage.get_mut(name) {
             usage.delayed = usage.delayed.saturating_sub(count);
         }
     }
 
-    /// Releases an item that is not fresh, unless a forced recovery has lost it.
+    /// Removes an item, which must not count as fresh. Does nothing if a forced recovery has lost the item.
     pub(super) fn release(&mut self, name: &Name, key: Key) {
         if let Some(bytes) = self.items.remove(&key)
             && let Some(usage) = self.usage.get_mut(name)

@@ -1,7 +1,8 @@
-//! Is there room for the checkpoints of all groups at once?
+//! Checks whether the nodes have enough disk space for all groups to write a checkpoint at the same time.
 //!
-//! Every member writes each checkpoint beside the one that it has. One by one, a node needs room for its largest state.
-//! All at once it needs room for their sum, and if that is not there, none of them may get complete.
+//! Each member of a group writes a new checkpoint while it still has the previous checkpoint. If the groups are backed
+//! up one by one, a node needs free space for its largest state. If they are backed up together, the node needs space
+//! for the sum of their states. With less space than that, it is possible that none of the checkpoints completes.
 
 use super::shards::{GroupsByNode, Reply};
 use crate::terminal::rough_size;
@@ -9,10 +10,15 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::backup::{CheckpointRoom, HoldAnswer};
 use std::collections::BTreeMap;
 
-/// A checkpoint is given this share more than its estimate, for its framing and for the commands that go on.
+/// The estimated size of a checkpoint is increased by `1 / MARGIN_SHARE`, to allow for its framing and for the commands
+/// that arrive in the meantime.
 const MARGIN_SHARE: u64 = 4;
 
-/// Why the checkpoints or the pins do not fit, if they do not. A member that is down does not count.
+/// Returns the reason why the nodes cannot take all checkpoints at once, or `None` if they can. Members that did not
+/// answer are ignored.
+///
+/// Besides disk space, each leader needs one of its shard's limited *pins*. A pin retains a checkpoint until the backup
+/// has fetched it.
 pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<String> {
     let capacities: Vec<(&Reply, &CheckpointRoom)> = replies
         .iter()
@@ -21,7 +27,8 @@ pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<Stri
             Ok(_) | Err(_) => None,
         })
         .collect();
-    // A member that has restarted does not know how much the state has grown since its last checkpoint.
+    // Use the largest estimate among a group's members, because a member that has restarted does not know how much the
+    // state has grown since its last checkpoint.
     let mut sizes: BTreeMap<GroupId, u64> = BTreeMap::new();
     for (reply, capacity) in &capacities {
         for (group, bytes) in reply.groups.iter().zip(&capacity.checkpoint_bytes) {
@@ -29,7 +36,8 @@ pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<Stri
             *size = bytes.saturating_add(bytes / MARGIN_SHARE).max(*size);
         }
     }
-    // For each node, what its logs must grow by, and the most that one of them can.
+    // For each node: the total number of bytes by which the logs of its shards must grow, and the largest free disk
+    // space that any of its shards reports.
     let mut disks: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
     for (Reply { node, groups, .. }, capacity) in capacities {
         let led = leaders.get(node).map_or(&[][..], Vec::as_slice);

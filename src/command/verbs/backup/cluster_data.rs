@@ -1,4 +1,6 @@
-//! What a backup has of the cluster itself: grants and settings. And what the cluster learns of a backup: its time.
+//! Saves and restores the data that belongs to the cluster rather than to a keyspace: the grants of roles, and the
+//! cluster settings. Also reports the time of a finished backup to the cluster, which uses it for its status and
+//! alerts.
 
 use super::manifest::{ClusterData, Manifest, SavedGrant};
 use crate::cluster::{Cluster, changes, endpoint_failure};
@@ -19,7 +21,7 @@ pub(super) enum Part {
     Settings,
 }
 
-/// `None` from a cluster that is too old for the question.
+/// Sends a request to the cluster. Returns `None` if the cluster's version is too old to understand the request.
 fn ask<Q: Question>(globals: &Globals, question: &Q) -> Result<Option<Q::Answer>, OperatorError> {
     match Cluster::of(globals).try_ask(question) {
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
@@ -27,10 +29,10 @@ fn ask<Q: Question>(globals: &Globals, question: &Q) -> Result<Option<Q::Answer>
     }
 }
 
-/// The grants and the settings as they are now.
+/// Reads the current grants and settings from the cluster.
 pub(super) fn read(globals: &Globals) -> Result<ClusterData, Failure> {
     let settings = ask(globals, &SettingsRequest::default()).map_err(endpoint_failure)?;
-    // Any node tells the grants, and one may be behind.
+    // Any node answers with its own copy of the grants, which may be stale. Ask all endpoints and use the newest copy.
     let tables = globals.addresses().into_iter().map(|it| {
         margay_client::operator::ask(
             &it,
@@ -58,7 +60,8 @@ pub(super) fn read(globals: &Globals) -> Result<ClusterData, Failure> {
     })
 }
 
-/// Tells the cluster of a backup that is whole. If that fails, the backup is still good, and an alert comes too early.
+/// Reports a completed backup to the cluster. A failure only causes a warning: the backup is still valid, but the alert
+/// about an overdue backup may fire too early.
 pub(super) fn announce(console: &Console, globals: &Globals, manifest: &Manifest) {
     let mut finished = BackupFinished::default();
     finished.taken_seconds = manifest.taken_seconds();
@@ -75,7 +78,7 @@ pub(super) fn announce(console: &Console, globals: &Globals, manifest: &Manifest
     }
 }
 
-/// Fails unless the backup has grants and settings.
+/// Returns the grants and settings that the manifest contains. Fails if the backup was taken without them.
 pub(super) fn of(manifest: Manifest) -> Result<ClusterData, Failure> {
     manifest.cluster_data.ok_or_else(|| {
         Failure::new(Code::BackupUnfit).with(
@@ -86,7 +89,10 @@ pub(super) fn of(manifest: Manifest) -> Result<ClusterData, Failure> {
     })
 }
 
-/// Adds what the cluster lacks, and replaces nothing. Returns a line for each change, and each difference that stays.
+/// Adds the saved grants and settings that the cluster lacks, and never overwrites existing values. `parts` selects
+/// grants, settings or both. With `Intent::Plan`, nothing is changed.
+///
+/// Returns a line of output for each change, and for each value that still differs from the backup.
 pub(super) fn restore(
     globals: &Globals,
     saved: &ClusterData,

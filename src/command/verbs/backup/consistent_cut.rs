@@ -1,11 +1,23 @@
-//! Pins the checkpoints of many groups at one moment.
+//! Takes checkpoints of many groups at the same instant, so that a backup is consistent across groups.
+//!
+//! If the groups were saved at different times, a backup could contain a write but lack an earlier write in another
+//! group that led to it. To prevent that, each leader appends a checkpoint entry and then *holds*: it appends nothing
+//! more until all groups have committed their checkpoint entries. Each leader also *pins* its checkpoint, which means
+//! that it retains the checkpoint until the backup has fetched it.
+//!
+//! This file drives the protocol by sending these `HoldAction`s:
 //!
 //! ```text
-//!   all members   Prepare, until each group has a leader that is ready ──> Measure: is there room?
-//!   the leaders   Hold, until all are committed ──> Release, until all are unbroken ──> Keep, .. ──> Drop
+//!   to all members   Prepare   repeated until each group has a leader that is ready
+//!                    Measure   asks whether there is enough space for all checkpoints
+//!   to the leaders   Hold      repeated until all checkpoint entries are committed
+//!                    Release   repeated until all leaders confirm that nothing was committed after their entry
+//!                    Keep      renews the pins periodically while the backup fetches the checkpoints
+//!                    Drop      ends the holds and pins
 //! ```
 //!
-//! Only the second line makes commands wait, and each leader ends its hold by itself if this command does not.
+//! Clients' commands are delayed only between `Hold` and `Release`. If this process does not release a hold, the leader
+//! ends the hold after a timeout.
 
 use super::capacity;
 use super::group_saver::{DELETED, STALL_TIMEOUT};
@@ -25,23 +37,23 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
-/// The pause between two looks at groups that hold.
+/// The pause before `Hold` or `Release` is repeated. It is short because clients' commands wait during a hold.
 const HOLD_PAUSE: Duration = Duration::from_millis(1);
 
-/// The groups have `--timeout` so many times to get ready. A node that fails takes many leaders with it, and they move
-/// again when it is back.
+/// The time that the groups have to get ready, as a multiple of `--timeout`. It is generous because many groups change
+/// their leader when a node fails, and again when the node returns.
 const PREPARE_TIMEOUTS: u32 = 2;
 
-/// How often the nodes are told that the pins are still needed.
+/// The interval at which the pins are renewed.
 const KEEP_PAUSE: Duration = Duration::from_nanos(BACKUP_PIN_TIMEOUT_NS / 6);
 
-/// Why an attempt at one moment has failed.
+/// The reason why an attempt to save all groups at the same instant has failed.
 pub(super) enum Obstacle {
     /// Another attempt may succeed.
     Transient(String),
-    /// The groups can at best be saved one by one.
+    /// Retrying will not help, but it may be possible to save the groups one by one.
     Persistent(String),
-    /// The keyspace with this group has nothing to save.
+    /// The keyspace of this group has nothing to save, because it was deleted or is still being restored.
     NothingToSave(GroupId, String),
     Fatal(Failure),
 }
@@ -52,27 +64,29 @@ impl From<Failure> for Obstacle {
     }
 }
 
-/// One attempt. Its holds and pins end when it is dropped.
+/// One attempt to pin the checkpoints of all groups at the same instant. Dropping it ends its holds and pins.
 pub(super) struct ConsistentCut {
     run: u64,
     shards: ShardConnections,
-    /// The nodes that may prepare, hold or pin for it. Once the groups are ready, only their leaders.
+    /// The nodes that take part in this attempt, each with its groups. Initially these are all members. Once the groups
+    /// are ready, only the leaders remain.
     involved: GroupsByNode,
-    /// The leader of each group that is committed, and the index of its checkpoint.
+    /// For each group whose checkpoint entry is committed: the leader's node, and the index of the checkpoint.
     pins: BTreeMap<GroupId, (NodeId, Index)>,
 }
 
-/// What the members of the groups have said to `Prepare`.
+/// A summary of the members' answers to `Prepare`.
 #[derive(Default)]
 struct Readiness {
-    /// Two nodes may both believe that they lead.
+    /// For each group, the nodes that claim to be its leader, with their stages. A group can have several such nodes,
+    /// because a deposed leader may still believe that it leads.
     leaders: BTreeMap<GroupId, Vec<(NodeId, HoldStage)>>,
-    /// The number of members without their first state.
+    /// For each group, the number of members that are still waiting for a restore to send them their first state.
     empty: BTreeMap<GroupId, usize>,
 }
 
 impl ConsistentCut {
-    /// Pins the groups of these keyspaces, and the `others`.
+    /// Pins a checkpoint of each group of `keyspaces`, and of each group in `others`, all at the same instant.
     pub(super) fn take(
         nodes: &mut NodeConnections,
         keyspaces: &[Keyspace],
@@ -104,17 +118,19 @@ impl ConsistentCut {
         Ok(cut)
     }
 
-    /// The number by which the nodes know its pins.
+    /// Returns the random id by which the nodes identify the holds and pins of this attempt.
     pub(super) const fn run(&self) -> u64 {
         self.run
     }
 
-    /// The node with the pin of one of its groups, and the index of that checkpoint.
+    /// Returns the node that has pinned the checkpoint of `group`, and the index of that checkpoint. Panics if the
+    /// group is not part of this cut.
     pub(super) fn pin_of(&self, group: GroupId) -> (NodeId, Index) {
         *self.pins.get(&group).expect("a moment has all its groups")
     }
 
-    /// Keeps all pins for as long as some work takes. One piece or one check of a file may take long.
+    /// Runs `work` while a background thread renews all pins. A separate thread is needed because a single step of the
+    /// work, such as fetching a chunk or verifying a file, may take a long time.
     pub(super) fn keep_during<T>(
         &self,
         mut shards: ShardConnections,
@@ -125,7 +141,7 @@ impl ConsistentCut {
         thread::scope(|scope| {
             scope.spawn(move || {
                 while is_over.recv_timeout(KEEP_PAUSE) == Err(RecvTimeoutError::Timeout) {
-                    // A pin that is lost shows when its turn comes.
+                    // Errors are ignored here. A lost pin is noticed when its group is fetched.
                     shards.ask(run, HoldAction::Keep, involved);
                 }
             });
@@ -134,7 +150,8 @@ impl ConsistentCut {
         })
     }
 
-    /// Waits until each group has one leader that is ready, and returns those.
+    /// Waits until each group has exactly one leader and that leader is ready to hold. Returns the leaders with their
+    /// groups.
     fn prepare(
         &mut self,
         nodes: &mut NodeConnections,
@@ -185,7 +202,8 @@ impl ConsistentCut {
         }
     }
 
-    /// Repeats `Hold` or `Release` for each group until it has had its effect.
+    /// Sends `action` (`Hold` or `Release`) to the leaders, and repeats it for each group until it has taken effect
+    /// there.
     fn repeat(
         &mut self,
         action: HoldAction,
@@ -226,13 +244,13 @@ impl ConsistentCut {
 
 impl Drop for ConsistentCut {
     fn drop(&mut self) {
-        // What a node is not told ends by itself.
+        // Errors are ignored, because holds and pins time out on a node that misses this request.
         self.shards.ask(self.run, HoldAction::Drop, &self.involved);
     }
 }
 
 impl Readiness {
-    /// A node that does not answer may lead nothing, so that is no obstacle yet.
+    /// Summarises the replies. A node that does not answer is not an obstacle yet, because it may not lead any group.
     fn of(replies: Vec<Reply>) -> Result<Self, Obstacle> {
         let mut readiness = Self::default();
         for reply in replies {
@@ -263,7 +281,10 @@ impl Readiness {
         Ok(readiness)
     }
 
-    /// One member without a state may only be behind the others.
+    /// Fails with `NothingToSave` if a group is still being restored, or if a keyspace was deleted.
+    ///
+    /// A group counts as being restored only if a majority of its members have no state. A single member without a
+    /// state may just be lagging.
     fn require_states(
         &self,
         nodes: &NodeConnections,
@@ -296,7 +317,8 @@ impl Readiness {
         }
     }
 
-    /// A number that changes while the checkpoints that are under way make progress. `None` if there are none.
+    /// Returns a number that changes whenever the checkpoints that the leaders are writing make progress. Returns
+    /// `None` if no leader is writing a checkpoint.
     fn progress(&self) -> Option<u64> {
         let progress_of = |(_, stage): &(NodeId, HoldStage)| {
             if let HoldStage::Writing { progress } = stage {
@@ -321,7 +343,7 @@ fn groups_by_node(pairs: impl Iterator<Item = (NodeId, GroupId)>) -> GroupsByNod
     groups_by_node
 }
 
-/// The stage of each group, or why they are not known.
+/// Pairs each group of a reply with its stage. Returns the reason as text if the reply does not contain the stages.
 fn stages(reply: Reply) -> Result<Vec<(GroupId, HoldStage)>, String> {
     match reply.answer {
         Ok(HoldAnswer::Stages(stages)) if stages.len() == reply.groups.len() => {
@@ -332,7 +354,7 @@ fn stages(reply: Reply) -> Result<Vec<(GroupId, HoldStage)>, String> {
     }
 }
 
-/// What a stage means that ends the attempt.
+/// Converts a stage that ends the attempt into an `Obstacle`, which says whether a retry may help.
 fn obstacle(node: NodeId, group: GroupId, stage: &HoldStage) -> Obstacle {
     if *stage == HoldStage::Stopped {
         Obstacle::Persistent(format!("the machine of group {group} has stopped"))

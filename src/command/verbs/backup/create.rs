@@ -1,4 +1,5 @@
-//! `margay backup create`: saves keyspaces to a new directory.
+//! `margay backup create`: saves keyspaces to a new directory, or as a tar stream to standard output. The data comes
+//! from a running cluster, or from the files of a stopped node.
 
 use super::files::write_failure;
 use super::pacer::{self, Pacer};
@@ -127,7 +128,8 @@ impl Create {
     }
 }
 
-/// Opens the directory of a stopped node, whose backup goes to `to`.
+/// Opens the data directory of a stopped node. Fails if the backup's destination `to` is inside that directory, which
+/// must not be modified.
 fn open(data: &Path, to: Option<&Path>, console: &Console) -> Result<StoppedNode, Failure> {
     let node = StoppedNode::open(data.to_owned(), console)?;
     let parent = to.and_then(|it| std::path::absolute(it).ok()?.parent()?.canonicalize().ok());

@@ -1,20 +1,22 @@
-//! The era from which a restored keyspace numbers its versions and fences.
+//! Chooses the first era of a restored keyspace. The *era* is the high part of each version number and fencing token
+//! that a keyspace issues, so a later era means higher numbers.
 //!
-//! A cluster knows only its own eras, so two clusters that restore one backup give out the same numbers. `--above now`
-//! keeps them apart with one era for each hour of the clock. That cannot be the default: only the first 900 eras stay
-//! below 2^53, and programs that read the numbers as floats rely on that.
+//! A cluster knows only the eras that it has used itself. Two clusters that restore the same backup would therefore
+//! issue the same numbers. `--above now` prevents that by deriving the era from the clock, with one era per hour. This
+//! cannot be the default, because only the first 900 eras have numbers below 2^53, and programs that parse the numbers
+//! as floats rely on that limit.
 
 use super::manifest::Hours;
 use margay_machine::era_of;
 
-/// The eras that a keyspace may have used after its backup, by recoveries or by being made anew. Another cluster
-/// cannot know.
+/// The number of eras that a restore skips after the backup's era. The original keyspace may have used further eras
+/// after the backup, through forced recoveries or by being recreated, and another cluster cannot know how many.
 const ERAS_AFTER_BACKUP: u32 = 16;
 
-/// The greatest value of `--above`. The eras after it must have numbers left.
+/// The greatest value that `--above` accepts. The limit leaves enough numbers for later eras.
 const ABOVE_MAX: u64 = u64::MAX / 2;
 
-/// The value of `--above`.
+/// The value of `--above`, which is a lower bound for the new versions and fencing tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EraFloor {
     Number(u64),
@@ -31,13 +33,15 @@ impl EraFloor {
     }
 }
 
-/// The era that a restore asks for, and the least one that the same command may have asked for at an earlier time.
+/// Returns the era that a restore requests now, and the lowest era that an earlier run of the same command can have
+/// requested. The two differ only with `--above now`, where the era grows with the clock.
 pub(super) fn eras(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u32, u32) {
     let after_backup = saved_era.saturating_add(ERAS_AFTER_BACKUP);
     let (least, age) = match above {
         None => (after_backup, 0),
         Some(EraFloor::Number(number)) => (after_backup.max(era_of(number) + 1), 0),
-        // The age is added, so that the era also grows if the backup is ahead of the clock.
+        // Add the backup's age instead of using the current hour directly. The era then grows with time even if the
+        // backup's era is already ahead of the clock.
         Some(EraFloor::Now) => (
             after_backup.max(hours.taken),
             hours.now.saturating_sub(hours.taken),
@@ -46,7 +50,7 @@ pub(super) fn eras(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u3
     (least.saturating_add(age), least)
 }
 
-/// For a restore of a backup of that other cluster, without `--above`.
+/// Returns the warning for a restore without `--above` of a backup that was taken from the other cluster `cluster`.
 pub(super) fn warning(cluster: &str) -> String {
     format!(
         "warning: this backup is of another cluster, {cluster}. If its data has served in a third one,\n\

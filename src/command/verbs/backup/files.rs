@@ -1,4 +1,5 @@
-//! Writes and reads the compressed files of a backup, a piece at a time.
+//! Writes and reads the zstd-compressed files of a backup. Files are streamed in pieces, so that memory use does not
+//! depend on their size.
 
 use super::manifest::{SavedFile, damaged, hash_text};
 use super::pacer::Pacer;
@@ -16,7 +17,7 @@ use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
 use zstd::{Decoder, Encoder};
 
-/// The error when the directory of a new backup does not take something.
+/// Returns the error for a failure to write `path`, which is a new backup or one of its files.
 pub(super) fn write_failure(path: &Path, reason: impl Display) -> Failure {
     Failure::new(Code::BackupNotWritten)
         .with("path", path.display())
@@ -24,7 +25,7 @@ pub(super) fn write_failure(path: &Path, reason: impl Display) -> Failure {
         .remedy("name a new directory with --to, on a disk that has room and can be written")
 }
 
-/// A file, with the size and the hash of what it was given.
+/// A file writer that counts and hashes the bytes that it writes.
 struct HashingWriter {
     file: File,
     hash: Box<Xxh3>,
@@ -44,17 +45,18 @@ impl Write for HashingWriter {
     }
 }
 
-/// A file that is being written.
+/// Compresses data into one file of a backup.
 pub(super) struct Writer {
     path: PathBuf,
     encoder: BufWriter<Encoder<'static, HashingWriter>>,
     plain_bytes: u64,
-    /// The first error. A machine that encodes its state cannot be stopped by one.
+    /// The first write error. It is stored because `Sink::put`, through which a state machine encodes its state, cannot
+    /// return an error.
     failed: Option<io::Error>,
 }
 
 impl Writer {
-    /// Begins the file, also if an earlier attempt has left one.
+    /// Creates the file, or truncates it if an earlier attempt has left it behind.
     pub(super) fn create(path: PathBuf) -> Result<Self, Failure> {
         let encoder = File::create(&path).and_then(|file| {
             let hashed = HashingWriter {
@@ -82,7 +84,7 @@ impl Writer {
             .map_or(Ok(()), |error| Err(write_failure(&self.path, error)))
     }
 
-    /// Makes the file durable.
+    /// Completes and fsyncs the file. Returns its description for the manifest.
     pub(super) fn finish(mut self) -> Result<SavedFile, Failure> {
         self.write(&[])?;
         let encoder = self
@@ -93,7 +95,8 @@ impl Writer {
             .and_then(Encoder::finish)
             .and_then(|it| it.file.sync_all().map(|()| it));
         let hashed = hashed.map_err(|error| write_failure(&self.path, error))?;
-        // The check that follows should read the disk. If the kernel does not agree, it reads the cache.
+        // Evict the file from the page cache, so that the verification that follows reads the disk. If the kernel
+        // ignores the advice, the verification reads the cache.
         let _ = fadvise(&hashed.file, 0, None, Advice::DontNeed);
         Ok(SavedFile {
             name: self
@@ -118,7 +121,7 @@ impl Sink for Writer {
     }
 }
 
-/// Compares a file with the size and the hash that it was written with.
+/// Fails unless the file still has the size and the hash that `saved` records.
 pub(super) fn require_unchanged(
     directory: &Path,
     saved: &SavedFile,
@@ -161,10 +164,12 @@ fn open(path: &Path) -> Result<Decoder<'static, BufReader<File>>, Failure> {
         .map_err(|error| damaged(path, error))
 }
 
-/// The size and the hash of a content, once it has been read to an intact end.
+/// The size and the hash of a file's decompressed content. Set only once the file has been read to its end without an
+/// error.
 type ContentDigest = Rc<Cell<Option<(u64, u128)>>>;
 
-/// The content of a file, with its size and its hash. It ends early at an error.
+/// Opens a file as a stream of its decompressed content. A read error ends the stream early, and leaves the returned
+/// digest unset.
 pub(super) fn stream(path: &Path) -> Result<(Stream, ContentDigest), Failure> {
     let (mut decoder, digest) = (open(path)?, Rc::new(Cell::new(None)));
     let (shared_digest, mut bytes, mut hash) = (Rc::clone(&digest), 0, Xxh3::new());
@@ -180,7 +185,7 @@ pub(super) fn stream(path: &Path) -> Result<(Stream, ContentDigest), Failure> {
     Ok((Stream::new(pieces.fuse()), digest))
 }
 
-/// Reads a file of records.
+/// Reads log records, one at a time, from a compressed file.
 pub(super) struct Records {
     path: PathBuf,
     decoder: BufReader<Decoder<'static, BufReader<File>>>,
@@ -197,7 +202,7 @@ impl Records {
         })
     }
 
-    /// The next record, which is checked. `None` at the end.
+    /// Reads and validates the next record. Returns `None` at the end of the file.
     pub(super) fn read(&mut self) -> Result<Option<RecordView<'_>>, Failure> {
         let read_failure = |error| damaged(&self.path, error);
         if self.decoder.fill_buf().map_err(read_failure)?.is_empty() {

@@ -1,4 +1,5 @@
-//! A folder of backups that are named by their times.
+//! Names and recognises the backups in a folder that `backup create --keep` manages. Each backup there is named after
+//! the time at which it began, in UTC.
 
 use super::manifest::MANIFEST;
 use crate::terminal::date;
@@ -8,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// How far the clock of the host that made a backup may be ahead of this one.
+/// How far the clock of the host that made a backup may be ahead of this host's clock.
 const CLOCK_SKEW_SECONDS: u64 = 300;
 
-/// The path for a backup that begins now, such as `FOLDER/20250131T030000Z`.
+/// Returns the path for a backup that begins now, such as `FOLDER/20250131T030000Z`.
 pub(super) fn new_path(folder: &Path) -> PathBuf {
     let now = || folder.join(name_at(margay_tls::unix_seconds()));
-    // The last one may be of this second.
+    // The previous backup may have begun in the same second.
     if now().exists() {
         sleep(Duration::from_secs(1));
     }
@@ -25,7 +26,8 @@ fn name_at(unix_seconds: u64) -> String {
     date(unix_seconds).replace(['-', ':'], "")
 }
 
-/// Is this a backup whose name says that it is from the future? Then it may be older than all others.
+/// Returns whether the name of the backup is a time in the future. A clock is or was wrong in that case, so the backup
+/// may really be older than all others.
 pub(super) fn is_dated_in_future(path: &Path) -> bool {
     let latest = name_at(margay_tls::unix_seconds() + CLOCK_SKEW_SECONDS);
     let name = path.file_name().and_then(|it| it.to_str());
@@ -37,7 +39,7 @@ pub(super) fn is_time(name: &str) -> bool {
     shape == "00000000T000000Z"
 }
 
-/// Refuses a folder of backups in the place of one backup, and names its newest.
+/// Fails if `path` is a folder of backups rather than a single backup. The error names the newest backup in the folder.
 pub(super) fn reject_backup_folder(path: &Path) -> Result<(), Failure> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let newest = entries

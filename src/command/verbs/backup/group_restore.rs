@@ -1,4 +1,8 @@
-//! Brings a new group from nothing to serving. It looks at the members before each step, so it can begin anywhere.
+//! Restores one newly created group: sends its saved state to one member, waits until a quorum has the state, and opens
+//! the group for clients.
+//!
+//! A restore can be interrupted and repeated. The members are therefore polled before each step, so that the work can
+//! resume at any stage.
 
 use super::nodes::NodeConnections;
 use super::pacer::{AttemptError, Pacer, SHORT_PAUSE};
@@ -12,24 +16,26 @@ use margay_wire::admin::backup::{Blob, RestoreAction, RestoreStage, RestoreStep}
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// How often the state of a group is sent in one step. Then the restore ends unfinished.
+/// The maximum number of attempts to send a group's state within one call of `advance_to`. After that, the restore
+/// fails as unfinished.
 const ATTEMPTS_MAX: usize = 5;
 
-/// Members that answer have this long to get a state from each other, beyond the time for its size.
+/// The time that reachable members have to replicate a state among themselves. `--timeout` and an allowance for the
+/// size of the state are added to it.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The lowest speed at which they are expected to do that, in bytes per second.
+/// The lowest expected speed at which members replicate a state among themselves, in bytes per second.
 const REPLICATION_RATE_MIN: u64 = 2 << 20;
 
-/// How far a group is.
+/// The progress of a group's restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FillStage {
     Nothing,
-    /// A member has a part of the state.
+    /// A member has received part of the state.
     Begun,
-    /// A member has all of it.
+    /// A member has received the complete state.
     Filled,
-    /// A quorum has.
+    /// A quorum has the state, so the group can be opened.
     Ready,
     Open,
 }
@@ -48,15 +54,15 @@ impl FillStage {
     }
 }
 
-/// What the members of a group have said.
+/// The result of polling the members of a group.
 struct MemberPoll {
-    /// The one that is furthest.
+    /// The member that has made the most progress, with its stage. `None` if no member answered.
     best: Option<(FillStage, NodeId)>,
-    /// What keeps the group from going on, if anything does.
+    /// The problem that prevents the restore from continuing, if there is any.
     obstacle: Option<String>,
 }
 
-/// One new group, with its state in the backup.
+/// The restore of one new group from its saved state.
 pub(super) struct GroupRestore<'a, 'b> {
     pub(super) nodes: &'a mut NodeConnections,
     pub(super) pacer: &'a mut Pacer<'b>,
@@ -65,14 +71,14 @@ pub(super) struct GroupRestore<'a, 'b> {
 }
 
 impl GroupRestore<'_, '_> {
-    /// How far the group is, as far as its members answer.
+    /// Returns the stage of the most advanced member that answers.
     pub(super) fn fill_stage(&mut self) -> FillStage {
         self.ask_members(&[])
             .best
             .map_or(FillStage::Nothing, |(fill_stage, _)| fill_stage)
     }
 
-    /// Does what is missing, and waits, until the group is this far.
+    /// Performs the missing steps, and waits until the group has reached the stage `goal`.
     pub(super) fn advance_to(&mut self, goal: FillStage) -> Result<(), Failure> {
         let (timeout, bytes) = (self.nodes.globals.timeout(), self.source.plain_bytes());
         let replication_timeout =
@@ -86,7 +92,7 @@ impl GroupRestore<'_, '_> {
             let MemberPoll { best, obstacle } = self.ask_members(&tried);
             match best {
                 Some((fill_stage, _)) if fill_stage >= goal => return Ok(()),
-                // The next look tells whether it has worked.
+                // The answer is ignored, because the next poll shows whether the group has opened.
                 Some((FillStage::Ready, leader)) => drop(self.ask(leader, RestoreAction::Open)),
                 Some((FillStage::Nothing | FillStage::Begun, _)) if tried.len() == ATTEMPTS_MAX => {
                     return Err(self.unfinished(retry_reason.or(obstacle)));
@@ -126,10 +132,12 @@ impl GroupRestore<'_, '_> {
         }
     }
 
-    /// Asks all members. Of those without the state, the best is one that was `tried` least often.
+    /// Polls all members. If no member has the complete state, the best member is the one that occurs least often in
+    /// `tried`.
     fn ask_members(&mut self, tried: &[NodeId]) -> MemberPoll {
         let mut members = self.nodes.members(self.group);
-        // The member that gets the state leads first, and sends it on. That work should be spread.
+        // The member that receives the state becomes the first leader, and sends the state to the others. Rotate the
+        // members by the group's id to spread that work over the nodes.
         let (count, group) = (members.len(), self.group.number() as usize);
         members.rotate_left(group % count.max(1));
         let (mut stages, mut failed, mut silent) = (Vec::new(), None, None);
@@ -162,7 +170,8 @@ impl GroupRestore<'_, '_> {
         }
     }
 
-    /// Sends a member what it lacks.
+    /// Sends the state to the member on `node`, skipping the chunks that it already has. Then sends the group's kept
+    /// entries (the log entries that are part of the state).
     fn send(&mut self, node: NodeId) -> Result<(), AttemptError> {
         let (source, outline) = (self.source, &self.source.outline);
         let (group, bytes) = (self.group, source.state_bytes());
@@ -205,7 +214,8 @@ impl GroupRestore<'_, '_> {
             .map(drop)
     }
 
-    /// One request, repeated while the member is busy. It is a setback if the member takes no more before the end.
+    /// Sends one request, and repeats it while the member is busy. Returns `AttemptError::Retry` if the request fails,
+    /// or if the member stops accepting data before the final `End` request.
     fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, AttemptError> {
         let deadline = self.nodes.globals.deadline();
         let step = RestoreStep::new(self.group, self.source.hash, action);

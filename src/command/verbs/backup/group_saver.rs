@@ -1,4 +1,8 @@
-//! Saves one group of a running cluster: a leader has pinned a checkpoint, or does so now, and sends it in pieces.
+//! Saves one group of a running cluster.
+//!
+//! The group's leader *pins* a checkpoint, which means that it retains the checkpoint until the backup has fetched it.
+//! `GroupSaver` either requests that pin itself, or uses a pin that `consistent_cut` has obtained. It then fetches the
+//! state in chunks, followed by the *kept entries*: the log entries that the state machine keeps as part of its state.
 
 use super::manifest::SavedGroup;
 use super::nodes::{NodeConnections, is_deleted};
@@ -22,16 +26,19 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// How often a group is begun, and how often all groups are for one moment.
+/// The maximum number of attempts to save one group, and also of attempts to save all groups at the same instant.
 pub(super) const ATTEMPTS_MAX: usize = 5;
 
-/// How many checkpoints a group may begin before one is pinned. A node without space begins one after the other.
+/// The maximum number of checkpoints that a group may start before one is pinned. Without this limit the backup would
+/// wait forever for a node that lacks space, because such a node starts one checkpoint after another.
 const CHECKPOINTS_MAX: usize = 5;
 
-/// How often a request is repeated after its connection was lost. The pin may still be there.
+/// The maximum number of times that a request is repeated after its connection was lost. The pin may have survived the
+/// connection.
 const RECONNECTS_MAX: usize = 3;
 
-/// How long a checkpoint may stand still, at least. It may wait for the encoder, which another group has.
+/// How long a checkpoint may make no progress, unless `--timeout` is longer. The checkpoint may be waiting for the
+/// encoder while another group uses it.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) const DELETED: &str = "it was deleted meanwhile";
@@ -46,16 +53,18 @@ pub(super) fn require_not_deleted(
     }
 }
 
-/// What a leader has said about the checkpoints that it writes.
+/// Tracks the leader's reports about the checkpoints that it is writing.
 #[derive(Default)]
 struct CheckpointProgress {
     begun: usize,
-    /// The bytes of the one that is being written.
+    /// The number of bytes written so far of the current checkpoint. `None` if the latest answer reported no such
+    /// checkpoint.
     written: Option<u64>,
 }
 
 impl CheckpointProgress {
-    /// Takes the bytes in the latest answer. Returns how long to wait from now on, if there is progress.
+    /// Records the byte count from the latest answer. If the count has changed, returns a new timeout that runs from
+    /// now.
     fn follow(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
         let before = std::mem::replace(&mut self.written, written);
         let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
@@ -64,19 +73,21 @@ impl CheckpointProgress {
     }
 }
 
-/// One group on its way into the backup.
+/// Copies one group into the backup.
 pub(super) struct GroupSaver<'a, 'b> {
     pub(super) nodes: &'a mut NodeConnections,
     pub(super) pacer: &'a mut Pacer<'b>,
-    /// `None` for group 0.
+    /// The group's keyspace. `None` for group 0, which holds the cluster's metadata.
     pub(super) keyspace: Option<&'a Keyspace>,
     pub(super) group: GroupId,
     pub(super) run: u64,
 }
 
 impl GroupSaver<'_, '_> {
-    /// Saves it at a moment of its own. [`AttemptError::Retry`] says why there is nothing to save: its keyspace is
-    /// gone, or has no state yet.
+    /// Pins a new checkpoint of the group and saves it, independently of other groups.
+    ///
+    /// Returns [`AttemptError::Retry`] with the reason if there is nothing to save, because the keyspace was deleted or
+    /// is still waiting for a restore to give it a state.
     pub(super) fn save(&mut self, target: &Target) -> Result<SavedGroup, AttemptError> {
         let mut attempts = 0;
         loop {
@@ -104,8 +115,8 @@ impl GroupSaver<'_, '_> {
         }
     }
 
-    /// Saves the checkpoint at `index`, which that node has pinned for this run. [`AttemptError::Retry`] says why it is
-    /// lost.
+    /// Saves the checkpoint at `index`, which `node` has already pinned under the id `self.run`. Returns
+    /// [`AttemptError::Retry`] with the reason if the pin is lost or the copy from the node fails.
     pub(super) fn save_pinned(
         &mut self,
         (node, index): (NodeId, Index),
@@ -123,12 +134,13 @@ impl GroupSaver<'_, '_> {
         Ok(target.end_group(files, self.pacer)?)
     }
 
-    /// Otherwise the pin ends by itself.
+    /// Releases the pin. Errors are ignored, because the pin also times out.
     pub(super) fn release(&mut self, node: NodeId) {
         let _ = self.ask(node, BackupAction::Release);
     }
 
-    /// Waits until the pin can be read, and returns what the node knows of its state. Older nodes tell nothing.
+    /// Waits until the pinned checkpoint can be read, and returns the node's description of it, including its size and
+    /// hash. Returns `None` if the node's version is too old to provide a description.
     fn wait_for_pinned_state(&mut self, node: NodeId) -> Result<Option<PinnedState>, AttemptError> {
         let poll = HoldStep::new(self.run, HoldAction::Look, vec![self.group]);
         let timeout = self.nodes.globals.timeout().max(STALL_TIMEOUT);
@@ -162,7 +174,8 @@ impl GroupSaver<'_, '_> {
         )))
     }
 
-    /// Copies a state, and compares what has arrived with what the node has encoded.
+    /// Copies the pinned checkpoint, and verifies that the received state has the size and the hash that the node
+    /// computed while encoding it.
     fn copy_checked(
         &mut self,
         node: NodeId,
@@ -180,8 +193,9 @@ impl GroupSaver<'_, '_> {
         Ok(files)
     }
 
-    /// Begins a run: finds the leader, and waits for its checkpoint. Returns the node, the number of chunks, and the
-    /// size. [`AttemptError::Retry`] is as for [`Self::save`].
+    /// Chooses a new id for the pin, finds the leader, and waits until the leader has pinned a checkpoint. Returns the
+    /// leader's node, the number of chunks, and the size in bytes. [`AttemptError::Retry`] means that there is nothing
+    /// to save, as in [`Self::save`].
     pub(super) fn pin(&mut self) -> Result<(NodeId, u32, u64), AttemptError> {
         self.run = RandomState::new().hash_one(self.group);
         let title = self.title();
@@ -227,7 +241,8 @@ impl GroupSaver<'_, '_> {
                         endpoint_failure(error).remedy("a backup needs the role backup on '*'"),
                     ));
                 }
-                // One member without a state may only be behind the others.
+                // The group counts as being restored only if a majority says so. A single member without a state may
+                // just be lagging.
                 Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::BEING_RESTORED => {
                     empty.insert(node);
                     if 2 * empty.len() > self.nodes.members(self.group).len() {
@@ -253,7 +268,8 @@ impl GroupSaver<'_, '_> {
         Err(self.give_up(reason.as_deref().unwrap_or("it has no leader")))
     }
 
-    /// Also returns the size and the hash of the state.
+    /// Fetches the chunks of the state and then the kept entries, and writes them to the group's files. Returns the
+    /// files, and the size and the hash of the received state.
     fn copy(
         &mut self,
         node: NodeId,
@@ -297,7 +313,8 @@ impl GroupSaver<'_, '_> {
         }
     }
 
-    /// Asks again while the node is busy, and a few times if the connection is lost.
+    /// Sends a request. Repeats it until the timeout while the node is busy, and up to `RECONNECTS_MAX` times if the
+    /// connection is lost.
     fn ask_with_retries<Q: Question>(
         &mut self,
         node: NodeId,
@@ -335,7 +352,8 @@ impl GroupSaver<'_, '_> {
             .map_or(Ok(()), |it| require_not_deleted(&self.nodes.globals, it))
     }
 
-    /// The group cannot be saved. That ends the backup, unless its keyspace is gone.
+    /// Returns the error for a group that cannot be saved. The error is fatal for the backup, unless the group's
+    /// keyspace has been deleted.
     fn give_up(&self, reason: &str) -> AttemptError {
         self.require_not_deleted()
             .err()
@@ -357,7 +375,7 @@ impl GroupSaver<'_, '_> {
     }
 }
 
-/// Why an answer is not the one that was asked for.
+/// Describes an error or an unexpected answer for the user.
 fn unexpected_answer_text(answer: Result<BackupAnswer, OperatorError>) -> String {
     match answer {
         Ok(BackupAnswer::Ended(reason)) => reason,

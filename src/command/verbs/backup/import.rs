@@ -1,4 +1,5 @@
-//! A snapshot of etcd, or the `db` of a stopped member, as the source of a restore.
+//! Imports a database file of etcd as the source of a restore. The file is either a snapshot, or the `db` file of a
+//! stopped etcd member. Its content is converted in memory into the state of one group.
 
 use super::source::{Content, Source};
 use crate::terminal::{Console, counted, rough_size};
@@ -15,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 const V2_KEYS: &str =
     "warning: clients of this etcd have used API version 2, whose keys are not imported";
 
-/// What a file has, for programs.
+/// A summary of an etcd file, for the JSON and text output.
 #[derive(Serialize)]
 pub(super) struct Summary {
     file: String,
@@ -27,7 +28,8 @@ pub(super) struct Summary {
     roles: u64,
     auth_enabled: bool,
     has_hash: bool,
-    /// The size of the store, and the limit that a restore without `--options` gives it.
+    /// The size of the imported store. `bytes_max` is the size limit that the store gets if the restore has no
+    /// `--options`.
     bytes: u64,
     bytes_max: u64,
     #[serde(skip)]
@@ -37,7 +39,7 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// The members of that etcd that have voted.
+    /// Returns the number of voting members of the etcd cluster that the file comes from.
     pub(super) const fn voters(&self) -> usize {
         self.voters
     }
@@ -58,7 +60,7 @@ impl Summary {
         )
     }
 
-    /// What a restore has made of it.
+    /// Describes for the user what a restore has imported, and what that means for clients.
     pub(super) fn outcome(&self) -> String {
         let revisions = match self.keeps_revision {
             true => "the revision and the history are kept, so running clients go on",
@@ -73,11 +75,13 @@ impl Summary {
     }
 }
 
-/// The file of etcd that a path means: the path itself, or the `db` in the directory of a member.
+/// Returns the etcd file that `path` refers to: `path` itself if it is a file, or the `db` file inside the data
+/// directory of an etcd member. Returns `None` if there is no such file.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     let inside = ["member", "", "default/member", "default.etcd/member"]
         .map(|it| path.join(it).join("snap/db"));
-    // Only its own user may enter the directory of a member. Opening the file then names that cause.
+    // Only etcd's own user may enter a member's directory. Treat a denied path as the file, so that opening it reports
+    // the missing permission.
     [path.to_owned()].into_iter().chain(inside).find(|it| {
         it.metadata().map_or_else(
             |error| error.kind() == ErrorKind::PermissionDenied,
@@ -86,7 +90,7 @@ pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     })
 }
 
-/// Reads all of a file, and prints what it has.
+/// Reads the complete file, and prints a summary of its content.
 pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
     let (_, summary) = import(console, path, true)?;
     console.result(&summary, |it| {
@@ -95,10 +99,11 @@ pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What an import would make of a file. Its etcd may run, which can disturb the reading but nothing else.
+/// Converts an etcd file without restoring it, to show what an import would produce. The etcd that owns the file may be
+/// running. Its writes can disturb this read, but the read does not affect etcd.
 ///
 /// # Errors
-/// The file cannot be imported.
+/// Fails if the file cannot be imported.
 pub(in crate::verbs) fn try_import(
     console: &Console,
     path: &Path,
@@ -120,7 +125,8 @@ pub(in crate::verbs) fn try_import(
     })
 }
 
-/// Makes the state. `kept_revision` is the last revision of the stopped source.
+/// Converts an etcd file into the state for a restore. `kept_revision` is the value of `--keep-revision`: the last
+/// revision of the stopped etcd, which the file must match.
 pub(super) fn read(
     console: &Console,
     path: &Path,
@@ -141,7 +147,8 @@ pub(super) fn read(
     imported.state.encode_to(&mut measure);
     let mut outline =
         Outline::read(&mut Stream::of(measure.head)).expect("this binary has written it");
-    // The source may have got its revisions from a keyspace.
+    // Derive the era (the high part of revisions) from the file's revision. That etcd may itself have got its revisions
+    // from a Margay keyspace, so the era need not be 0.
     outline.era = era_of(imported.revision);
     let content = Content::Frozen(Box::new(imported.state), measure.bytes);
     Ok((
@@ -160,7 +167,7 @@ fn import(
     keeps_revision: bool,
 ) -> Result<(ImportedSnapshot, Summary), Failure> {
     let file = File::open(path).map_err(|error| failure(path, &error.into()))?;
-    // etcd has the lock for as long as it runs. A file system without locks cannot tell.
+    // etcd locks the file for as long as it runs. On a file system without locks, a running etcd is not detected.
     if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
         return Err(Failure::new(Code::BackupUnfit)
             .with("file", path.display())
@@ -195,7 +202,8 @@ fn import(
     Ok((it, summary))
 }
 
-/// Refuses the `db` of a member whose log has later writes.
+/// Checks the `db` file of an etcd member against the member's write-ahead log. Fails if the log has writes that the
+/// file lacks, and warns if that is uncertain.
 fn check_member(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
     console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
     let log = MemberLog::beside(path, applied);
@@ -248,7 +256,7 @@ fn failure(path: &Path, error: &SnapshotError) -> Failure {
         .remedy(remedy)
 }
 
-/// The size, the hash and the beginning of a state.
+/// A sink that counts and hashes an encoded state, and retains only its first chunk.
 #[derive(Default)]
 struct MeasuringSink {
     bytes: u64,

@@ -1,4 +1,5 @@
-//! Stands for `import` in a binary without the feature `etcd`. A file is then no backup.
+//! Replaces the module `import` in a binary that is built without the feature `etcd`. Any attempt to read an etcd file
+//! fails with an error that names the missing feature.
 
 use super::source::Source;
 use crate::terminal::Console;

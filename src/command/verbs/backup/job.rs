@@ -1,4 +1,6 @@
-//! Restores one keyspace: asks the cluster for obstacles, creates it, and fills and opens its groups.
+//! Restores one keyspace: checks that the cluster can accept it, creates it, sends each group its saved state, and
+//! opens the groups for clients. If an earlier, interrupted restore has already created the keyspace, the job continues
+//! with that keyspace.
 
 use super::group_restore::{FillStage, GroupRestore};
 use super::manifest::SavedGroup;
@@ -26,28 +28,30 @@ pub(super) struct RestoreJob {
     pub(super) request: KeyspaceRestore,
     /// The value of `--replicas`.
     pub(super) replicas: Option<u16>,
-    /// The era that an earlier command must have asked for at least, so that this one goes on with it.
+    /// The lowest era that an earlier run of the same command must have requested for this run to continue with its
+    /// keyspace. The era is the high part of the keyspace's versions and fencing tokens.
     pub(super) era_of_repeat: u32,
 }
 
-/// A keyspace that serves.
+/// The report about a keyspace that is restored and serves clients.
 #[derive(Serialize)]
 pub(super) struct RestoredKeyspace {
     pub(super) name: String,
     pub(super) machine: String,
-    /// Whether an earlier command had restored it, so that this one has left it alone.
+    /// Whether an earlier command had already restored the keyspace, so that this command left it unchanged.
     pub(super) existed: bool,
     pub(super) groups: Vec<u32>,
-    /// Those of `groups` that the backup lacks. They have begun empty.
+    /// The groups in `groups` that were missing from the backup, and therefore started empty.
     pub(super) empty_groups: Vec<u32>,
     pub(super) replicas: usize,
     pub(super) bytes: u64,
-    /// The sessions in the backup, which have ended.
+    /// The number of client sessions in the backup. The restore has ended all of them.
     pub(super) sessions: usize,
 }
 
 impl RestoreJob {
-    /// Any node may get a replica, now or later.
+    /// Fails if a node lacks a version of the state machine that the saved states need, or if the cluster version (the
+    /// *rules*) is too old for them. Nodes without a replica are checked too, because any node may get a replica later.
     pub(super) fn require_machine(
         &self,
         offers: &MachineOffers<'_>,
@@ -81,7 +85,10 @@ impl RestoreJob {
             .remedy("run all nodes with a binary that has it; margay upgrade status   shows what they have"))
     }
 
-    /// Asks group 0. Returns the keyspace, unless this is only a plan and there is none yet.
+    /// Sends the restore request to group 0, which holds the cluster's metadata. `Intent::Plan` only checks for
+    /// obstacles, and `Intent::Begin` also creates the keyspace.
+    ///
+    /// Returns the keyspace, or `None` if the request was only a check and the keyspace does not exist yet.
     pub(super) fn ask(
         &self,
         globals: &Globals,
@@ -90,7 +97,7 @@ impl RestoreJob {
         let mut request = self.request.clone();
         request.intent = intent;
         if intent == Intent::Plan {
-            // A repeat that names no number goes on with any.
+            // A repeated command without `--replicas` accepts whatever number of replicas the existing keyspace has.
             request.asked.replicas = self.replicas.unwrap_or(0);
             request.era = self.era_of_repeat;
         }
@@ -120,7 +127,8 @@ impl RestoreJob {
         }
     }
 
-    /// `known` is the keyspace, if an earlier command has created it for these states.
+    /// Creates the keyspace if necessary, then fills and opens its groups. `known` is the keyspace if an earlier
+    /// command has already created it for the same saved states.
     pub(super) fn run(
         &self,
         known: Option<Keyspace>,
@@ -186,9 +194,11 @@ impl RestoreJob {
         })
     }
 
-    /// Lets the keyspace grow to the number of replicas in its backup, if that is above the default and the cluster had
-    /// too few nodes. It is called once the groups are open, so that the growth does not start while they are filled.
-    /// The keyspace serves by then, so a failure is only a warning.
+    /// Lets the keyspace grow to the number of replicas that it had in the backup, if that number is above the default
+    /// and the cluster had too few nodes for it. Does nothing with `--replicas`.
+    ///
+    /// Called once the groups are open, so that the growth does not start while they are being filled. The keyspace
+    /// serves clients by then, so a failure only causes a warning.
     pub(super) fn remember_replicas(
         &self,
         console: &Console,
@@ -226,7 +236,8 @@ impl RestoreJob {
         }
     }
 
-    /// If the keyspace is gone, its name may be that of somebody else's. Then nothing is to be deleted.
+    /// Returns the error for a restore that could not be completed. If the keyspace was deleted in the meantime, the
+    /// error does not suggest `keyspace delete`, because another keyspace may have taken the name.
     fn unfinished(&self, cause: &Failure, globals: &Globals, keyspace: &Keyspace) -> Failure {
         let name = &self.request.asked.name;
         if is_deleted(globals, keyspace) {
@@ -254,7 +265,8 @@ impl RestoreJob {
             .remedy("or delete that one first, or name the other keyspaces with --keyspace")
     }
 
-    /// An earlier command has created it for the same backup, and in another way.
+    /// Returns the error for a keyspace that an earlier command created from the same backup, but with different flags.
+    /// `how` describes the difference.
     fn differs(&self, how: &str) -> Failure {
         let name = &self.request.asked.name;
         refused::keyspace(name)

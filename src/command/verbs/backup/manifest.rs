@@ -1,14 +1,18 @@
-//! The format of a backup.
+//! Defines the format of a backup, and reads and writes its manifest.
+//!
+//! A backup is a directory with a manifest and two files for each group:
 //!
 //! ```text
-//!   manifest.json        the format, the keyspaces, and for each file its size and hash
-//!   manifest.xxh128      the hash of that, as `xxhsum -H2` prints it
-//!   group-N.state.zst    the host's part of a checkpoint: settings, sessions, timers, live set, the machine's state
-//!   group-N.kept.zst     the records of the entries that live at it, in the order of the live set
+//!   manifest.json        the format version, the keyspaces, and the size and hash of each file
+//!   manifest.xxh128      the hash of manifest.json, as `xxhsum -H2` prints it
+//!   group-N.state.zst    the checkpointed state: settings, sessions, timers, live set, the machine's own state
+//!   group-N.kept.zst     the log records of the kept entries, in the order of the live set
 //! ```
 //!
-//! Every later format keeps the two files of the manifest and its key `format`, so that a newer backup can be told
-//! from a damaged one.
+//! *Kept entries* are log entries that a state machine keeps as part of its state. The *live set* lists them.
+//!
+//! Every future format must retain the two manifest files and the key `format`, so that an older binary can distinguish
+//! a newer backup from a damaged backup.
 
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, History};
@@ -20,58 +24,62 @@ use std::path::Path;
 use std::time::SystemTime;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The format that this version writes, and the newest that it reads.
+/// The format version that this binary writes, which is also the newest that it reads.
 pub(super) const FORMAT: u32 = 1;
 
 pub(super) const MANIFEST: &str = "manifest.json";
 pub(super) const MANIFEST_HASH: &str = "manifest.xxh128";
 
-/// Where [`Hours`] are counted from. Restores that went by the clock rely on it, so it never changes.
+/// The epoch from which [`Hours`] are counted. It must never change, because restores with `--above now` have derived
+/// version numbers from it.
 const FIRST_HOUR: &str = "2025-01-01T00:00:00Z";
 
-/// When a backup was taken, and when it is read.
+/// The time at which a backup was taken, and the current time, both in full hours since `FIRST_HOUR`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hours {
     pub(super) taken: u32,
     pub(super) now: u32,
 }
 
-/// What a backup has.
+/// The content of `manifest.json`, which describes a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
     pub(super) format: u32,
-    /// When it was begun, by the clock of the command's host.
+    /// The time at which the backup began, in RFC 3339, by the clock of the host that ran the command.
     pub(super) taken: String,
     /// The id of the cluster, in its short form.
     pub(super) cluster: String,
-    /// The stopped node that it was read from. Null if the leaders of a running cluster sent it.
+    /// The stopped node whose files were read. Null if the backup was taken from a running cluster.
     pub(super) stopped_node: Option<String>,
     pub(super) keyspaces: Vec<SavedKeyspace>,
-    /// What could not be saved, each with the reason.
+    /// A line for each part that could not be saved, with the reason.
     pub(super) left_out: Vec<String>,
-    /// Whether there was an instant at which the committed log of each group ended where its state does.
+    /// Whether the backup is consistent across groups: at some instant, the committed log of every group ended exactly
+    /// at the group's saved state.
     #[serde(default)]
     pub(super) one_moment: bool,
-    /// Why the groups of a running cluster were saved one by one.
+    /// The reason why the groups of a running cluster were saved one by one, rather than at the same instant.
     #[serde(default)]
     pub(super) why_one_by_one: Option<String>,
     /// The keyspaces that the operator has named. Empty if all were to be saved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) chosen: Vec<String>,
-    /// Missing if keyspaces were named, and for a stopped node.
+    /// The cluster's grants and settings. Absent if the operator named keyspaces, if the backup is of a stopped node,
+    /// or if they could not be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cluster_data: Option<ClusterData>,
 }
 
-/// What a cluster stores beside its keyspaces.
+/// The data that a cluster stores in addition to its keyspaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ClusterData {
     pub(super) grants: Vec<SavedGrant>,
-    /// Those that were set, each with its value.
+    /// The name and the value of each cluster setting that was set explicitly.
     pub(super) settings: Vec<(String, u64)>,
 }
 
-/// The role is a word, so that one of a later version does not make the backup unreadable.
+/// A grant of a role. The role is stored as a string, so that a role from a later version does not make the backup
+/// unreadable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedGrant {
     pub(super) principal: String,
@@ -83,15 +91,17 @@ pub(super) struct SavedGrant {
 pub(super) struct SavedKeyspace {
     pub(super) name: String,
     pub(super) machine: String,
-    /// The entry of group 0 that created it. It tells keyspaces of the same name apart.
+    /// The index of the entry that created the keyspace in the log of group 0 (the metadata group). It distinguishes
+    /// keyspaces that had the same name.
     pub(super) created: u64,
-    /// The number of members of its first group; 0 if that is unknown.
+    /// The number of members of the keyspace's first group, or 0 if that is unknown.
     pub(super) replicas: usize,
-    /// Null if the stopped node did not know. `all_groups` then has only those that were found.
+    /// How the keys are distributed over the groups. Null if the backup is of a stopped node that did not know this.
+    /// `all_groups` then lists only the groups that were found on that node.
     pub(super) keys: Option<KeyLayout>,
-    /// The numbers of its groups, in their order.
+    /// The ids of the keyspace's groups, in the keyspace's order.
     pub(super) all_groups: Vec<u32>,
-    /// Those that were saved.
+    /// The groups that this backup contains.
     pub(super) groups: Vec<SavedGroup>,
 }
 
@@ -106,19 +116,22 @@ pub(super) enum KeyLayout {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedGroup {
     pub(super) group: u32,
-    /// The last entry that its state has applied.
+    /// The index of the last entry that was applied to the saved state.
     pub(super) index: u64,
     pub(super) term: u32,
-    /// The entries up to this one are known to be committed. It is below `index` only for a stopped node.
+    /// The index up to which the entries are known to be committed. It is below `index` only in a backup of a stopped
+    /// node.
     pub(super) committed: u64,
     pub(super) state: SavedFile,
     pub(super) kept: SavedFile,
-    /// What else an operator must know about a replica of a stopped node.
+    /// Warnings for the operator about a replica of a stopped node, for example that it is damaged.
     pub(super) remarks: Vec<String>,
-    /// The XXH3-128 of the state without compression, from the node that encoded it. Older nodes tell none.
+    /// The XXH3-128 of the uncompressed state, as computed by the running node that encoded it. Null if that node was
+    /// too old to report a hash, and in a backup of a stopped node.
     #[serde(default)]
     pub(super) state_hash: Option<String>,
-    /// The ballots of the forced recoveries that the group had gone through, oldest first. Null if that is unknown.
+    /// The unique ids (*ballots*) of the forced recoveries that the group had gone through, oldest first. Null if they
+    /// are unknown.
     #[serde(default)]
     pub(super) history: Option<Vec<String>>,
 }
@@ -126,15 +139,15 @@ pub(super) struct SavedGroup {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedFile {
     pub(super) name: String,
-    /// The size of the file, and of its content without compression.
+    /// The size of the compressed file. `plain_bytes` is the size of the decompressed content.
     pub(super) bytes: u64,
     pub(super) plain_bytes: u64,
-    /// The XXH3-128 of the file, in hexadecimal.
+    /// The XXH3-128 of the compressed file, in hexadecimal.
     pub(super) hash: String,
 }
 
 impl Manifest {
-    /// The manifest of a backup that begins now.
+    /// Creates an empty manifest for a backup that begins now.
     pub(super) fn new(cluster: impl Display) -> Self {
         Self {
             format: FORMAT,
@@ -150,7 +163,7 @@ impl Manifest {
         }
     }
 
-    /// When it was taken, in seconds since 1970.
+    /// Returns the time at which the backup was taken, in seconds since the Unix epoch.
     pub(super) fn taken_seconds(&self) -> u64 {
         let since = |text: &str| humantime::parse_rfc3339(text).ok();
         let both = since(&self.taken).zip(since("1970-01-01T00:00:00Z"));
@@ -159,7 +172,8 @@ impl Manifest {
             .as_secs()
     }
 
-    /// The hour in which it was taken, and the present one. A time that cannot be read counts as the first hour.
+    /// Returns the hour in which the backup was taken, and the current hour. A backup time that cannot be parsed counts
+    /// as hour 0.
     pub(super) fn hours(&self) -> Hours {
         let first = humantime::parse_rfc3339(FIRST_HOUR).expect("it is a time");
         let hour_of = |time: SystemTime| {
@@ -172,7 +186,7 @@ impl Manifest {
         }
     }
 
-    /// The names and the contents of its two files.
+    /// Returns the names and the contents of the manifest file and of its hash file.
     pub(super) fn files(&self) -> [(&'static str, Vec<u8>); 2] {
         let mut text = serde_json::to_vec_pretty(self).expect("its keys are text");
         text.push(b'\n');
@@ -223,7 +237,8 @@ impl Manifest {
 }
 
 impl KeyLayout {
-    /// What the slots of these groups come to. `None` if a later version has divided them in another way.
+    /// Returns the layout that matches the assignment of a keyspace's key slots to its `groups`. Returns `None` if
+    /// neither layout matches, because a later version has assigned the slots differently.
     pub(super) fn of(slots: Option<Slots>, groups: &[GroupId]) -> Option<Self> {
         match slots.is_none() || slots == groups.first().copied().map(Slots::all_in) {
             true => Some(Self::FirstGroup),
@@ -233,12 +248,12 @@ impl KeyLayout {
 }
 
 impl SavedGroup {
-    /// The size of its state and its entries, without compression.
+    /// Returns the uncompressed size of the group's state and kept entries.
     pub(super) const fn plain_bytes(&self) -> u64 {
         self.state.plain_bytes.saturating_add(self.kept.plain_bytes)
     }
 
-    /// What sets it apart from a backup of a running cluster, line by line.
+    /// Returns the warnings for the operator about this group, one per line. Only a backup of a stopped node has any.
     pub(super) fn caveats(&self) -> impl Iterator<Item = String> {
         let (first, last) = (self.committed.saturating_add(1), self.index);
         let tail = (first <= last).then(|| {
@@ -257,12 +272,13 @@ fn now() -> SystemTime {
     SystemTime::now()
 }
 
-/// How a manifest writes a hash.
+/// Formats a hash for the manifest.
 pub(super) fn hash_text(hash: u128) -> String {
     format!("{hash:032x}")
 }
 
-/// How a manifest writes a history. A ballot has too many digits for a number of JSON.
+/// Formats the ballots of a group's forced recoveries for the manifest. They are strings because a ballot has too many
+/// digits for a JSON number.
 pub(super) fn ballots_of(history: &History) -> Vec<String> {
     let ballots = history.recoveries().iter().map(|it| it.ballot.number());
     ballots.map(|it| format!("{it:016x}")).collect()
@@ -272,7 +288,7 @@ fn hash_line(manifest: &[u8]) -> String {
     format!("{:032x}  {MANIFEST}\n", xxh3_128(manifest))
 }
 
-/// The error about one file of a backup.
+/// Returns the error for a file of a backup that is damaged or cannot be read.
 pub(super) fn damaged(file: &Path, reason: impl Display) -> Failure {
     Failure::new(Code::BackupDamaged)
         .with("file", file.display())

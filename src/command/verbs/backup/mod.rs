@@ -1,15 +1,21 @@
-//! `margay backup` and `margay restore`.
+//! `margay backup` and `margay restore`: save keyspaces to a directory or a stream, verify such a backup, and create
+//! keyspaces from it.
 //!
 //! ```text
-//!   running   leaders ───────┐                                                    ┌─> plan: what, and may it be?
-//!                            ├─> target ──> DIR: manifest, files ──> saved: checks ┤
-//!   stopped   a node's files ┘                                                    └─> filling ──> new groups
+//!   create ──> running: fetches from the leaders ──┬──> target ──> DIR: manifest, two files per group
+//!          └─> stopped: reads a node's files ──────┘
 //!
-//!   running ──> moment: all leaders hold at once ── shards, room ──> saving: one group after the other
+//!   running ──> consistent_cut: checkpoints all groups at the same instant, using shards and capacity
+//!           └─> group_saver: fetches one group after the other
+//!
+//!   restore ──> plan: selects and checks the states ──> job: one keyspace ──> group_restore: one group
 //! ```
 //!
-//! The command holds one piece of a state at a time. Only the backup of a stopped node runs machines, one after the
-//! other, and `import` builds a whole state from a snapshot of etcd.
+//! `saved` reads and checks the files of one group, for `create`, `verify` and `restore` alike.
+//!
+//! States are streamed, so the command normally has only one piece of a state in memory. There are two exceptions. The
+//! backup of a stopped node runs the state machines, one at a time, and `import` builds a complete state from a
+//! snapshot of etcd.
 
 mod capacity;
 mod cluster_data;
@@ -78,7 +84,7 @@ impl Backup {
         }
     }
 
-    /// Whether it asks the nodes of `--endpoints`.
+    /// Returns whether the subcommand contacts the nodes of `--endpoints`.
     pub(super) const fn asks_cluster(&self) -> bool {
         matches!(&self.verb, Verb::Create(create) if create.asks_cluster())
     }

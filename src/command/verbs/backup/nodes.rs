@@ -1,4 +1,5 @@
-//! The nodes of a cluster, each with a connection that is kept for many requests.
+//! Locates the nodes of a cluster for a backup or restore, and keeps one connection to each node open for many
+//! requests.
 
 use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{in_parallel, read_map, with_members};
@@ -12,23 +13,24 @@ use margay_wire::admin::{Keyspace, Map, MapRequest, NodeInfo, NodeInfoRequest};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a node has to say who it is, before others are asked.
+/// The lower bound of the time that a node has to identify itself before it is skipped.
 const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// A node that did not answer in time is passed over for this long. Otherwise each group would wait for it.
+/// How long a node is skipped after a request to it has timed out. Without this backoff, every group on that node would
+/// wait for the timeout again.
 pub(super) const SILENT_BACKOFF: Duration = Duration::from_secs(2);
 
-/// Is this keyspace known to be gone? Another one may have its name. A list without it proves nothing if it is from
-/// before its creation.
+/// Returns whether the keyspace is known to be deleted, even if a new keyspace has taken its name. A list of keyspaces
+/// that is older than the keyspace's creation does not count as proof.
 pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
     let is_it = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
     keyspace_list(&globals.addresses(), globals.timeout())
         .is_ok_and(|list| list.index >= keyspace.created && !list.keyspaces.iter().any(is_it))
 }
 
-/// See the module.
+/// The cluster map, and the connections to the cluster's nodes.
 pub(super) struct NodeConnections {
-    /// With all members as endpoints.
+    /// The global options, with the cluster's other nodes added to the endpoints.
     pub(super) globals: Globals,
     pub(super) map: Map,
     addresses: BTreeMap<NodeId, String>,
@@ -50,14 +52,14 @@ impl NodeConnections {
         })
     }
 
-    /// Reads the map again. If nobody has a newer one, the old one stays.
+    /// Reads the cluster map again. The current map is retained if the read fails or returns an older map.
     pub(super) fn refresh(&mut self) {
         if let Ok(map) = read_map(&self.globals) {
             self.update_map(map);
         }
     }
 
-    /// Takes this map, unless it is older.
+    /// Adopts `map`, unless it is older than the current map or belongs to another cluster.
     pub(super) fn update_map(&mut self, map: Map) {
         if map.cluster == self.map.cluster && map.version >= self.map.version {
             if map.nodes != self.map.nodes {
@@ -68,7 +70,7 @@ impl NodeConnections {
         }
     }
 
-    /// Where a node answers, and who must answer there.
+    /// Returns the address of a node, and the identity that the server at that address must have.
     pub(super) fn endpoint(&self, node: NodeId) -> Option<NodeEndpoint> {
         Some(NodeEndpoint {
             address: self.addresses.get(&node)?.clone(),
@@ -77,7 +79,8 @@ impl NodeConnections {
         })
     }
 
-    /// The members of a group, beginning with the one that is said to lead. None if the map does not have the group.
+    /// Returns the members of a group, beginning with the leader that the map names. The list is empty if the map does
+    /// not have the group.
     pub(super) fn members(&self, group: GroupId) -> Vec<NodeId> {
         let Some(group) = self.map.group(group) else {
             return Vec::new();
@@ -87,7 +90,7 @@ impl NodeConnections {
         members
     }
 
-    /// Asks a node once.
+    /// Sends a request to a node, without retries. Fails immediately if a request to that node has recently timed out.
     pub(super) fn ask<Q: Question>(
         &mut self,
         node: NodeId,
@@ -128,17 +131,18 @@ impl NodeConnections {
     }
 }
 
-/// How to reach a node.
+/// The address of a node, and its incarnation (the identity of its data directory).
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct NodeEndpoint {
     pub(super) address: String,
     incarnation: Incarnation,
-    /// For a request that takes the node no time.
+    /// The timeout for requests that the node can answer immediately.
     pub(super) timeout: Duration,
 }
 
 impl NodeEndpoint {
-    /// A node of another cluster may have the address by now, and groups with the same numbers.
+    /// Connects to the node and checks its identity. The address may have passed to a node of another cluster, which
+    /// could have groups with the same ids.
     pub(super) fn connect(&self) -> Result<(Line, NodeInfo), OperatorError> {
         let (mut line, address) = (Line::to(self.address.clone()), self.address.clone());
         let info = line.ask(&NodeInfoRequest, Deadline::after(self.timeout))?;
@@ -152,8 +156,11 @@ fn identity_timeout(globals: &Globals) -> Duration {
     IDENTITY_TIMEOUT_MIN.max(globals.timeout() / 5)
 }
 
-/// Passes over the endpoints that have missed a forced recovery. They may still run, and have a map with a greater
-/// version. Also returns the newest map of those that have told the latest history.
+/// Removes the endpoints that have missed a forced recovery of group 0 (the metadata group). Such nodes may still be
+/// running, and their stale map may even have a greater version than the current map.
+///
+/// Also returns the newest map among the nodes that know the latest recovery. Fails if two nodes have been through
+/// conflicting recoveries.
 fn in_latest_history(globals: &Globals) -> Result<(Globals, Option<Map>), Failure> {
     let (addresses, timeout) = (globals.addresses(), identity_timeout(globals));
     let history_at = |address: &String| {

@@ -1,4 +1,5 @@
-//! The speed of a backup or restore, its progress bar, and what ends it early.
+//! Limits the transfer rate of a backup or restore, draws its progress bar, and turns an interrupting signal into an
+//! error. Also defines `AttemptError`, which ends the work on one group early.
 
 use crate::local::interruption;
 use crate::terminal::{Console, Progress, exact_size, rough_size};
@@ -11,10 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The pause before a node is asked again for something that it is at work on.
+/// The pause before a busy node is polled again.
 pub(super) const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// Why the work on one group has ended early.
+/// The reason why the work on one group has ended early.
 pub(super) enum AttemptError {
     /// Another attempt may succeed, perhaps with another node.
     Retry(String),
@@ -27,7 +28,7 @@ impl From<Failure> for AttemptError {
     }
 }
 
-/// Reads the value of `--rate`.
+/// Parses the value of `--rate` into bytes per second.
 pub(super) fn rate(text: &str) -> Result<u64, String> {
     let bytes = input::size(text.strip_suffix("/s").unwrap_or(text))?;
     let too_low = || {
@@ -41,21 +42,25 @@ pub(super) fn rate(text: &str) -> Result<u64, String> {
         .ok_or_else(too_low)
 }
 
-/// Follows work that has some parts, such as groups.
+/// Tracks the progress of a backup or restore, and enforces `--rate`.
+///
+/// The work consists of *parts*, usually one per group. Within a part, the progress bar follows the bytes of the
+/// current *task*. All times are measured from the creation of the pacer.
 pub(super) struct Pacer<'a> {
     progress: Progress<'a>,
-    /// Bytes per second.
+    /// The rate limit, in bytes per second.
     rate: Option<u64>,
     clock: Deadline,
-    /// When the bytes so far may have been sent, and when the bar was last drawn.
+    /// The time at which the rate limit allows the next transfer.
     due: Duration,
+    /// The time at which the progress bar was last drawn.
     shown: Duration,
-    /// When the first part began.
+    /// The time at which the first part began.
     begun: Duration,
-    /// The number of the present part, and of all.
+    /// The index of the current part, and the number of parts.
     part: (usize, usize),
     text: String,
-    /// What is done of the present task, and its size.
+    /// The completed bytes and the total bytes of the current task.
     bytes: (u64, u64),
     is_interrupted: Arc<AtomicBool>,
     is_catching: std::cell::Cell<bool>,
@@ -78,22 +83,23 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// From now on the first Ctrl-C is an error of the next step, so that the verb can tidy up. The second one kills.
+    /// Installs signal handlers. The first Ctrl-C then makes the next `count`, `wait` or `transfer` fail, so that the
+    /// subcommand can clean up. A second Ctrl-C kills the process.
     pub(super) fn catch_signals(&self) {
-        // With two pairs of handlers, the first signal would count as the second.
+        // If the handlers were installed twice, the first signal would be treated as the second.
         if self.is_catching.replace(true) {
             return;
         }
-        // Without a handler the signal kills at once, which is safe, too.
+        // If this fails, a signal kills the process immediately, which is also safe.
         let _ = interruption::catch_first(&self.is_interrupted);
     }
 
-    /// Becomes true at a signal.
+    /// Returns the flag that the signal handlers set.
     pub(super) fn interruption(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_interrupted)
     }
 
-    /// The part with this number begins, of so many.
+    /// Begins the part with the zero-based index `number`, out of `count` parts.
     pub(super) fn begin_part(&mut self, number: usize, count: usize) {
         if number == 0 {
             self.begun = self.clock.elapsed();
@@ -101,16 +107,16 @@ impl<'a> Pacer<'a> {
         self.part = (number, count);
     }
 
-    /// A task of about this size begins.
+    /// Begins a task of about `bytes` bytes, which the progress bar labels with `text`.
     pub(super) fn begin(&mut self, text: String, bytes: u64) {
         (self.text, self.bytes) = (text, (0, bytes));
     }
 
-    /// So many bytes went over the network. Waits until the rate allows more.
+    /// Records that `bytes` bytes were transferred over the network, and sleeps until the rate limit allows more.
     pub(super) fn transfer(&mut self, bytes: usize) -> Result<(), Failure> {
         self.count(bytes)?;
         let Some(rate) = self.rate else { return Ok(()) };
-        // A pause gives hardly any credit, or a burst would follow it.
+        // Idle time earns at most `PAUSE` of credit. Otherwise a burst would follow each long pause.
         self.due = self.due.max(self.clock.elapsed().saturating_sub(PAUSE));
         self.due += Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / rate);
         while let Some(left) = self.due.checked_sub(self.clock.elapsed()) {
@@ -124,7 +130,8 @@ impl<'a> Pacer<'a> {
         self.count(0)
     }
 
-    /// So many bytes are done.
+    /// Adds `bytes` to the progress of the current task, and redraws the progress bar if that is due. Fails if a signal
+    /// has interrupted the command.
     pub(super) fn count(&mut self, bytes: usize) -> Result<(), Failure> {
         self.bytes.0 += bytes as u64;
         let now = self.clock.elapsed();
@@ -138,7 +145,7 @@ impl<'a> Pacer<'a> {
         }
     }
 
-    /// Prints a line that stays.
+    /// Prints a line that the progress bar does not overwrite.
     pub(super) fn note(&self, text: &str) {
         self.progress.note(text);
     }

@@ -1,24 +1,24 @@
-//! Tells by its first bytes what a file or a pipe holds, and takes off its compression.
+//! Detects the format of a file or pipe from its first bytes, and decompresses gzip and zstd.
 
 use flate2::read::MultiGzDecoder;
 use std::io::{self, Cursor, Read};
 
-/// What the first bytes say.
+/// The format that the first bytes of an input indicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Packing {
     Tar,
-    /// The file of etcd itself.
+    /// A database file of etcd, in the bbolt format.
     Bolt,
     Gzip,
     Zstd,
-    /// Only this command unpacks it.
+    /// A format that Margay cannot unpack. The string is the shell command that can.
     Foreign(&'static str),
     Unknown,
 }
 
 const HEAD_BYTES: u64 = 512;
 
-/// Each kind has these bytes at this offset.
+/// The magic bytes of each format, with their offset in the input.
 const MAGIC: [(usize, &[u8], Packing); 8] = [
     (0, b"\x1f\x8b", Packing::Gzip),
     (0, b"\x28\xb5\x2f\xfd", Packing::Zstd),
@@ -31,7 +31,7 @@ const MAGIC: [(usize, &[u8], Packing); 8] = [
     (257, b"ustar", Packing::Tar),
 ];
 
-/// Returns the packing, and all bytes from the first on.
+/// Returns the format of `input`, and a reader that yields the complete input, including the bytes that were examined.
 pub(super) fn detect(mut input: impl Read + 'static) -> io::Result<(Packing, Box<dyn Read>)> {
     let mut head = Vec::new();
     input.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
@@ -44,13 +44,14 @@ pub(super) fn detect(mut input: impl Read + 'static) -> io::Result<(Packing, Box
     ))
 }
 
-/// The same for what is inside of gzip or zstd.
+/// Removes one layer of gzip or zstd compression, if there is any. Returns the format of the content, and a reader for
+/// that content.
 pub(super) fn decompress(input: impl Read + 'static) -> io::Result<(Packing, Box<dyn Read>)> {
     match detect(input)? {
         (Packing::Gzip, bytes) => detect(MultiGzDecoder::new(bytes)),
         (Packing::Zstd, bytes) => {
             let mut decoder = zstd::Decoder::new(bytes)?;
-            // As `zstd --long` may ask for.
+            // Accept the large windows that `zstd --long` can use.
             decoder.window_log_max(31)?;
             detect(decoder)
         }

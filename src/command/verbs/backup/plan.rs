@@ -1,4 +1,7 @@
-//! What a restore takes from its backups: the keyspaces, and for each group the newest state. All of it is checked.
+//! Selects what a restore takes from its backups: the keyspaces, and the newest saved state of each group. The files of
+//! the selected states are verified.
+//!
+//! A restore can read several backups, because the backup of a stopped node may contain only some groups of a keyspace.
 
 use super::manifest::{Hours, KeyLayout, Manifest, SavedGroup, SavedKeyspace, damaged};
 use super::pacer::Pacer;
@@ -7,17 +10,18 @@ use margay_engine::codes::{Code, Failure};
 
 use std::path::{Path, PathBuf};
 
-/// A keyspace in one or more backups.
+/// A keyspace, merged from one or more backups.
 pub(super) struct KeyspaceBackup {
     pub(super) cluster: String,
-    /// Of the first of them.
+    /// The time of the first backup in which the keyspace was found, and the current time.
     pub(super) hours: Hours,
-    /// Its `groups` are in `states`.
+    /// The description of the keyspace. Its field `groups` is empty, because the saved groups were moved to `states`.
     pub(super) keyspace: SavedKeyspace,
     states: Vec<(PathBuf, SavedGroup)>,
 }
 
-/// The keyspaces with these names, or all. Backups of stopped nodes add up.
+/// Reads the manifests of the backups, and returns the keyspaces in `names`, or all keyspaces if `names` is empty. A
+/// keyspace that occurs in several backups, such as those of stopped nodes, is merged.
 pub(super) fn find(
     directories: &[PathBuf],
     names: &[String],
@@ -70,7 +74,7 @@ pub(super) fn find(
 }
 
 impl KeyspaceBackup {
-    /// A keyspace of one group, whose state is in no backup.
+    /// Describes a keyspace with a single group, whose state is imported from etcd rather than read from a backup.
     pub(super) fn imported(name: &str, cluster: String, replicas: usize) -> Self {
         let keyspace = SavedKeyspace {
             name: name.to_owned(),
@@ -82,7 +86,8 @@ impl KeyspaceBackup {
             groups: Vec::new(),
         };
         let mut hours = Manifest::new(&cluster).hours();
-        // The file does not say when it was made, and a repeat must find the same hour.
+        // An etcd file does not record when it was made. Use a fixed hour, so that a repeated command finds the same
+        // value.
         hours.taken = 0;
         Self {
             cluster,
@@ -124,7 +129,9 @@ impl KeyspaceBackup {
         Ok(())
     }
 
-    /// Where its keys are: as the backup says, or else as the operator does.
+    /// Returns how the keyspace's keys are distributed over its groups. Uses the layout that the backup records, or
+    /// else `named`, the value of `--keys`. Fails if neither is known, or if they conflict for a keyspace with several
+    /// groups.
     pub(super) fn keys(&self, named: Option<KeyLayout>) -> Result<KeyLayout, Failure> {
         let differs = self
             .keyspace
@@ -143,7 +150,7 @@ impl KeyspaceBackup {
         })
     }
 
-    /// Fails if a group is in no backup.
+    /// Fails if any group of the keyspace is missing from all backups.
     pub(super) fn require_all_groups(&self) -> Result<(), Failure> {
         let mut missing = self.keyspace.all_groups.clone();
         missing.retain(|group| self.newest(*group).is_none());
@@ -157,7 +164,8 @@ impl KeyspaceBackup {
             .remedy("or let these groups begin empty, with --empty-if-missing"))
     }
 
-    /// Reads the state of each group, in the order of the groups.
+    /// Reads and verifies the newest saved state of each group. Returns the states in the order of the groups, with
+    /// `None` for a group that no backup contains.
     pub(super) fn check(&self, pacer: &mut Pacer<'_>) -> Result<Vec<Option<Source>>, Failure> {
         let (groups, mut sources) = (&self.keyspace.all_groups, Vec::new());
         for group in groups {
@@ -182,8 +190,11 @@ impl KeyspaceBackup {
         Ok(sources)
     }
 
-    /// Of the latest history, and then as in an election: the log that is most up to date. Nodes that a recovery gave
-    /// up may have gone on to greater terms.
+    /// Returns the newest saved state of a group, with the directory of its backup.
+    ///
+    /// The state that has been through the most forced recoveries wins, provided that all backups record their
+    /// recoveries. That comes first because nodes that a recovery gave up may have reached greater terms afterwards.
+    /// Ties are decided as in a Raft election, by the term and then the index of the last entry.
     fn newest(&self, group: u32) -> Option<&(PathBuf, SavedGroup)> {
         let states = self.states.iter().filter(|(_, it)| it.group == group);
         let are_known = states.clone().all(|(_, it)| it.history.is_some());
@@ -198,7 +209,7 @@ impl KeyspaceBackup {
         })
     }
 
-    /// The error when it cannot be restored as it is.
+    /// Returns the error for a keyspace that cannot be restored as requested.
     pub(super) fn unfit_failure(&self, reason: &str) -> Failure {
         Failure::new(Code::BackupUnfit)
             .with("keyspace", &self.keyspace.name)
@@ -206,7 +217,8 @@ impl KeyspaceBackup {
     }
 }
 
-/// Are these states of one group, with histories of which neither continues the other?
+/// Returns whether two states belong to the same group but have been through conflicting forced recoveries, so that
+/// neither state continues the other.
 fn are_forks(one: &SavedGroup, other: &SavedGroup) -> bool {
     let histories = one.history.as_ref().zip(other.history.as_ref());
     one.group == other.group

@@ -1,11 +1,11 @@
-//! What `backup create` and `backup verify` print about a backup.
+//! Formats the report that `backup create` and `backup verify` print about a backup.
 
 use super::manifest::{Manifest, SavedGroup, SavedKeyspace};
 use crate::terminal::{Console, counted, rough_size, table};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
-/// A backup, for programs.
+/// The JSON output about a backup.
 #[derive(Serialize)]
 struct Report<'a> {
     directory: String,
@@ -16,7 +16,7 @@ struct Report<'a> {
     deleted: Option<Vec<String>>,
 }
 
-/// Prints a backup whose files were all checked.
+/// Prints the report about a backup whose files have all been verified.
 pub(super) fn print(
     console: &Console,
     directory: &Path,
@@ -37,7 +37,7 @@ pub(super) fn print(
     }
 }
 
-/// The same on standard error, because standard output has the backup.
+/// Prints the report about a streamed backup. It goes to standard error, because standard output carries the backup.
 pub(super) fn note(console: &Console, manifest: &Manifest) {
     let text = text(&Report {
         directory: "-".to_owned(),

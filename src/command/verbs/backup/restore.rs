@@ -1,8 +1,11 @@
-//! `margay restore`: makes keyspaces from a backup.
+//! `margay restore`: creates keyspaces from a backup, or from a database file of etcd.
+//!
+//! The checks for all keyspaces come first, so that a damaged file or a name conflict is found before the cluster is
+//! changed. The keyspaces are then restored one after the other:
 //!
 //! ```text
-//!   all keyspaces   read and check the files ──> ask the cluster for obstacles        nothing is changed so far
-//!   each keyspace   create ──> fill each group ──> all have a quorum ──> open each group
+//!   all keyspaces   read and verify the files ──> ask the cluster whether it can accept them
+//!   each keyspace   create it ──> send each group its state ──> wait for quorums ──> open each group for clients
 //! ```
 
 use super::cluster_data::{self, Part};
@@ -98,14 +101,14 @@ pub(crate) struct Restore {
     keys: Option<KeyLayout>,
 }
 
-/// What was restored, for programs.
+/// The JSON output of a restore.
 #[derive(Default, Serialize)]
 struct Report {
     keyspaces: Vec<RestoredKeyspace>,
-    /// What the file of etcd had.
+    /// A summary of the imported etcd file.
     #[serde(skip_serializing_if = "Option::is_none")]
     etcd: Option<Summary>,
-    /// What has become of the grants and settings, line by line.
+    /// The outcome for the grants and settings, as lines of text.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cluster_data: Vec<String>,
 }
@@ -126,7 +129,7 @@ impl Restore {
             };
             return Ok(console.usage_error(&format!("{flag} takes exactly one --keyspace")));
         }
-        // The parser waives `requires` if the other option conflicts with one that is given.
+        // clap does not enforce `requires = "only"` if an option that conflicts with `--only` is present.
         if self.dry_run && self.only.is_empty() {
             return Ok(console.usage_error("--dry-run is for --only"));
         }
@@ -239,7 +242,8 @@ impl Restore {
         })
     }
 
-    /// Reads and checks all that is to be restored.
+    /// Reads and verifies the data to restore, and locates the cluster's nodes. Returns a job for each keyspace, and a
+    /// summary if the source is an etcd file.
     fn plan(
         &self,
         from: &[PathBuf],
@@ -319,7 +323,7 @@ impl Restore {
     }
 }
 
-/// Refuses keyspaces that cannot fit, wherever their groups go.
+/// Fails if the keyspaces cannot fit into the cluster, regardless of the nodes on which their groups are placed.
 fn require_capacity<'a>(
     jobs: impl Iterator<Item = &'a RestoreJob>,
     map: &Map,

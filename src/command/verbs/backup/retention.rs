@@ -1,8 +1,11 @@
-//! Which backups of a folder `--keep` deletes.
+//! Deletes old backups from a folder, for `backup create --keep`.
 //!
-//! Only backups of the same series are deleted: those of the same cluster and the same choice of keyspaces, under such
-//! a name, with no other file in them. A run deletes only backups that began before its own. So of runs that overlap,
-//! the latest backup always stays.
+//! The folder may also contain unrelated data, so only backups of the same *series* as the new backup are deleted. They
+//! have the same cluster, the same selection of keyspaces, and the same stopped node, if any. Their directories must
+//! also be named by a time, and contain only files that a backup writes.
+//!
+//! A run deletes only backups that began before its own backup. If several runs overlap, the latest backup therefore
+//! always survives.
 
 use super::files::require_unchanged;
 use super::folder::is_time;
@@ -17,10 +20,11 @@ use std::path::{Path, PathBuf};
 
 const DAMAGED: &str = "it is damaged; `backup verify` says where";
 
-/// The new backup, which is verified.
+/// The path and the manifest of the backup that this run has written and verified.
 type NewBackup<'a> = (&'a Path, &'a Manifest);
 
-/// Removes what killed commands have left of their backups, because the next backup may need that room.
+/// Removes the unfinished backups that killed commands have left in `folder`, because the next backup may need the
+/// space.
 pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     for path in backups_in(folder).unwrap_or_default() {
         if is_partial(&path) && Manifest::read(&path).is_err() && remove_partial(&path).is_ok() {
@@ -29,7 +33,8 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     }
 }
 
-/// Deletes the backups before `newest`, so that `count` complete ones are left with it. Returns the deleted backups.
+/// Deletes old backups, so that `count` complete backups remain, including `newest`. Returns the paths of the deleted
+/// backups. Deletes nothing if `newest` itself is incomplete.
 pub(super) fn prune(
     console: &Console,
     newest: NewBackup<'_>,
@@ -45,7 +50,8 @@ pub(super) fn prune(
     let mut saved: BTreeSet<_> = groups_of(newest.1).collect();
     for (path, other) in older_backups(console, newest)?.into_iter().rev() {
         let unsaved: BTreeSet<_> = groups_of(&other).filter(|it| !saved.contains(it)).collect();
-        // A group that a node has no more may only have moved to another node.
+        // Retain a stopped node's backup if it has a group that the newer backups lack. That group may just have moved
+        // to another node, rather than been deleted.
         let is_needed = other.stopped_node.is_some() && !unsaved.is_empty();
         if kept_count < count || is_needed {
             if !is_unchanged(console, &path, &other)? {
@@ -65,9 +71,9 @@ pub(super) fn prune(
         }
         saved.extend(unsaved);
         match delete(&path) {
-            // Another run is still at work on it.
+            // Another run still has the lock on this directory.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            // Another run may be deleting it, too.
+            // `NotFound` is not a failure, because another run may be deleting the same backup.
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 failure = Some(io::Error::other(format!("{}: {error}", path.display())));
             }
@@ -77,7 +83,8 @@ pub(super) fn prune(
     failure.map_or(Ok(deleted), Err)
 }
 
-/// Reads the files of a backup that is to stay, and warns if they have changed. A signal is an error.
+/// Returns whether the files of a backup that is to be retained still match their hashes, and warns if they do not.
+/// Fails if a signal interrupts the check.
 fn is_unchanged(console: &Console, path: &Path, manifest: &Manifest) -> io::Result<bool> {
     let mut pacer = Pacer::new(console, None);
     pacer.catch_signals();
@@ -87,7 +94,7 @@ fn is_unchanged(console: &Console, path: &Path, manifest: &Manifest) -> io::Resu
         .count(0)
         .map_err(|_| io::Error::other("it was interrupted"))?;
     drop(pacer);
-    // A later run may have deleted it meanwhile.
+    // A later run may have deleted the backup in the meantime, which needs no warning.
     if !is_unchanged && path.exists() {
         warn_of_uncounted(console, path, DAMAGED);
     }
@@ -101,7 +108,7 @@ fn warn_of_uncounted(console: &Console, path: &Path, reason: &str) {
     ));
 }
 
-/// Why a backup cannot take the place of an older one.
+/// Returns the reason why a backup is not complete enough to replace an older backup, or `None` if it is complete.
 fn defect_of(manifest: &Manifest) -> Option<&'static str> {
     let mut groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
     if !manifest.left_out.is_empty() {
@@ -113,7 +120,8 @@ fn defect_of(manifest: &Manifest) -> Option<&'static str> {
     }
 }
 
-/// The saved groups, each with its keyspace. A keyspace that was made anew is another one.
+/// Returns the saved groups, each as the keyspace's name, the keyspace's creation index, and the group's id. The
+/// creation index distinguishes a keyspace from a recreated keyspace with the same name.
 fn groups_of(manifest: &Manifest) -> impl Iterator<Item = (String, u64, u32)> {
     manifest.keyspaces.iter().flat_map(|keyspace| {
         let groups = keyspace.groups.iter();
@@ -125,7 +133,7 @@ fn is_partial(path: &Path) -> bool {
     path.extension().is_some_and(|it| it == "partial")
 }
 
-/// The directories that are named by times, whether finished or not, the oldest first.
+/// Returns the directories in `folder` that are named by a time, oldest first. Unfinished backups are included.
 fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -139,7 +147,7 @@ fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// The backups that may be deleted, the oldest first.
+/// Returns the backups that may be deleted, oldest first. Warns about each finished backup that does not qualify.
 fn older_backups(console: &Console, newest: NewBackup<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
     let mut older = Vec::new();
     for path in backups_in(newest.0.parent().unwrap_or(newest.0))? {
@@ -155,7 +163,8 @@ fn older_backups(console: &Console, newest: NewBackup<'_>) -> io::Result<Vec<(Pa
     Ok(older)
 }
 
-/// The manifest of an older backup of the same series that has all its files. Or why this is none.
+/// Returns the manifest of the backup at `path` if that backup is a candidate for deletion. Otherwise returns the
+/// reason why it is not.
 fn validate_older(
     path: &Path,
     (newest, manifest): NewBackup<'_>,
@@ -188,7 +197,8 @@ fn has_all_files(path: &Path, manifest: &Manifest) -> bool {
     })
 }
 
-/// After the first step nothing takes it for a backup, and the next run finishes what this one cannot.
+/// Deletes a backup. The directory is first renamed to `*.partial`, so that it is no longer mistaken for a backup. If
+/// the deletion is interrupted, a later run completes it.
 fn delete(path: &Path) -> io::Result<()> {
     if is_partial(path) {
         return remove_partial(path);
@@ -204,7 +214,7 @@ fn is_of_series(one: &Manifest, other: &Manifest) -> bool {
         == (&other.cluster, &other.chosen, &other.stopped_node)
 }
 
-/// Fails if it is not ours, or is still being written.
+/// Deletes a `*.partial` directory. Fails if it contains files that no backup writes, or if another run has locked it.
 fn remove_partial(path: &Path) -> io::Result<()> {
     let directory = File::open(path)?;
     directory.try_lock()?;

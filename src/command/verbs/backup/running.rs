@@ -1,4 +1,11 @@
-//! Saves the groups of a running cluster: at one moment if it can, and otherwise each at a moment of its own.
+//! Saves the groups of a running cluster.
+//!
+//! The backup first tries to checkpoint all groups at the same instant, so that it is consistent across groups. For
+//! that, `consistent_cut` makes the leaders *hold*, which briefly stops them from appending entries. If this fails, the
+//! groups are saved one by one, unless `--one-moment` was given.
+//!
+//! In both cases, each leader *pins* a checkpoint, which means that it retains the checkpoint until the backup has
+//! fetched it. The list of keyspaces comes from group 0, which holds the cluster's metadata.
 
 use super::cluster_data;
 use super::consistent_cut::{ConsistentCut, Obstacle};
@@ -18,8 +25,9 @@ use margay_wire::admin::{Keyspace, KeyspaceList, KeyspaceListRequest, SlotMap, S
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// The least pause between two attempts at one moment, in which the commands that have waited get through. As much is
-/// added by chance, so that two backups do not spoil each other's holds again and again.
+/// The minimum pause between two attempts to save all groups at the same instant. It lets the commands through that the
+/// holds have delayed. A random jitter of up to the same length is added, so that two concurrent backups do not keep
+/// breaking each other's holds.
 const ATTEMPT_PAUSE_MS: u64 = 200;
 
 /// Whether a backup may fall back to saving its groups one by one.
@@ -34,16 +42,17 @@ struct Backup<'a, 'b> {
     nodes: NodeConnections,
     pacer: &'a mut Pacer<'b>,
     target: &'a Target,
-    /// Whether the operator has named no keyspaces.
+    /// Whether the backup covers all keyspaces, because the operator has named none.
     is_of_all: bool,
-    /// The keyspaces that are to be saved, and the entry of group 0 up to which none is missing.
+    /// The keyspaces to save.
     chosen: Vec<Keyspace>,
+    /// The index in the log of group 0 up to which `chosen` accounts for all creations of keyspaces.
     listed: Index,
     slots: Option<SlotMap>,
     manifest: Manifest,
 }
 
-/// Saves these keyspaces, or all.
+/// Saves the keyspaces in `names`, or all keyspaces if `names` is empty. Returns the manifest of the backup.
 pub(super) fn save(
     globals: &Globals,
     names: &[String],
@@ -57,7 +66,7 @@ pub(super) fn save(
     if names.is_empty() {
         match cluster_data::read(&nodes.globals) {
             Ok(data) => manifest.cluster_data = Some(data),
-            // The keyspaces matter more.
+            // Continue without the grants and settings, because the keyspaces matter more.
             Err(failure) => manifest
                 .left_out
                 .push(format!("grants and settings: {}", failure.summary())),
@@ -78,7 +87,8 @@ pub(super) fn save(
         slots,
         manifest,
     };
-    // A single group has nobody to wait for.
+    // A single group is consistent by itself. A backup of all keyspaces also includes group 0 in the cut, so there one
+    // group already needs holds.
     let needs_holds = backup.group_count() > usize::from(!backup.is_of_all);
     let obstacle = match needs_holds {
         true => backup.save_at_once()?,
@@ -104,8 +114,11 @@ pub(super) fn save(
     Ok(manifest)
 }
 
-/// All keyspaces that were created before now, and the map of the node that has listed them. A deposed leader of group
-/// 0 would list too few. It cannot pin a checkpoint, because a quorum must commit an entry for that.
+/// Returns a list of keyspaces that reflects all creations before this call. Also returns the slot map (the assignment
+/// of keys to groups) of the node that provided the list, if that map could be read.
+///
+/// A deposed leader of group 0 could return a stale list. The list is therefore requested from a node that has just
+/// pinned a checkpoint of group 0. That proves its leadership, because a quorum must commit an entry for the pin.
 fn confirmed_list(
     nodes: &mut NodeConnections,
     pacer: &mut Pacer<'_>,
@@ -144,7 +157,8 @@ impl Backup<'_, '_> {
         self.chosen.iter().map(|it| it.groups.len()).sum()
     }
 
-    /// Saves all groups at one moment, or returns why it cannot.
+    /// Saves all groups at the same instant, with retries. Returns `None` on success, or the reason why that was not
+    /// possible.
     fn save_at_once(&mut self) -> Result<Option<String>, Failure> {
         let mut attempts = 0;
         loop {
@@ -177,7 +191,8 @@ impl Backup<'_, '_> {
     }
 
     fn try_at_once(&mut self) -> Result<(), Obstacle> {
-        // Group 0 tells which keyspaces there are at the moment. A new one may have the causes of what the others have.
+        // Include group 0 in the cut, to learn which keyspaces exist at that instant. A newly created keyspace may
+        // contain writes that led to writes in the other keyspaces, so it must not be missed.
         let others: &[GroupId] = if self.is_of_all {
             &[GroupId::SYSTEM]
         } else {
@@ -198,7 +213,8 @@ impl Backup<'_, '_> {
         })
     }
 
-    /// Fails if a keyspace was created between the list and this entry of group 0. The next attempt has it.
+    /// Fails if a keyspace was created after the list was read, and at or before `index` in the log of group 0. Such
+    /// keyspaces are added to `chosen`, so that the next attempt includes them.
     fn require_all_listed_at(&mut self, index: Index) -> Result<(), Obstacle> {
         let (globals, listed) = (&self.nodes.globals, self.listed);
         let list = attempts(globals.deadline(), PAUSE).find_map(|()| {
@@ -216,7 +232,7 @@ impl Backup<'_, '_> {
         else {
             return Ok(());
         };
-        // One that has the name of a chosen one has taken its place.
+        // If a new keyspace has the name of a chosen keyspace, the chosen keyspace must have been deleted.
         for old in self.chosen.clone() {
             if new.iter().any(|it| it.name == old.name) {
                 self.leave_out(&old, DELETED)?;
@@ -237,7 +253,8 @@ impl Backup<'_, '_> {
         })
     }
 
-    /// [`AttemptError::Retry`] says why a pin of the moment is lost.
+    /// Saves the chosen keyspaces, from the pins of `cut` if there is a cut. Returns [`AttemptError::Retry`] with the
+    /// reason if a group could not be copied from its pin in the cut.
     fn save_keyspaces(&mut self, cut: Option<&ConsistentCut>) -> Result<(), AttemptError> {
         self.manifest.keyspaces.clear();
         let (mut done, count) = (0, self.group_count());
@@ -261,7 +278,8 @@ impl Backup<'_, '_> {
         Ok(())
     }
 
-    /// A keyspace is gone, or has no state yet. That is a failure if the operator has named it.
+    /// Omits a keyspace from the backup because it was deleted, or is still waiting for a restore to give it a state.
+    /// Fails instead if the operator has named the keyspace.
     fn leave_out(&mut self, keyspace: &Keyspace, reason: &str) -> Result<(), Failure> {
         if !self.is_of_all {
             return Err(
@@ -318,7 +336,8 @@ impl Backup<'_, '_> {
         })
     }
 
-    /// How the keys of a keyspace are spread. The map is read again only if it lacks the keyspace.
+    /// Returns how the keys of a keyspace are distributed over its groups. The slot map is read again only if it lacks
+    /// the keyspace.
     fn keys_of(&mut self, keyspace: &Keyspace) -> Result<KeyLayout, AttemptError> {
         let globals = &self.nodes.globals;
         let (mut endpoints, deadline) = (globals.addresses(), globals.deadline());
@@ -346,7 +365,9 @@ impl Backup<'_, '_> {
     }
 }
 
-/// A keyspace must not be left out if it may have acknowledged commands, as groups that began empty do.
+/// Fails unless all groups of a keyspace that is being restored are still closed to clients. An open group may have
+/// acknowledged commands, so its keyspace must not be omitted. This can happen with groups that a restore started
+/// empty.
 fn require_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> {
     let closed = groups_being_restored(globals);
     match keyspace.groups.iter().find(|it| !closed.contains(it)) {

@@ -1,7 +1,11 @@
-//! One group in a backup: it is checked, and read for a new group.
+//! Verifies the files of one group in a backup, and reads them for the new group that a restore creates.
 //!
-//! The checksum of a record covers the number of its group, and a live set names entries by their checksums. So a new
-//! group gets other records and another live set. Both files have the same order, and are read side by side.
+//! One file has the group's state. The other has its *kept entries*, the log entries that the state machine keeps as
+//! part of that state. The state includes the *live set*, which identifies each kept entry by its index and checksum.
+//!
+//! The files cannot be restored unchanged, because the checksum of a log record covers the id of its group. The records
+//! and the live set are therefore rewritten for the new group's id. Both files list the entries in the same order, so
+//! they are read side by side.
 
 use super::files::{Records, require_unchanged, stream};
 use super::manifest::{SavedGroup, damaged, hash_text};
@@ -12,11 +16,11 @@ use margay_machine::{LiveEntry, Outline, Sink};
 use margay_types::GroupId;
 use std::path::Path;
 
-/// Takes the pieces of a state, or of its entries.
+/// A callback that receives a state, or its kept entries, piece by piece.
 pub(super) type ChunkConsumer<'a> = dyn FnMut(Vec<u8>) -> Result<(), AttemptError> + 'a;
 
 impl SavedGroup {
-    /// Reads all of it, and returns what its state says about itself.
+    /// Reads and verifies both files of the group. Returns the summary at the beginning of the state.
     pub(super) fn check(
         &self,
         directory: &Path,
@@ -25,7 +29,7 @@ impl SavedGroup {
         require_unchanged(directory, &self.state, pacer)?;
         require_unchanged(directory, &self.kept, pacer)?;
         let path = directory.join(&self.state.name);
-        // The bytes are those that were written.
+        // The hashes have matched, so a parse error means an incompatible version rather than damage.
         let outline = Outline::read(&mut stream(&path)?.0).map_err(|_| {
             Failure::new(Code::BackupUnfit)
                 .with("file", path.display())
@@ -40,8 +44,11 @@ impl SavedGroup {
         }
     }
 
-    /// Reads the state, in chunks, as the group `to` needs it. It fails at the end if that was not the state of the
-    /// node. A restore then does not send the hash of the chunks, without which no replica installs them.
+    /// Passes the state to `consume` in chunks, with the live set rewritten for the group `to`.
+    ///
+    /// If the file does not contain the state that the node encoded, this fails only after most chunks were consumed.
+    /// That is safe, because the restore then does not send the hash of the chunks, without which no replica installs
+    /// them.
     pub(super) fn read_state(
         &self,
         directory: &Path,
@@ -91,7 +98,7 @@ impl SavedGroup {
         chunks.finish()
     }
 
-    /// Reads the kept entries, some at a time, as the group `to` needs them.
+    /// Passes the kept entries to `consume` in batches, with each record rewritten for the group `to`.
     pub(super) fn read_entries(
         &self,
         directory: &Path,
@@ -113,7 +120,8 @@ impl SavedGroup {
     }
 }
 
-/// Cuts a state into chunks. After an error it drops the rest.
+/// A sink that splits a state into chunks for a consumer. After the consumer has failed, the remaining bytes are
+/// discarded.
 pub(super) struct Chunks<'a, 'b> {
     chunk: Vec<u8>,
     consume: &'a mut ChunkConsumer<'b>,
@@ -129,7 +137,7 @@ impl<'a, 'b> Chunks<'a, 'b> {
         }
     }
 
-    /// Hands over the last chunk.
+    /// Passes the last, partial chunk to the consumer. Returns the consumer's error if it has failed.
     pub(super) fn finish(self) -> Result<(), AttemptError> {
         self.result?;
         match self.chunk.is_empty() {

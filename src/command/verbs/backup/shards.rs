@@ -1,4 +1,7 @@
-//! Asks many groups at once: all shards of all nodes in parallel, because a hold lasts only a few round trips.
+//! Sends one step of the hold protocol (see `consistent_cut`) to many groups at once.
+//!
+//! During a *hold*, a leader delays its clients' commands so that all groups can be checkpointed at the same instant. A
+//! hold must last only a few round trips, so all shards of all nodes are contacted in parallel.
 
 use super::nodes::{NodeConnections, NodeEndpoint, SILENT_BACKOFF};
 use crate::cluster::in_parallel;
@@ -13,29 +16,30 @@ use std::thread;
 /// The groups that each node is asked about.
 pub(super) type GroupsByNode = BTreeMap<NodeId, Vec<GroupId>>;
 
-/// What one shard has said about these groups, or why a node has not said all.
+/// One shard's answer about `groups`, or the error that prevented an answer. If a node cannot be reached at all, a
+/// single reply covers all its groups.
 pub(super) struct Reply {
     pub(super) node: NodeId,
     pub(super) groups: Vec<GroupId>,
     pub(super) answer: Result<HoldAnswer, OperatorError>,
 }
 
-/// The connections for the steps of holds.
+/// The connections over which the steps of the hold protocol are sent.
 #[derive(Default)]
 pub(super) struct ShardConnections(BTreeMap<NodeId, NodeContact>);
 
 struct NodeContact {
     endpoint: NodeEndpoint,
-    /// Each takes one request at a time, for any shard.
+    /// The idle connections to the node. Each connection carries one request at a time, for any shard.
     lines: Mutex<Vec<Line>>,
-    /// Known while there is a line.
+    /// The number of shards of the node. Valid whenever `lines` is not empty.
     shard_count: u16,
-    /// A node that did not answer in time is passed over until then.
+    /// Set after a request has timed out. The node is skipped until this deadline.
     silent: Option<Deadline>,
 }
 
 impl ShardConnections {
-    /// Learns where the nodes of the map are.
+    /// Updates the nodes' addresses from the cluster map in `nodes`.
     pub(super) fn update_endpoints(&mut self, nodes: &NodeConnections) {
         for node in nodes.map.nodes.iter().map(|it| it.node) {
             let is_new = |endpoint: &NodeEndpoint| {
@@ -55,7 +59,8 @@ impl ShardConnections {
         }
     }
 
-    /// Asks each node once about its groups.
+    /// Sends `action` for the given groups to their nodes, in parallel and without retries. `run` is the id of the
+    /// backup attempt.
     pub(super) fn ask(
         &mut self,
         run: u64,

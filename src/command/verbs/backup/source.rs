@@ -1,4 +1,5 @@
-//! The state of one group that a restore installs: in the files of a backup, or made from a snapshot of etcd.
+//! The state that a restore installs in one group. It is either read from the files of a backup, or built in memory
+//! from a snapshot of etcd.
 
 use super::manifest::SavedGroup;
 use super::pacer::AttemptError;
@@ -7,18 +8,18 @@ use margay_machine::{FrozenHost, Outline};
 use margay_types::GroupId;
 use std::path::PathBuf;
 
-/// A state that was checked.
+/// The verified state of one group.
 pub(super) struct Source {
     pub(super) content: Content,
     pub(super) outline: Outline,
-    /// The hash by which the new group knows it.
+    /// The hash by which the new group identifies the state that it expects.
     pub(super) hash: u128,
 }
 
 pub(super) enum Content {
-    /// In this directory.
+    /// A group in the backup at this path.
     Saved(PathBuf, Box<SavedGroup>),
-    /// In memory. Its encoding has so many bytes.
+    /// A state in memory, and its encoded size in bytes.
     #[cfg_attr(
         not(feature = "etcd"),
         expect(dead_code, reason = "only an import makes one")
@@ -27,7 +28,8 @@ pub(super) enum Content {
 }
 
 impl Source {
-    /// The size of the state, without its kept entries.
+    /// Returns the uncompressed size of the state, without its kept entries (the log entries that the state machine
+    /// keeps as part of its state).
     pub(super) fn state_bytes(&self) -> u64 {
         match &self.content {
             Content::Saved(_, saved) => saved.state.plain_bytes,
@@ -47,7 +49,7 @@ impl Source {
         }
     }
 
-    /// Reads the state in chunks, as the group `to` needs it.
+    /// Passes the state to `take` in chunks, adapted to the new group `to`.
     pub(super) fn read_state(
         &self,
         to: GroupId,
@@ -63,7 +65,8 @@ impl Source {
         }
     }
 
-    /// The same for its kept entries.
+    /// Passes the kept entries to `take` in batches, adapted to the new group `to`. An imported state has no kept
+    /// entries.
     pub(super) fn read_entries(
         &self,
         to: GroupId,

@@ -1,7 +1,11 @@
-//! Saves the replicas in the files of a stopped node.
+//! Backs up the replicas in the data directory of a stopped node.
 //!
-//! A log does not say how much of it is committed. All of it is applied, as by a forced recovery, because its end has
-//! the last answered commands. The backup says from where on that is uncertain, and what could not be saved.
+//! Each replica's state machine is rebuilt from its checkpoint and its *kept entries*, the log entries that the machine
+//! keeps as part of its state. The rest of the log is then applied, and the resulting state is saved.
+//!
+//! A log on disk does not record how much of it is committed. As in a forced recovery, all of it is applied, because
+//! the most recently acknowledged commands are at its end. The manifest records from which index on the entries may be
+//! uncommitted, and what could not be saved.
 
 use super::manifest::{KeyLayout, Manifest, SavedGroup, SavedKeyspace};
 use super::pacer::{AttemptError, Pacer};
@@ -17,7 +21,8 @@ use margay_wire::admin::system::{Directory, DirectoryAnswer, SpreadKeyspaces, Sy
 use margay_wire::admin::{KeyspaceSlots, decode};
 use margay_wire::genesis::NAME_BYTES_MAX;
 
-/// Saves the replicas of these keyspaces, or all.
+/// Saves the node's replicas of the keyspaces in `names`, or of all keyspaces if `names` is empty. Returns the manifest
+/// of the backup.
 pub(super) fn save(
     node: &StoppedNode,
     names: &[String],
@@ -125,7 +130,8 @@ fn require_keyspaces_saved(manifest: &Manifest, names: &[String]) -> Result<(), 
     Err(failure.remedy("margay inspect verify --data DIR   shows what the node has"))
 }
 
-/// A keyspace that was set aside may have the name of another one.
+/// Makes the names of the keyspaces unique. A keyspace that was set aside (retained on disk, but no longer in use) may
+/// have the same name as another keyspace. Its creation index is then appended to its name.
 fn disambiguate_names(keyspaces: &mut [SavedKeyspace]) {
     let names: Vec<String> = keyspaces.iter().map(|it| it.name.clone()).collect();
     for keyspace in keyspaces.iter_mut().filter(|it| it.keys.is_none()) {
@@ -135,7 +141,7 @@ fn disambiguate_names(keyspaces: &mut [SavedKeyspace]) {
     }
 }
 
-/// A name with a number at its end, cut so that it is still a name.
+/// Appends `.number` to a name. The name is shortened first if the result would exceed the length limit.
 fn numbered(name: &str, number: u64) -> String {
     let end = format!(".{number}");
     name.chars()
@@ -144,7 +150,7 @@ fn numbered(name: &str, number: u64) -> String {
         .collect()
 }
 
-/// The keyspaces, as the node's replica of group 0 has them.
+/// The keyspaces and their groups, according to the node's replica of group 0 (the metadata group).
 struct Layout {
     directory: DirectoryAnswer,
     spread: Vec<KeyspaceSlots>,
@@ -163,7 +169,8 @@ impl Layout {
         })
     }
 
-    /// Says of each keyspace which groups it has, and which of them have its keys.
+    /// Adds to each saved keyspace its complete list of groups, its key layout and its number of replicas. In a backup
+    /// of all keyspaces, also records the keyspaces of which nothing was saved.
     fn complete(&self, manifest: &mut Manifest, names: &[String]) {
         for known in &self.directory.keyspaces {
             let all_groups: Vec<u32> = known.groups.iter().map(|it| it.number()).collect();
@@ -193,7 +200,8 @@ impl Layout {
     }
 }
 
-/// One replica on its way into the backup. [`AttemptError::Retry`] says why it is left out.
+/// Saves one replica. Here, [`AttemptError::Retry`] means that the replica cannot be saved this way, and carries the
+/// reason for the manifest.
 struct ReplicaSaver<'a, 'b, 'c, 'd> {
     found: &'a mut FoundReplica<'b, 'c>,
     stored: &'a StoredReplica,
@@ -251,7 +259,8 @@ impl ReplicaSaver<'_, '_, '_, '_> {
         self.save_entries(&host.live().cloned().unwrap_or_default(), files)
     }
 
-    /// This needs no machine.
+    /// Copies the replica's checkpoint unchanged, without the later entries. This is the fallback, because it does not
+    /// run the state machine.
     fn save_checkpoint(&mut self, target: &Target) -> Result<GroupFiles, AttemptError> {
         let live = self
             .stored
@@ -285,7 +294,8 @@ impl ReplicaSaver<'_, '_, '_, '_> {
         Ok(files)
     }
 
-    /// Applies as much of the log as can be trusted, and as the machine takes.
+    /// Rebuilds the state machine, and applies as much of the log as can be trusted. If an entry stops the machine,
+    /// only the entries before it are applied.
     fn replay(&mut self) -> Result<Replay, AttemptError> {
         let mut last = self.found.group.salvaged_end();
         loop {
@@ -312,13 +322,14 @@ impl ReplicaSaver<'_, '_, '_, '_> {
                 self.remarks.extend(lost.first().map(text));
                 return Ok(replay);
             };
-            // A machine that has stopped has lost its state.
+            // A machine that has stopped has lost its state. Start again, and end before the failing entry.
             self.remarks.push(stopped.to_string());
             last = index.previous();
         }
     }
 
-    /// The machine at its checkpoint, and the kept entries that it had to do without.
+    /// Restores the state machine from its checkpoint, and gives it its kept entries. Also returns the indexes of the
+    /// kept entries that were damaged and had to be omitted.
     fn rebuild(&mut self) -> Result<(Replay, Vec<Index>), AttemptError> {
         let replay = self.stored.replay(self.machines);
         let mut replay = replay

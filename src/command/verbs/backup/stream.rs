@@ -1,8 +1,11 @@
-//! A backup as a stream: its files as a tar archive, with the manifest last.
+//! Writes and reads a backup as a stream: a tar archive of the backup's files, with the manifest last.
 //!
-//! A group is sent once it was read back, so the writer needs room for one group in `TMPDIR`. A group that is saved
-//! again comes twice, and the later file counts, as with `tar`. The reader unpacks all, because a restore checks every
-//! file before it creates anything.
+//! The writer sends a group's files only after it has written them to a private folder and verified them there. It
+//! therefore needs space for one group in `TMPDIR`. If a group is saved again after a failed attempt, its files occur
+//! twice in the archive, and the later copy wins, as with `tar`.
+//!
+//! The reader unpacks the complete archive into `TMPDIR`, because a restore verifies every file before it creates
+//! anything.
 
 use super::manifest::MANIFEST_HASH;
 use super::pacer::Pacer;
@@ -23,12 +26,12 @@ use tempfile::TempDir;
 
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Does this argument stand for standard input or output?
+/// Returns whether the argument is `-`, which stands for standard input or output.
 pub(super) fn is_dash(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-/// Is this the name of a file that a backup can have?
+/// Returns whether a backup can contain a file with this name.
 pub(super) fn is_own_name(name: &str) -> bool {
     let group = name
         .strip_prefix("group-")
@@ -50,7 +53,8 @@ fn misused(reason: &str) -> Failure {
     Failure::new(Code::Misused).with("reason", reason)
 }
 
-/// A pipe or a file whose waits end at a signal, so that the private folder is removed.
+/// A pipe or file whose blocking reads and writes fail when a signal arrives. The command can then remove its private
+/// folder before it exits.
 struct InterruptibleFile {
     file: File,
     is_interrupted: Arc<AtomicBool>,
@@ -86,7 +90,8 @@ impl Read for InterruptibleFile {
 }
 
 impl Write for &InterruptibleFile {
-    /// A signal ends a write that has taken some bytes, and a pipe that is ready takes some.
+    /// Waits until the output is writable, then writes. The write itself cannot block past a signal: a writable pipe
+    /// accepts some bytes, and a signal ends a write that has transferred some bytes.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.wait_for(PollFlags::OUT)?;
         (&self.file).write(bytes)
@@ -97,7 +102,7 @@ impl Write for &InterruptibleFile {
     }
 }
 
-/// Standard output, and the folder in which files wait for it.
+/// Writes a tar archive to standard output, and owns the private folder in which the files are staged.
 pub(super) struct ArchiveWriter {
     output: InterruptibleFile,
     pub(super) folder: TempDir,
@@ -111,7 +116,8 @@ impl ArchiveWriter {
             ));
         }
         let output = InterruptibleFile::new(io::stdout(), pacer).map_err(send_failure)?;
-        // The cluster would count it as a backup. A closed output is the same.
+        // Reject `/dev/null`, because the cluster would record a backup that was discarded. This also covers a closed
+        // standard output.
         let device = |it: fs::Metadata| (it.file_type().is_char_device(), it.rdev());
         if output.file.metadata().map(device).ok() == fs::metadata("/dev/null").map(device).ok() {
             return Err(misused(
@@ -123,7 +129,7 @@ impl ArchiveWriter {
         Ok(Self { output, folder })
     }
 
-    /// Sends a file, and deletes it.
+    /// Appends a file to the archive, and deletes the file.
     pub(super) fn send(&self, path: &Path) -> Result<(), Failure> {
         let send = || {
             let (mut file, mut header) = (File::open(path)?, tar::Header::new_gnu());
@@ -146,7 +152,8 @@ impl ArchiveWriter {
         send().map_err(send_failure)
     }
 
-    /// Ends the archive. A pipe takes a small backup even if nobody will read it, so this waits for its reader.
+    /// Writes the end of the archive. If the output is a pipe, first waits until the reader has drained it, because a
+    /// small backup fits into the pipe's buffer even if it is never read.
     pub(super) fn finish(&self, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
         let kind = self
             .output
@@ -184,13 +191,14 @@ fn send_failure(error: io::Error) -> Failure {
         .remedy("delete what the reader has stored, which is no backup, and repeat the command")
 }
 
-/// A backup in a directory, wherever it has come from.
+/// The path of a backup or an etcd file. If the input was unpacked, this also owns the temporary folder.
 pub(super) struct BackupDirectory {
     pub(super) path: PathBuf,
     _unpacked: Option<TempDir>,
 }
 
-/// Unpacks `-`, a pipe, or a packed file into a private folder that goes with the result. Other paths stay as they are.
+/// Resolves the path that the user gave as a backup. `-`, a pipe, an archive or a compressed file is unpacked into a
+/// private folder, which is deleted when the result is dropped. Other paths are returned unchanged.
 pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory, Failure> {
     let unreadable = |error: io::Error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", path.display());
@@ -227,7 +235,7 @@ pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory
         Ok((_, bytes)) => unpack(bytes, folder.path(), pacer).map(|()| folder.path().to_owned()),
         Err(error) => Err(read_failure(error)),
     };
-    // An interruption is no damage.
+    // Check for a signal first, so that an interruption is not reported as a damaged backup.
     pacer.count(0)?;
     Ok(BackupDirectory {
         path: unpacked?,
@@ -257,13 +265,13 @@ fn temp_folder_failure(error: io::Error) -> Failure {
         .remedy("set TMPDIR to a folder with room for the whole backup")
 }
 
-/// A file of etcd cannot be read from its front to its end, so it is stored first.
+/// Stores a streamed etcd file at `path`, because such a file cannot be parsed sequentially.
 fn spool(input: impl Read, path: PathBuf, pacer: &mut Pacer<'_>) -> Result<PathBuf, Failure> {
     pacer.begin("receiving the file of etcd".to_owned(), 0);
     store(input, &path, pacer).map(|_| path)
 }
 
-/// Returns the size of the new file.
+/// Copies `input` to a new file at `path`, and returns the size of that file.
 fn store(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Result<u64, Failure> {
     let (mut file, mut piece, mut bytes) = (
         File::create(path).map_err(temp_folder_failure)?,
@@ -283,7 +291,7 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
     let mut archive = tar::Archive::new(input);
     let mut first_parent: Option<PathBuf> = None;
     for entry in archive.entries().map_err(read_failure)? {
-        // The library would quote the bytes, which may be anything.
+        // Discard the `tar` crate's error, because it would quote arbitrary bytes of the input.
         let mut entry = entry.map_err(|_| {
             read_failure(
                 "it is cut short, or no tar archive; an encrypted one must be decrypted first",
@@ -325,7 +333,8 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
     }
 }
 
-/// Reads the padding after an archive. Otherwise the writer would lose its pipe, and fail.
+/// Consumes the zero padding after an archive, and fails if other data follows. If the padding were left unread, the
+/// writing process would fail with a broken pipe.
 fn require_end(rest: impl Read) -> Result<(), Failure> {
     for byte in BufReader::new(rest).bytes() {
         if byte.map_err(read_failure)? != 0 {
@@ -337,7 +346,8 @@ fn require_end(rest: impl Read) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Only one of the backups would be checked or restored, and perhaps the oldest.
+/// Returns the error for a stream that contains several backups. Such a stream is refused because only one backup would
+/// be verified or restored, and possibly the oldest.
 fn several_backups_failure(reason: &str) -> Failure {
     Failure::new(Code::BackupUnfit)
         .with("file", "the stream")

@@ -1,6 +1,10 @@
-//! The directory of a new backup. It is `DIR.partial` until all in it is durable and was read back.
+//! Manages the directory of a new backup.
 //!
-//! A command that fails removes it. One that is killed leaves it to the next command with the same `--to`.
+//! An unfinished backup must not be mistaken for a complete backup. The directory is therefore called `DIR.partial`
+//! until all its files are durable and have been read back, and is then renamed to `DIR`.
+//!
+//! A command that fails removes `DIR.partial`. If the command is killed, the next command with the same `--to` clears
+//! and reuses the directory.
 
 use super::files::{Writer, write_failure};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
@@ -14,31 +18,34 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// See the module.
+/// The directory into which a backup is being written. It is removed on drop, unless `finish` has renamed it.
 pub(super) struct Target {
     path: PathBuf,
     partial: PathBuf,
-    /// The open directory. Its lock tells another command that this one lives.
+    /// The open `DIR.partial`. Its file lock shows other commands that this command is still running.
     directory: File,
-    /// Opened first, so that a lack of rights shows before the work.
+    /// The parent directory, which is fsynced after the rename. It is opened at the start, so that a missing permission
+    /// is reported before any work is done.
     parent: File,
     is_named: bool,
-    /// Where the files go from here, if the backup is a stream.
+    /// The archive to which finished files are sent, if the backup is a stream.
     stream: Option<ArchiveWriter>,
 }
 
-/// The two files of a group that is being saved.
+/// The two files of a group that is being saved: its state, and the log entries that the state machine keeps as part of
+/// that state.
 pub(super) struct GroupFiles {
     group: GroupId,
     pub(super) state: Writer,
     pub(super) kept: Writer,
-    /// The hash that the state has at the node, and the history of the group, as far as they are known.
+    /// The hash that the node computed for the state, if it is known.
     pub(super) state_hash: Option<u128>,
+    /// The forced recoveries that the group has gone through, if they are known.
     pub(super) history: Option<History>,
 }
 
 impl Target {
-    /// One whose files go on to standard output.
+    /// Creates a target that stages its files in a temporary folder, and sends them to standard output.
     pub(super) fn streaming(pacer: &Pacer<'_>) -> Result<Self, Failure> {
         let stream = ArchiveWriter::new(pacer)?;
         let mut target = Self::begin(&stream.folder.path().join("backup"))?;
@@ -69,7 +76,7 @@ impl Target {
             }
         })?;
         let failed = |error| write_failure(&partial, error);
-        // It has all the data of the cluster.
+        // Only the owner gets access, because a backup can contain all data of the cluster.
         let is_left_over = match DirBuilder::new().mode(0o700).create(&partial) {
             Ok(()) => false,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => true,
@@ -82,7 +89,7 @@ impl Target {
             ));
         }
         let directory = File::open(&partial).map_err(failed)?;
-        // A file system without locks can still take a backup.
+        // Lock errors other than `WouldBlock` are ignored, so that a backup also works on a file system without locks.
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
             return Err(write_failure(
                 &partial,
@@ -102,7 +109,7 @@ impl Target {
         })
     }
 
-    /// Begins the files of a group, or begins them again.
+    /// Creates the two files of a group, replacing those of an earlier attempt.
     pub(super) fn begin_group(&self, group: GroupId) -> Result<GroupFiles, Failure> {
         let create = |kind| Writer::create(self.partial.join(format!("group-{group}.{kind}.zst")));
         Ok(GroupFiles {
@@ -117,12 +124,13 @@ impl Target {
     /// Removes the files of a group that could not be saved.
     pub(super) fn drop_group(&self, group: GroupId) {
         for kind in ["state", "kept"] {
-            // It may not have been begun.
+            // The file may not have been created yet.
             let _ = fs::remove_file(self.partial.join(format!("group-{group}.{kind}.zst")));
         }
     }
 
-    /// Makes the files of a group durable, and reads them back.
+    /// Fsyncs the files of a group, and verifies them by reading them back. For a stream, also sends them. Returns the
+    /// group's entry for the manifest.
     pub(super) fn end_group(
         &self,
         files: GroupFiles,
@@ -149,7 +157,8 @@ impl Target {
         Ok(saved)
     }
 
-    /// Writes the manifest, and gives the directory its name.
+    /// Writes the manifest, and renames the directory to its final name. For a stream, sends the manifest and ends the
+    /// archive instead of renaming.
     pub(super) fn finish(
         mut self,
         manifest: &Manifest,
@@ -168,13 +177,14 @@ impl Target {
         self.require_intact(manifest)?;
         let failed = |error| write_failure(&self.path, error);
         self.directory.sync_all().map_err(failed)?;
-        // This fails if a backup has got the name meanwhile.
+        // The rename fails if another backup has taken the name in the meantime.
         fs::rename(&self.partial, &self.path).map_err(failed)?;
         self.is_named = true;
         self.parent.sync_all().map_err(failed)
     }
 
-    /// Where locks fail, or hold only on one host, another command may have cleared the directory.
+    /// Checks that the files and the manifest are still as this command wrote them, comparing the files by size. Where
+    /// file locks do not work, or apply to only one host, another command may have cleared the directory.
     fn require_intact(&self, manifest: &Manifest) -> Result<(), Failure> {
         let changed = |name: &str| {
             write_failure(
@@ -184,7 +194,7 @@ impl Target {
         };
         let groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
         for file in groups.flat_map(|it| [&it.state, &it.kept]) {
-            // A network file system checks its cache when a file is opened.
+            // Open the file rather than only `stat` it, because a network file system revalidates its cache on open.
             let found = File::open(self.partial.join(&file.name)).and_then(|it| it.metadata());
             if !found.is_ok_and(|it| it.len() == file.bytes) {
                 return Err(changed(&file.name));
@@ -200,13 +210,14 @@ impl Target {
 impl Drop for Target {
     fn drop(&mut self) {
         if !self.is_named {
-            // What stays has a name that says what it is.
+            // Errors are ignored. The suffix `.partial` marks any remains as unfinished.
             let _ = clear(&self.partial).and_then(|()| fs::remove_dir(&self.partial));
         }
     }
 }
 
-/// Empties what a killed command has left, and makes it private. Anything else stays as it is.
+/// Empties the directory that a killed command has left behind, and restricts access to its owner. Fails without
+/// changes if the directory has foreign files, may be a complete backup, or belongs to another user.
 fn reuse_leftover(path: &Path, directory: &File) -> io::Result<()> {
     if own_files(path)?.iter().any(|name| name == MANIFEST_HASH) {
         return Err(io::Error::other(
@@ -220,14 +231,15 @@ fn reuse_leftover(path: &Path, directory: &File) -> io::Result<()> {
     clear(path)
 }
 
-/// Empties a directory, if it has only files of a backup.
+/// Deletes all files in a directory. Fails without deleting anything if the directory contains something that no backup
+/// writes.
 pub(super) fn clear(directory: &Path) -> io::Result<()> {
     own_files(directory)?
         .iter()
         .try_for_each(|name| fs::remove_file(directory.join(name)))
 }
 
-/// The names in a directory, if it has only files of a backup.
+/// Returns the names of the files in a directory. Fails if the directory contains something that no backup writes.
 pub(super) fn own_files(directory: &Path) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {

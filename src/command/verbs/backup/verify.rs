@@ -1,4 +1,5 @@
-//! `margay backup verify`: reads all of a backup. It needs no cluster, and none of its machines.
+//! `margay backup verify`: reads and checks all files of a backup. It needs no cluster, and the binary need not contain
+//! the backup's state machines.
 
 use super::import;
 use super::manifest::Manifest;

@@ -1,4 +1,8 @@
-//! Reads a data directory as it is: the node's manifest, the logs that it lists, and the manifests of the logs.
+//! Opens the data directory of a stopped node for reading, and loads its manifests.
+//!
+//! The node's manifest has the node's identity and lists its logs. Each log has its own manifest, which lists the log's
+//! segment files. Every manifest is stored in two copies. Damaged manifests are recorded rather than treated as errors,
+//! so that `inspect` can show them.
 
 use super::file_states::FileStates;
 use super::read_only_disk::{ReadOnlyDisk, run};
@@ -17,31 +21,30 @@ use margay_node::runtime::DirectoryLock;
 use margay_wire::admin::{KeptNodes, NodeEnd};
 use std::path::{Path, PathBuf};
 
-/// The content of the directory, except for the logs themselves.
+/// The manifests of a data directory. The records in the logs are not loaded.
 pub(super) struct DataDirectory {
-    /// Path of the directory.
     pub(super) path: PathBuf,
     /// The disk through which everything is read.
     pub(super) disk: ReadOnlyDisk,
     /// The node's manifest, which has its identity.
     pub(super) node: FoundManifest<NodeManifest>,
-    /// The node's copy of the table of nodes, if it has files for one.
+    /// The node's copy of the cluster's table of nodes. `None` if the directory has no files for that table.
     pub(super) nodes: Option<FoundManifest<KeptNodes>>,
     /// The logs that the node's manifest lists. If the manifest is unusable, the logs that exist.
     pub(super) logs: Vec<LogDirectory>,
     /// Ids of logs that exist but are not listed.
     pub(super) unlisted: Vec<u32>,
-    /// The state of the files before they were read.
+    /// The sizes and modification times of the files before they were read.
     file_states: FileStates,
 }
 
-/// A log of the directory.
+/// One log in the data directory.
 pub(super) struct LogDirectory {
-    /// Id of the log.
     pub(super) id: u32,
-    /// The placement for which the log was created, if the node's manifest says so.
+    /// The node's placement epoch (a counter for changes of its shard count) when the log was created. `None` if the
+    /// node's manifest is unusable.
     pub(super) placement_epoch: Option<u64>,
-    /// Path of the log's folder.
+    /// The path of the log's folder.
     pub(super) path: PathBuf,
     /// The log's manifest, which lists its segments.
     pub(super) manifest: FoundManifest<LogManifest>,
@@ -51,11 +54,11 @@ pub(super) struct LogDirectory {
 pub(super) struct FoundManifest<T> {
     /// The copies, as they are on disk.
     pub(super) copies: [FoundCopy; 2],
-    /// Whether both copies are the same. If not, the next start writes the valid one to both.
+    /// Whether both copies are identical. If they are not, the node's next start writes the valid copy to both files.
     pub(super) agree: bool,
-    /// The counter of the valid copy; 0 if there is none.
+    /// The write counter of the valid copy, or 0 if neither copy is valid.
     pub(super) counter: u64,
-    /// The content of the valid copy, or why neither can be used.
+    /// The content of the valid copy, or the reason why neither copy can be used.
     pub(super) content: Result<T, ManifestError>,
 }
 
@@ -63,7 +66,7 @@ impl DataDirectory {
     /// Opens the directory and reads its manifests.
     ///
     /// # Errors
-    /// When a server uses it, it does not belong to a node, or it cannot be read.
+    /// Fails if a server is using the directory, if it is not the data directory of a node, or if it cannot be read.
     pub(super) fn open(path: PathBuf, console: &Console) -> Result<Self, Failure> {
         if let Some(foreign) = require_node(&path)? {
             console.note(&foreign);
@@ -112,10 +115,10 @@ impl DataDirectory {
         })
     }
 
-    /// Checks again that no server uses the directory. Otherwise what was read is not reliable.
+    /// Checks again, after reading, that no server uses the directory. Otherwise the data that was read is unreliable.
     ///
     /// # Errors
-    /// When a server uses it now, or has changed it.
+    /// Fails if a server has locked the directory, or if a file has changed since `open`.
     pub(super) fn require_unused(&self) -> Result<(), Failure> {
         match DirectoryLock::holder_of(&self.path) {
             Ok(Some(process)) => Err(in_use(&self.path, &process)),
@@ -127,7 +130,7 @@ impl DataDirectory {
         }
     }
 
-    /// Whether the node belongs to no cluster yet.
+    /// Returns whether the node does not belong to a cluster yet.
     pub(super) fn is_blank(&self) -> bool {
         self.node
             .content
@@ -135,18 +138,18 @@ impl DataDirectory {
             .is_ok_and(|node| node.cluster.is_zero())
     }
 
-    /// The node's copy of the table of nodes, if it has a usable one.
+    /// Returns the node's copy of the table of nodes, if that copy is usable.
     pub(super) fn kept_nodes(&self) -> Option<&KeptNodes> {
         self.nodes.as_ref()?.content.as_ref().ok()
     }
 
-    /// Why the node is gone, if it has written that down.
+    /// Returns why the node is no longer part of its cluster, if its copy of the table of nodes records that.
     pub(super) fn end(&self) -> Option<NodeEnd> {
         let own = self.node.content.as_ref().ok()?;
         self.kept_nodes()?.end_of(own.incarnation)
     }
 
-    /// Whether the node is the only one of its cluster.
+    /// Returns whether the node is the only node of its cluster.
     pub(super) fn is_alone(&self) -> bool {
         self.node.content.as_ref().is_ok_and(|node| {
             let kept = self.kept_nodes();
@@ -155,7 +158,8 @@ impl DataDirectory {
         })
     }
 
-    /// The first line of the output: `data/n1   node 2 of cluster prod 9f3c-11d0`.
+    /// Returns the first line of the output, which names the directory, the node, its cluster, and its incarnation (the
+    /// identity of the data directory).
     pub(super) fn title(&self) -> String {
         let who = match &self.node.content {
             Ok(node) if node.cluster.is_zero() => {
@@ -175,7 +179,7 @@ impl DataDirectory {
 }
 
 impl DataDirectory {
-    /// Notes about missing and unlisted logs.
+    /// Returns notes for the user about missing logs, unlisted logs, and problems with the table of nodes.
     pub(super) fn notes(&self) -> Vec<String> {
         let none = match (&self.node.content, self.logs.is_empty()) {
             (Ok(_), true) => {
@@ -197,7 +201,8 @@ impl DataDirectory {
     }
 }
 
-/// Makes the same checks as a start, with error texts for users who only want to look.
+/// Checks that `path` is the data directory of a node, as a start of the node does, but with error messages that suit
+/// an inspection. Returns a note about foreign files, if there are any.
 fn require_node(path: &Path) -> Result<Option<String>, Failure> {
     let failure = match require_formatted(path) {
         Err(failure) => failure,
@@ -252,7 +257,8 @@ fn log_ids(disk: &ReadOnlyDisk, path: &Path) -> Result<Vec<u32>, Failure> {
     Ok(ids)
 }
 
-/// The logs to read, each with the placement for which it was created.
+/// Returns the id of each log to read, with its placement epoch. Falls back to the `existing` logs if the node's
+/// manifest is unusable.
 fn listed(node: &FoundManifest<NodeManifest>, existing: &[u32]) -> Vec<(u32, Option<u64>)> {
     match &node.content {
         Ok(node) => {

@@ -1,4 +1,4 @@
-//! Finds the data directory for `inspect`.
+//! The option `--data`, with which the subcommands of `inspect` find the data directory.
 
 use super::data_directory::DataDirectory;
 use crate::local::settings;
@@ -15,7 +15,7 @@ pub(super) struct DataOption {
 }
 
 impl DataOption {
-    /// Opens the directory from the option, the environment or the configuration.
+    /// Opens the data directory that `--data`, the environment or the configuration names.
     pub(super) fn open(
         &self,
         console: &Console,

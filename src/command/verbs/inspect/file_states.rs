@@ -1,7 +1,8 @@
-//! Records the state of a directory before it is read, to detect afterwards whether it was written meanwhile.
+//! Detects whether a directory was modified while it was being read.
 //!
-//! The kernel's list of locks shows only processes in the same namespace. A server in another container, or a copy in
-//! progress, is noticed because times and sizes of files change.
+//! Checking the directory's lock is not enough, because the kernel's list of locks shows only processes in the same
+//! namespace. The sizes and modification times of the files are therefore recorded before the read, and compared
+//! afterwards. That reveals a server in another container, or a copy that is still in progress.
 
 use super::read_only_disk::{ReadOnlyDisk, run};
 use margay_engine::storage::Disk;
@@ -9,13 +10,13 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The files and folders, and the state of each.
+/// The recorded state of each file and folder.
 #[derive(Debug, Default)]
 pub(super) struct FileStates {
     seen: Vec<(PathBuf, Option<FileState>)>,
 }
 
-/// The size, and the time of the last change.
+/// The size and the modification time of a file or folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileState {
     size_bytes: u64,
@@ -24,7 +25,7 @@ struct FileState {
 }
 
 impl FileStates {
-    /// Adds a folder and the files in it.
+    /// Records the current state of a folder and of its direct entries.
     pub(super) fn add(&mut self, disk: &ReadOnlyDisk, folder: &Path) {
         // If the folder cannot be listed, the code that reads it reports the error.
         let names = run(disk.list(folder)).unwrap_or_default();
@@ -35,7 +36,7 @@ impl FileStates {
         }
     }
 
-    /// The first file or folder that has changed; `None` if there is none.
+    /// Returns the first file or folder that has changed since it was recorded, if any has.
     pub(super) fn first_change(&self) -> Option<&Path> {
         let mut seen = self.seen.iter();
         let changed = seen.find(|(path, state)| FileState::of(path) != *state);

@@ -1,7 +1,9 @@
 //! `margay inspect log`: prints the batches and records of all logs of a node, in the order in which they were written.
+//! A *batch* is one durable write to a log, and contains records of any of the log's groups.
 //!
-//! Each batch is read and printed before the next one, so even a large log needs little memory. Damaged batches, and
-//! those that a start would cut, are marked in their place. `inspect verify` says whether they matter.
+//! Each batch is read and printed before the next, so even a large log needs little memory. The output marks damaged
+//! batches, and the unacknowledged batches at the end that a start of the node would discard. `inspect verify` reports
+//! whether the damage affects any group.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -38,7 +40,7 @@ pub(super) struct Log {
     to: Option<u64>,
 }
 
-/// Why the output ends early.
+/// The reason why the output ends early.
 enum PrintError {
     /// The log could not be read.
     Failure(Failure),
@@ -69,7 +71,7 @@ impl Log {
         match self.print(console, &found) {
             Ok(exit) => Ok(exit),
             Err(PrintError::Failure(failure)) => Err(failure),
-            // A reader that closed the pipe does not want more.
+            // A closed pipe is not an error: the reader, such as `head`, wants no more output.
             Err(PrintError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 Ok(Exit::Done)
             }
@@ -124,7 +126,8 @@ fn print_log<W: Write>(
         let records = read.as_ref().map(|read| rows(slot, read));
         let mut records = records.unwrap_or_default();
         records.retain(|record| selection.includes(record));
-        // An unreadable record may belong to any group.
+        // If the batch's list of records is unreadable, the batch may contain records of any group. Show it regardless
+        // of the selection.
         let may_hide = read.as_ref().is_none_or(|read| !read.directory_is_good);
         if selection.includes_all() || !records.is_empty() || may_hide {
             printer.batch(&batch(slot, read.as_ref()), &records)?;
@@ -154,7 +157,7 @@ fn batch(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
     }
 }
 
-/// What is wrong with the batch itself. Damaged records have their own reasons.
+/// Returns what is wrong with the batch itself, if anything. Damaged records are reported in their own rows.
 fn reason(slot: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static str> {
     match (slot.outcome, read) {
         (BatchOutcome::Cut, _) => Some("never acknowledged"),
@@ -167,7 +170,7 @@ fn reason(slot: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static 
     }
 }
 
-/// The good and bad records, in the order of their positions.
+/// Returns the rows for the intact and the damaged records of a batch, ordered by offset.
 fn rows(slot: &BatchOutline, read: &BatchContents) -> Vec<RecordRow> {
     let base = slot.extent.map_or(0, |extent| extent.offset);
     let good = read.records.good.iter();

@@ -1,10 +1,14 @@
-//! The output of `inspect log`, which is written in pieces: a table with fixed columns, or one object with long lists.
+//! Writes the output of `inspect log`, either as a table or as a single JSON object.
+//!
+//! A log can be too large to format in memory, so the output is written one batch (one durable write of the log) at a
+//! time. The table therefore has fixed column widths, and the JSON lists are opened and closed by hand. The methods of
+//! `LogPrinter` are called in this order:
 //!
 //! ```text
 //!   begin ── begin_log ── batch, batch, ... ── end_log ── ... ── end
 //! ```
 //!
-//! Each row of the table is complete in itself, so that `grep` can find a group, a batch or damaged records.
+//! Each row of the table is self-contained, so that `grep` can find a group, a batch or damaged records.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::manifest_view::{SegmentView, counted, or_dash, segment_name, segment_table, size};
@@ -21,7 +25,7 @@ use serde::Serialize;
 use serde_json::to_string;
 use std::io::{self, Write};
 
-/// The fields of the object before its logs.
+/// The fields of the top-level JSON object that precede its list of logs.
 #[derive(Serialize)]
 struct Head<'a> {
     directory: String,
@@ -29,7 +33,7 @@ struct Head<'a> {
     selection: &'a Selection,
 }
 
-/// A log that cannot be read.
+/// The JSON object for a log that cannot be read.
 #[derive(Serialize)]
 struct UnreadableLog<'a> {
     log: u32,
@@ -37,7 +41,7 @@ struct UnreadableLog<'a> {
     batches: [u8; 0],
 }
 
-/// The records to show.
+/// The filter from `--group`, `--from` and `--to` that selects the records to show.
 #[derive(Serialize)]
 pub(super) struct Selection {
     pub(super) group: Option<u32>,
@@ -46,12 +50,12 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// Whether records of all groups are shown.
+    /// Returns whether the records of all groups are shown.
     pub(super) fn includes_all(&self) -> bool {
         self.group.is_none()
     }
 
-    /// Whether this record is shown.
+    /// Returns whether the record is shown.
     pub(super) fn includes(&self, record: &RecordRow) -> bool {
         let is_of_group = self.group.is_none_or(|group| record.group == Some(group));
         let is_behind = self.from.is_none_or(|from| record.last_index >= from);
@@ -60,7 +64,7 @@ impl Selection {
     }
 }
 
-/// The fields of a log before its batches.
+/// The fields of a log's JSON object that precede its list of batches.
 #[derive(Serialize)]
 pub(super) struct LogHead {
     log: u32,
@@ -95,7 +99,8 @@ pub(super) struct BatchRow {
     pub(super) witness: Option<WitnessView>,
 }
 
-/// The number of earlier batches that the witness in this batch describes.
+/// The state of a batch's *witness*, the record that describes earlier batches which have become durable. `of_batches`
+/// is the number of batches that it describes.
 #[derive(Serialize)]
 pub(super) struct WitnessView {
     of_batches: usize,
@@ -116,14 +121,14 @@ impl From<WitnessState> for WitnessView {
     }
 }
 
-/// A record, or several damaged ones next to each other.
+/// One intact record, or a run of adjacent damaged records.
 #[derive(Serialize)]
 pub(super) struct RecordRow {
     pub(super) offset: u32,
-    /// Unknown for damaged records, of which only the class is known.
+    /// The kind of the record. Null for damaged records, of which only the coarser `class` is known.
     kind: Option<&'static str>,
     class: &'static str,
-    /// Null for records of the log itself.
+    /// The group of the record. Null for a record that belongs to the log itself rather than to a group.
     group: Option<u32>,
     term: u32,
     index: u64,
@@ -132,13 +137,13 @@ pub(super) struct RecordRow {
     log_time_ns: Option<u64>,
     checksum: &'static str,
     detail: String,
-    /// The intact entries in a record of copies.
+    /// For a record that holds relocated copies of entries: the indexes of the intact copies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies: Vec<Index>,
 }
 
 impl RecordRow {
-    /// `base` is where the batch starts in its segment.
+    /// Creates the row for an intact record. `base` is the offset of the batch in its segment.
     pub(super) fn good(base: u32, record: &FoundRecord) -> Self {
         let fields = &record.fields;
         let class = RunClass::of(fields.kind);
@@ -159,7 +164,7 @@ impl RecordRow {
         }
     }
 
-    /// `base` is where the batch starts in its segment.
+    /// Creates the row for a run of damaged records. `base` is the offset of the batch in its segment.
     pub(super) fn bad(base: u32, bad: &BadRecords) -> Self {
         Self {
             offset: base.saturating_add(bad.offset),
@@ -197,7 +202,8 @@ fn copies(content: &Content) -> Vec<Index> {
     copies.iter().map(|it| it.id.index).collect()
 }
 
-/// The content of a record, if storage itself uses it.
+/// Describes the content of a record that the storage layer itself interprets. Returns an empty string for most other
+/// records, such as log entries.
 fn detail(content: &Content) -> String {
     match content {
         Content::Created(created) => format!(
@@ -239,7 +245,7 @@ fn detail(content: &Content) -> String {
     }
 }
 
-/// The output, and its format.
+/// Writes the logs to `out`, as a table or as JSON.
 pub(super) struct LogPrinter<W: Write> {
     out: W,
     form: Output,
@@ -352,7 +358,7 @@ impl<W: Write> LogPrinter<W> {
         writeln!(self.out, "{comma}")
     }
 
-    /// Writes an encoded object without its closing brace, so that a list can follow in it.
+    /// Writes an encoded JSON object without its closing brace, so that a list can be appended as a further field.
     fn open_object(&mut self, object: &str) -> io::Result<()> {
         let open = object.strip_suffix('}');
         let open = open.expect("an object with keys ends with a brace");

@@ -1,4 +1,5 @@
-//! `margay inspect manifest`: the node's identity and the valid files, from the manifests alone. It reads no log.
+//! `margay inspect manifest`: shows the node's identity, and the segment files that belong to each of its logs. It
+//! reads only the manifests, not the logs themselves.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -19,20 +20,21 @@ pub(super) struct Manifest {
     data_option: DataOption,
 }
 
-/// All manifests of a directory, for programs.
+/// The JSON output: all manifests of a data directory.
 #[derive(Serialize)]
 struct Report {
     directory: String,
     manifest: CopiesView,
-    /// Null when neither copy can be used.
+    /// The content of the node's manifest. Null if neither copy of it can be used.
     node: Option<NodeView>,
-    /// Null until the nodes of the cluster have changed.
+    /// The node's copy of the table of nodes. Null until the nodes of the cluster have changed.
     nodes: Option<TableView>,
     logs: Vec<LogView>,
     unlisted_logs: Vec<u32>,
 }
 
-/// The content of the node's manifest. Fields that a blank node does not have are left out.
+/// The content of the node's manifest. The fields for the cluster and the node's number are null while the node belongs
+/// to no cluster.
 #[derive(Serialize)]
 struct NodeView {
     incarnation: String,
@@ -47,7 +49,7 @@ struct NodeView {
     created_up_to: u64,
 }
 
-/// A log and its manifest, for programs.
+/// A log and its manifest, for the JSON and text output.
 #[derive(Serialize)]
 struct LogView {
     log: u32,
@@ -75,7 +77,8 @@ impl Manifest {
     }
 }
 
-/// Reports the manifests that cannot be used. A start needs all of them.
+/// Prints an error for each unusable manifest of the node or of a log, and returns the exit code. The node needs all
+/// these manifests to start.
 fn report_unusable(console: &Console, found: &DataDirectory) -> Exit {
     let node = found.node.content.as_ref().err();
     let node = node.map(|error| unusable(&found.path, None, *error));

@@ -1,4 +1,4 @@
-//! Shows manifests and segments in the same way for all verbs.
+//! Formats manifests and segments (the files of a log), so that all subcommands of `inspect` show them in the same way.
 
 use super::data_directory::FoundManifest;
 use crate::terminal::table;
@@ -9,7 +9,7 @@ use margay_engine::storage::recovery::analysis::chain::{ScannedSegment, SegmentC
 use serde::Serialize;
 use std::path::Path;
 
-/// Both copies of a manifest, for programs.
+/// The state of the two on-disk copies of a manifest, for the JSON and text output.
 #[derive(Serialize)]
 pub(super) struct CopiesView {
     /// Whether both copies are the same.
@@ -17,11 +17,12 @@ pub(super) struct CopiesView {
     copies: [CopyView; 2],
 }
 
-/// A copy of a manifest.
+/// The state of one copy of a manifest.
 #[derive(Serialize)]
 struct CopyView {
     file: String,
-    /// `good`, or if the copies differ, `counts` and `stale`; `damaged` or `absent`.
+    /// `good` if both copies agree. Otherwise `counts` for the copy that a start would use, `stale` for an intact copy
+    /// that it would not use, `damaged`, or `absent`.
     state: &'static str,
     format: Option<u16>,
     counter: Option<u64>,
@@ -33,7 +34,7 @@ struct CopyView {
 pub(super) struct SegmentView {
     segment: u32,
     generation: u32,
-    /// The state of the file; unknown when it was not read.
+    /// The state of the segment's file. Null if the file was not read.
     state: Option<&'static str>,
     is_full: bool,
     first_batch: Option<u64>,
@@ -55,7 +56,7 @@ impl CopiesView {
         }
     }
 
-    /// A table with a row for each copy.
+    /// Formats a table with a row for each copy.
     pub(super) fn table(&self) -> String {
         let rows = self.copies.iter().map(|copy| {
             let state = match &copy.reason {
@@ -72,7 +73,7 @@ impl CopiesView {
         table(&["FILE", "FORMAT", "COUNTER", "STATE"], rows)
     }
 
-    /// A short summary of both copies.
+    /// Summarises the state of both copies in one line.
     pub(super) fn summary(&self) -> String {
         if self.agree {
             return "both copies agree".to_owned();
@@ -95,7 +96,7 @@ fn state<T>(manifest: &FoundManifest<T>, copy: &FoundCopy) -> &'static str {
     let mut others = others.filter_map(|other| other.copy.as_ref().ok());
     match &copy.copy {
         Ok(_) if manifest.agree => "good",
-        // If both have the same counter, the first one is valid, as for a start.
+        // The copy with the greater counter is the valid copy. As at a start of the node, the first copy wins a tie.
         Ok(own) if others.all(|other| other.counter < own.counter) => "counts",
         Ok(own) if own.counter == manifest.counter && *copy == manifest.copies[0] => "counts",
         Ok(_) => "stale",
@@ -105,7 +106,7 @@ fn state<T>(manifest: &FoundManifest<T>, copy: &FoundCopy) -> &'static str {
 }
 
 impl SegmentView {
-    /// A segment as the manifest lists it, without its file.
+    /// Describes a segment from its entry in the manifest alone, without reading its file.
     pub(super) fn listed(entry: &SegmentEntry) -> Self {
         Self {
             segment: entry.name.number,
@@ -118,12 +119,13 @@ impl SegmentView {
         }
     }
 
-    /// Whether the segment has batches of the log.
+    /// Returns whether the segment is known to contain batches of the log.
     pub(super) fn holds_batches(&self) -> bool {
         self.first_batch.is_some()
     }
 
-    /// A segment with the state of its file. `batches` are the first and the last batch in it.
+    /// Describes a segment whose file was scanned. `batches` has the numbers of the first and the last batch in the
+    /// file.
     pub(super) fn found(segment: &ScannedSegment, batches: Option<(u64, u64)>) -> Self {
         let listed = Self::listed(&segment.entry);
         Self {
@@ -145,7 +147,7 @@ const fn state_label(state: SegmentCondition) -> &'static str {
     }
 }
 
-/// A table with a row for each segment.
+/// Formats a table with a row for each segment.
 pub(super) fn segment_table(segments: &[SegmentView]) -> String {
     let header = ["SEGMENT", "GENERATION", "STATE", "BATCHES"];
     let rows = segments.iter().map(|segment| {
@@ -168,12 +170,13 @@ pub(super) fn segment_table(segments: &[SegmentView]) -> String {
     table(&header, rows)
 }
 
-/// The text for a manifest without a usable copy.
+/// Returns the message for a manifest without a usable copy.
 pub(super) fn no_usable_copy_text(error: ManifestError) -> String {
     format!("neither copy of its manifest can be used: {error}")
 }
 
-/// The error for a manifest without a usable copy. If it is the node's manifest, the identity of the node is lost.
+/// Returns the error for a manifest without a usable copy. `log` is `None` for the node's own manifest, whose loss
+/// means that the node's identity is lost.
 pub(super) fn unusable(directory: &Path, log: Option<u32>, error: ManifestError) -> Failure {
     let failure = match log {
         None => Failure::new(Code::IdentityDamaged).with("directory", directory.display()),
@@ -186,12 +189,12 @@ pub(super) fn unusable(directory: &Path, log: Option<u32>, error: ManifestError)
         .remedy("leave this node down and check the others, which have its data: margay status")
 }
 
-/// The name of a segment's file: `00000012`.
+/// Returns the file name of a segment, such as `00000012`.
 pub(super) fn segment_name(number: u32) -> String {
     format!("{number:08}")
 }
 
-/// A size in the largest unit that divides it.
+/// Formats a size in the largest unit that divides it exactly.
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     let unit = UNITS
@@ -203,7 +206,7 @@ pub(super) fn size(bytes: u64) -> String {
     }
 }
 
-/// A range: `5`, or `5 to 7`.
+/// Formats an inclusive range, such as `5` or `5 to 7`.
 pub(super) fn span(first: u64, last: u64) -> String {
     if first == last {
         first.to_string()
@@ -212,7 +215,7 @@ pub(super) fn span(first: u64, last: u64) -> String {
     }
 }
 
-/// A number with its noun: `1 batch`, `2 batches`.
+/// Formats a count with the singular or plural noun, such as `1 batch` or `2 batches`.
 pub(super) fn counted(count: usize, one: &str, more: &str) -> String {
     match count {
         1 => format!("1 {one}"),
@@ -220,7 +223,7 @@ pub(super) fn counted(count: usize, one: &str, more: &str) -> String {
     }
 }
 
-/// A value, or a dash if there is none.
+/// Formats a value, or returns a dash if there is none.
 pub(super) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

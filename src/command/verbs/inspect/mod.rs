@@ -1,17 +1,21 @@
-//! `margay inspect`: shows the content of a data directory while no server uses it. It needs no network and writes
-//! nothing: no repair, no lock, no time stamp.
+//! `margay inspect`: shows the content of a stopped node's data directory. It needs no network and writes nothing: it
+//! makes no repairs, takes no lock, and sets no timestamps.
 //!
 //! ```text
-//!   --data ──> data_directory: in use? whose? ──> manifest    the node's identity, the valid files
-//!                     │                           log         the written records, batch by batch
-//!              read_only_disk: storage's own      verify      what a start would do
-//!                     code reads through it
+//!   --data ──> data_directory ──┬──> manifest   the node's identity, and the segment files of each log
+//!                               ├──> log        the records, batch by batch
+//!                               └──> verify     what a start of the node would do
 //! ```
 //!
-//! A directory that a server uses is refused (M110). Manifests and spare segments change in place, and a log grows
-//! while it is read. The result could be a state that never existed, and a report that calls a healthy node damaged is
-//! worse than none. Use `margay status` for a running node. The check is repeated after everything was read. Times and
-//! sizes of the files are compared as well, because the lock of a server in another container is not visible.
+//! `data_directory` checks that the directory belongs to a node and is not in use. The files are parsed by the server's
+//! own storage code, which reads them through `read_only_disk`.
+//!
+//! A directory that a server is using is refused (M110); `margay status` shows a running node. A server changes
+//! manifests and spare segments in place, and appends to its logs. A concurrent read could therefore see a state that
+//! never existed, and report a healthy node as damaged, which is worse than no report.
+//!
+//! The check for a server is repeated after everything has been read. The sizes and modification times of the files are
+//! compared too, because the lock of a server in another container is not visible.
 
 mod data_directory;
 mod data_option;

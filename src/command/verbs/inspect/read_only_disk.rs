@@ -1,10 +1,12 @@
-//! A disk that can only be read. The code of storage uses it like any other disk, and every write is refused.
+//! A read-only implementation of `Disk`. It lets `inspect` run the server's storage code without any risk of modifying
+//! the files, because every write is refused.
 //!
-//! Files are opened read-only, so this works on file systems that are mounted read-only. It uses direct I/O if
-//! possible, to show what is on the device and not in the page cache. Every operation is complete when it returns.
+//! Files are opened read-only, so this also works on a file system that is mounted read-only. Direct I/O is used where
+//! possible, to show what is on the device rather than in the page cache. All operations are synchronous.
 //!
-//! A missing file is a finding, but a file without permission to read is not. Storage treats both as lost. So the disk
-//! remembers what it could not open, and callers check that before they trust the result.
+//! The storage code treats any file that it cannot open as lost. That is a valid finding for a missing file, but not
+//! for a file that the user lacks permission to read. The disk therefore records the first such error, and callers
+//! check for it before they trust a result.
 
 use margay_engine::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
 use rustix::fs::{CWD, Mode, OFlags, openat, statvfs};
@@ -20,7 +22,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// The disk, and the first file that it could not open.
+/// A disk that refuses writes, and remembers the first existing file that it could not open.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadOnlyDisk {
     open_error: Rc<RefCell<Option<(PathBuf, io::Error)>>>,
@@ -33,7 +35,7 @@ pub(super) struct ReadOnlyFile {
     path: Rc<Path>,
 }
 
-/// Runs a future that uses this disk. It is ready at once, because all operations are.
+/// Runs a future that uses this disk. A single poll is enough, because all operations of the disk are synchronous.
 pub(super) fn run<F: Future>(future: F) -> F::Output {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,
@@ -42,7 +44,7 @@ pub(super) fn run<F: Future>(future: F) -> F::Output {
 }
 
 impl ReadOnlyDisk {
-    /// The first existing file that could not be opened, and the error. Forgets it.
+    /// Returns and clears the first error from opening an existing file, with the path of that file.
     pub(super) fn take_open_error(&self) -> Option<(PathBuf, io::Error)> {
         self.open_error.borrow_mut().take()
     }
@@ -50,7 +52,7 @@ impl ReadOnlyDisk {
     fn open_file(&self, path: &Path) -> io::Result<ReadOnlyFile> {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;
         let opened = match openat(CWD, path, flags | OFlags::DIRECT, Mode::empty()) {
-            // Some file systems have no direct I/O, and a copy may be on any of them.
+            // Some file systems do not support direct I/O, and a copy of a data directory may be on any file system.
             Err(Errno::INVAL) => openat(CWD, path, flags, Mode::empty()),
             other => other,
         };
@@ -75,7 +77,8 @@ impl ReadOnlyDisk {
 impl ReadOnlyFile {
     fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         match read_full(&self.file, offset, into) {
-            // The device needs larger units than those of storage.
+            // The device requires a larger alignment for direct I/O than the storage code uses. Fall back to a buffered
+            // read.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 read_full(&File::open(&self.path)?, offset, into)
             }
@@ -92,7 +95,8 @@ fn read_full(file: &File, offset: u64, into: &mut [u8]) -> io::Result<usize> {
             Ok(0) => break,
             Ok(count) => done += count,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // Direct reads must start at a whole unit. After a partial one, the file has ended.
+            // A direct read must start at an aligned offset. The offset is unaligned only after a short read, which
+            // means that the file has ended.
             Err(error) if error.kind() == ErrorKind::InvalidInput && done > 0 => break,
             Err(error) => return Err(error),
         }

@@ -1,4 +1,5 @@
-//! The errors for data directories that cannot be inspected, with texts for users who only want to look.
+//! Builds the errors for a data directory that cannot be inspected. Their advice is for a user who wants to read the
+//! directory, rather than start a node on it.
 
 use super::read_only_disk::ReadOnlyDisk;
 use crate::local::data_directory::failed;
@@ -9,7 +10,7 @@ use margay_engine::storage::segment::SegmentError;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// A server uses the directory.
+/// Returns the error for a directory that a running server has locked.
 pub(super) fn in_use(directory: &Path, process: &str) -> Failure {
     Failure::new(Code::DirectoryLocked)
         .with("directory", directory.display())
@@ -19,7 +20,7 @@ pub(super) fn in_use(directory: &Path, process: &str) -> Failure {
         .remedy("or stop it first, or inspect a copy that was made while it was stopped")
 }
 
-/// The directory changes, although the kernel's list of locks shows no process that uses it.
+/// Returns the error for a directory that changed while it was read, although no process was seen to hold its lock.
 pub(super) fn changing(directory: &Path, changed: &Path) -> Failure {
     Failure::new(Code::DirectoryLocked)
         .with("directory", directory.display())
@@ -31,7 +32,7 @@ pub(super) fn changing(directory: &Path, changed: &Path) -> Failure {
         .remedy("stop its server, which may run in a container, or wait until copying has finished")
 }
 
-/// The directory has no node.
+/// Returns the error for a path that is not the data directory of a node.
 pub(super) fn no_node(directory: &Path, reason: &str) -> Failure {
     Failure::new(Code::NotFormatted)
         .with("directory", directory.display())
@@ -39,7 +40,7 @@ pub(super) fn no_node(directory: &Path, reason: &str) -> Failure {
         .remedy("name the data directory of the node, as in `margay run --data DIR`")
 }
 
-/// The directory is a single log. The node's directory is its parent.
+/// Returns the error for a path that is the folder of a single log. The node's data directory is its parent.
 pub(super) fn one_log(directory: &Path) -> Failure {
     let above = directory
         .parent()
@@ -54,7 +55,7 @@ pub(super) fn one_log(directory: &Path) -> Failure {
         ))
 }
 
-/// The file was written by a later version.
+/// Returns the error for a file that a later version of Margay has written.
 pub(super) fn newer(path: &Path, found: u16, known: u16) -> Failure {
     Failure::new(Code::NewerFormat)
         .with("path", path.display())
@@ -63,10 +64,11 @@ pub(super) fn newer(path: &Path, found: u16, known: u16) -> Failure {
         .remedy("inspect it with the version that wrote it, or a later one")
 }
 
-/// Checks that every existing file could be opened. A file without permission to read is not a lost file.
+/// Checks that `disk` could open every existing file that it was asked for. Otherwise a file that the user may not read
+/// would be reported as lost.
 ///
 /// # Errors
-/// The file, and the error of the operating system.
+/// Fails with the path of the first file that could not be opened, and the cause.
 pub(super) fn require_readable(disk: &ReadOnlyDisk) -> Result<(), Failure> {
     let Some((path, error)) = disk.take_open_error() else {
         return Ok(());
@@ -80,7 +82,7 @@ pub(super) fn require_readable(disk: &ReadOnlyDisk) -> Result<(), Failure> {
         .remedy("run this as the user of the node, or as root; it writes nothing"))
 }
 
-/// The error when storage could not read the directory.
+/// Converts an error of the storage layer into the error for the user.
 pub(super) fn unreadable(directory: &Path, error: &StorageError) -> Failure {
     match error {
         StorageError::Segment {

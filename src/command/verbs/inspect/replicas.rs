@@ -1,4 +1,7 @@
-//! Reads the replicas of a stopped node as a start would find them: checkpoint, kept entries and log.
+//! Reads the replicas of a stopped node as a start of the node would find them, for `backup create --data`.
+//!
+//! Each replica consists of its checkpoint, its *kept entries* (log entries that the state machine keeps as part of its
+//! state), and the log after the checkpoint.
 
 use super::data_directory::DataDirectory;
 use super::read_only_disk::{ReadOnlyDisk, run};
@@ -17,28 +20,28 @@ use margay_types::{ClusterId, Index};
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
-/// A data directory that no server uses.
+/// The data directory of a node that is not running.
 pub(crate) struct StoppedNode(DataDirectory);
 
-/// One replica in it.
+/// One replica in the data directory of a stopped node.
 pub(crate) struct FoundReplica<'a, 'b> {
-    /// What recovery makes of its records.
+    /// The state of the replica, as log recovery reconstructs it from the records.
     pub(crate) group: &'a RecoveredGroup,
     window: &'a mut ReadWindow<'b, ReadOnlyDisk>,
 }
 
 impl StoppedNode {
-    /// Opens the directory, as `inspect` does.
+    /// Opens the directory, with the same checks as `inspect`.
     pub(crate) fn open(path: PathBuf, console: &Console) -> Result<Self, Failure> {
         DataDirectory::open(path, console).map(Self)
     }
 
-    /// The directory, the node and its cluster, in one line.
+    /// Returns one line that names the directory, the node and its cluster.
     pub(crate) fn title(&self) -> String {
         self.0.title()
     }
 
-    /// Its cluster. Zero if its manifest is damaged.
+    /// Returns the id of the node's cluster, or zero if the node's manifest is damaged.
     pub(crate) fn cluster(&self) -> ClusterId {
         self.0
             .node
@@ -47,7 +50,7 @@ impl StoppedNode {
             .map_or(ClusterId::ZERO, |it| it.cluster)
     }
 
-    /// Shows each replica to `visit`. Returns the logs that cannot be read, in words.
+    /// Calls `visit` for each replica. Returns a message for each log that was skipped because its manifest is damaged.
     pub(crate) fn visit_replicas(
         &self,
         visit: &mut dyn FnMut(&mut FoundReplica<'_, '_>) -> Result<(), Failure>,
@@ -75,12 +78,12 @@ impl StoppedNode {
 }
 
 impl FoundReplica<'_, '_> {
-    /// The chunks of its checkpoint. `None` if it has none, or a damaged one.
+    /// Reads the chunks of the replica's checkpoint. Returns `None` if there is no checkpoint, or if it is damaged.
     pub(crate) fn checkpoint(&mut self) -> Option<VecDeque<Vec<u8>>> {
         run(streams::read(self.group.checkpoint.as_ref()?, self.window))
     }
 
-    /// A kept entry, if it is intact.
+    /// Reads a kept entry. Returns `None` if the entry is missing or damaged.
     pub(crate) fn kept_entry(&mut self, id: EntryId) -> Option<RecordView<'_>> {
         let (location, group) = (self.group.kept.get(id)?, self.group.group);
         let record =
@@ -89,7 +92,8 @@ impl FoundReplica<'_, '_> {
         (record.group() == group && EntryId::of(&record) == id).then_some(record)
     }
 
-    /// Shows `take` the entries after `after`, up to `last` or the first gap, for as long as it returns `true`.
+    /// Calls `take` for each entry after the index `after`, in order. Stops after the index `last`, at the first gap,
+    /// or when `take` returns `false`.
     pub(crate) fn entries(
         &mut self,
         after: Index,
@@ -122,7 +126,7 @@ impl FoundReplica<'_, '_> {
         let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
         let skipped = offset % unit;
         let extent = Extent {
-            // Only the number says which file is read.
+            // The generation does not matter, because the number alone selects the file.
             segment: SegmentName {
                 number,
                 generation: 0,

@@ -1,4 +1,4 @@
-//! Shows a node's copy of the table of nodes.
+//! Formats a node's local copy of the cluster's table of nodes.
 
 use super::data_directory::FoundManifest;
 use super::manifest_view::CopiesView;
@@ -6,14 +6,14 @@ use crate::terminal::table;
 use margay_wire::admin::{KeptNodes, NodeRow};
 use serde::Serialize;
 
-/// The files and their rows, for programs.
+/// The state of the table's two files and the table's rows, for the JSON and text output.
 #[derive(Serialize)]
 pub(super) struct TableView {
     files: CopiesView,
     rows: Vec<RowView>,
 }
 
-/// A row, with the address that the node dials.
+/// One node in the table, with the address at which the inspected node would connect to it.
 #[derive(Serialize)]
 struct RowView {
     node: u16,
@@ -21,7 +21,7 @@ struct RowView {
     address: String,
     zone: String,
     life: String,
-    /// Why it is gone, if it is.
+    /// The reason why this node is no longer part of the cluster. Null if it still is.
     end: Option<String>,
 }
 

@@ -1,4 +1,9 @@
-//! The findings in one log: damaged places, the state of each group, and the consequences for a start.
+//! Describes what `inspect verify` has found in one log: the damage, and the state in which a start of the node would
+//! find each replica. The types are serialised as the JSON output, and also format the text output.
+//!
+//! A log consists of *segments* (files), which contain *batches* (durable writes) of records from any of the log's
+//! groups. *Kept entries* are log entries that a state machine keeps as part of its state, so its checkpoint depends on
+//! them.
 
 use super::data_directory::LogDirectory;
 use super::manifest_view::{CopiesView, SegmentView, counted, or_dash, segment_name, size, span};
@@ -13,7 +18,7 @@ use margay_types::{GroupId, Index};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The state of a log, for programs.
+/// The findings in one log.
 #[derive(Serialize)]
 pub(super) struct LogView {
     log: u32,
@@ -21,24 +26,24 @@ pub(super) struct LogView {
     manifest: CopiesView,
     segment_bytes: Option<u64>,
     segments: Vec<SegmentView>,
-    /// Number of batches that are part of the log.
+    /// The number of batches that are part of the log.
     batches: usize,
     first_batch: Option<u64>,
-    /// Number of batches after its end, which were never acknowledged.
+    /// The number of batches after the end of the log. They were never acknowledged, and a start discards them.
     cut_batches: usize,
     next_batch: Option<u64>,
-    /// Number of batches whose content is unknown.
+    /// The number of damaged batches whose records could not be identified.
     pub(super) unnamed_batches: usize,
-    /// Why the log cannot be read; null if it can.
+    /// The reason why the log cannot be read, or null if it can.
     error: Option<String>,
     pub(super) damage: Vec<FlawView>,
     pub(super) groups: Vec<GroupView>,
 }
 
-/// A damaged place.
+/// One piece of damage, with its location.
 #[derive(Serialize)]
 pub(super) struct FlawView {
-    /// The damaged part: `records`, `directory`, ...
+    /// The kind of damage, such as `records` or `segment_missing`.
     what: &'static str,
     segment: Option<u32>,
     offset: Option<u32>,
@@ -60,30 +65,30 @@ pub(super) struct GroupView {
     machine: Option<String>,
     term: u32,
     voted_for: Option<u16>,
-    /// The log has the entries after this index, up to the last one.
+    /// The replica has the entries after this index, up to `last_index`.
     floor: u64,
     last_index: u64,
     last_term: u32,
     checkpoint: Option<CheckpointView>,
     pub(super) serves: bool,
     reason: Option<String>,
-    /// Why this binary cannot run the group; null if it can.
+    /// The reason why this binary cannot run the group, or null if no such reason was found.
     pub(super) refused: Option<String>,
     damaged_from: Option<u64>,
     damaged_to: Option<u64>,
-    /// The number of entries that live at its checkpoint.
+    /// The number of kept entries that the replica's checkpoint depends on.
     live_entries: usize,
-    /// Those of them of which the log has no intact record.
+    /// The indexes of the kept entries for which the log has no intact record.
     pub(super) lacking_entries: Vec<Index>,
 }
 
-/// The result of creating the group's machine, as a start does.
+/// The result of trying to create the group's state machine, as a start of the node does.
 pub(super) enum TrialOutcome {
-    /// The machine was created.
+    /// The machine was created. Also used for a damaged replica, for which no attempt is made.
     Runs,
-    /// This binary cannot create it.
+    /// This binary cannot create the machine, for this reason.
     Refused(String),
-    /// The checkpoint's stream differs from what was written.
+    /// The bytes of the checkpoint differ from those that were written.
     CheckpointMismatch,
 }
 
@@ -97,7 +102,7 @@ struct CheckpointView {
     is_intact: bool,
 }
 
-/// The segments of an outline, each with the batches in it.
+/// Returns the segments of a log, each with the range of batches that it contains.
 pub(super) fn segments(outline: &Outline) -> Vec<SegmentView> {
     let mut spans = BTreeMap::new();
     for slot in &outline.batches {
@@ -114,7 +119,7 @@ pub(super) fn segments(outline: &Outline) -> Vec<SegmentView> {
 }
 
 impl LogView {
-    /// A log whose manifest cannot be used.
+    /// Describes a log whose manifest cannot be used.
     pub(super) fn unreadable(log: &LogDirectory, error: String) -> Self {
         Self {
             log: log.id,
@@ -133,7 +138,7 @@ impl LogView {
         }
     }
 
-    /// A log that could be read.
+    /// Describes a log that could be read.
     pub(super) fn new(
         log: &LogDirectory,
         outline: &Outline,
@@ -160,7 +165,7 @@ impl LogView {
         }
     }
 
-    /// Whether the log has everything that was ever acknowledged.
+    /// Returns whether the log is undamaged, and has everything that was ever acknowledged.
     pub(super) fn is_clean(&self) -> bool {
         let is_intact = |group: &GroupView| {
             group.serves && group.has_intact_checkpoint() && group.lacking_entries.is_empty()
@@ -169,7 +174,7 @@ impl LogView {
         self.error.is_none() && is_named && self.groups.iter().all(is_intact)
     }
 
-    /// The log as text, including its tables.
+    /// Formats the findings as text, including the table of groups.
     pub(super) fn text(&self) -> String {
         let head = format!("log {}   {}", self.log, self.directory);
         let copies = format!("manifest   {}", self.manifest.summary());
@@ -267,7 +272,7 @@ fn location_of(flaw: &Flaw) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// The damage, for programs and for people.
+/// Returns the JSON label of a piece of damage, and its description for the user.
 fn describe(flaw: &Flaw) -> (&'static str, String) {
     match &flaw.kind {
         FlawKind::SegmentMissing => ("segment_missing", "the file is missing or short".to_owned()),
@@ -311,7 +316,8 @@ fn describe_records(bad: &BadRecords) -> String {
 }
 
 impl GroupView {
-    /// A replica with its checkpoint, whose stream was read, and the entries that live at it.
+    /// Describes a replica. `trial` is the result of creating its machine, and `live` lists the kept entries that its
+    /// checkpoint depends on.
     pub(super) fn new(group: &RecoveredGroup, trial: TrialOutcome, live: &[EntryId]) -> Self {
         let lacking = live.iter().filter(|id| group.kept.get(**id).is_none());
         let is_intact = !matches!(trial, TrialOutcome::CheckpointMismatch);
@@ -351,7 +357,7 @@ impl GroupView {
         }
     }
 
-    /// Whether it can start from its checkpoint. True if it has none.
+    /// Returns whether the replica's checkpoint is intact. Also returns `true` if the replica has no checkpoint.
     pub(super) fn has_intact_checkpoint(&self) -> bool {
         self.checkpoint
             .as_ref()

@@ -1,12 +1,13 @@
-//! `margay inspect verify`: reads everything that a start would read, and reports what the start would do.
+//! `margay inspect verify`: reads everything that a start of the node would read, and reports what that start would do.
 //!
 //! ```text
-//!   clean                     exit 0    a cut tail is clean: its records were never acknowledged
-//!   something is damaged      exit 10   reported by place and by group, with what a start does
+//!   no damage                 exit 0    unacknowledged batches at the end of a log do not count as damage
+//!   something is damaged      exit 10   reported by location and by group, with the consequences for a start
 //! ```
 //!
-//! The verdicts are those of a start, because the same code reads the same bytes and creates the machines. A group that
-//! this binary cannot run is not damaged, but is reported, too. Whether the disk is full is not checked.
+//! The results match those of a real start, because the same code reads the same bytes and creates the state machines.
+//! A group that this binary cannot run is not damaged, but is also reported with exit code 10. Free disk space is not
+//! checked.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -30,10 +31,12 @@ use margay_types::GroupId;
 use serde::Serialize;
 use std::collections::VecDeque;
 
-/// Why this binary refuses an undamaged group, if it does, and the entries that live at its checkpoint.
+/// The reason why this binary cannot run an undamaged group, if there is any, and the group's *kept entries*. These are
+/// the log entries that the state machine keeps as part of its checkpointed state.
 type TrialResult = (Option<String>, Vec<EntryId>);
 
-/// Makes the machine of a group, from its creation or the stream of its checkpoint.
+/// A function that tries to create the state machine of a group, from the group's creation record or from the chunks of
+/// its checkpoint.
 pub(crate) type GroupValidator<'a> =
     dyn Fn(GroupId, Option<CreatedRecord>, Option<VecDeque<Vec<u8>>>) -> TrialResult + 'a;
 
@@ -44,7 +47,7 @@ pub(super) struct Verify {
     data_option: DataOption,
 }
 
-/// Everything that was found, for programs.
+/// The JSON output: all findings in the data directory.
 #[derive(Serialize)]
 struct Report {
     directory: String,
@@ -55,17 +58,17 @@ struct Report {
     unlisted_logs: Vec<u32>,
 }
 
-/// What a start would do.
+/// What a start of the node would do.
 #[derive(Serialize)]
 struct StartView {
     outcome: StartOutcome,
-    /// Groups that would not take part.
+    /// The groups whose replicas on this node are damaged, and would not take part.
     without: Vec<u32>,
     /// Groups that this binary cannot run. Their replicas still store entries and vote.
     refused: Vec<u32>,
     /// Groups whose machines would wait for kept entries from other members.
     lacking_entries: Vec<u32>,
-    /// Why the node cannot start.
+    /// The reasons why the node cannot start.
     reasons: Vec<String>,
 }
 
@@ -190,7 +193,7 @@ impl StartView {
         }
     }
 
-    /// The conclusion, and what to do about it.
+    /// Returns the last lines of the text output: the conclusion, and the recommended action.
     fn lines(&self, found: &DataDirectory, is_clean: bool) -> Vec<String> {
         let verdict = if is_clean { "clean" } else { "damaged" };
         let (follows, remedy) = match self.outcome {
@@ -268,7 +271,8 @@ impl StartView {
     }
 }
 
-/// Every member has a replica of group 0. Without it, nothing says which other replicas are missing.
+/// Returns whether the node belongs to a cluster but has no replica of group 0 (the metadata group). Every node of a
+/// cluster should have that replica. Without it, there is no record of which other replicas are missing.
 fn lacks_group_0(found: &DataDirectory, logs: &[LogView]) -> bool {
     let mut groups = logs.iter().flat_map(|log| &log.groups);
     !found.is_blank() && groups.all(|group| group.group != GroupId::SYSTEM.number())

@@ -1,4 +1,13 @@
-//! `margay recover apply`: lets groups continue with the log of one node each.
+//! `margay recover apply`: forces groups that have lost their quorum to continue, each with the log of one surviving
+//! replica. It also recovers groups whose state machines have stopped because *kept entries* (log entries that are part
+//! of the state) are lost.
+//!
+//! A recovery can lose acknowledged writes, so the command first chooses a replica for each group and checks the
+//! consequences. Without `--yes`, it stops there. Otherwise it obtains the reachable nodes' promise for a new *ballot*,
+//! a unique number that excludes concurrent runs, and checks that the choices still hold.
+//!
+//! Group 0, which holds the cluster's metadata, is recovered first. It then records the nodes that are *given up*,
+//! which may never return with their data. The other groups follow.
 
 use super::lost_nodes::{announce_losses, require_no_other_loss, require_silent};
 use super::nodes;
@@ -53,7 +62,7 @@ pub(super) struct Apply {
     yes: bool,
 }
 
-/// The value of `--keep`. `None` stands for the newest log.
+/// The value of `--keep`. `None` selects the node with the newest log.
 #[derive(Clone, Debug)]
 struct KeepChoice(Option<NamedNode>);
 
@@ -66,25 +75,25 @@ impl FromStr for KeepChoice {
     }
 }
 
-/// The result, for programs.
+/// The result of a recovery, for the JSON and text output.
 #[derive(Debug, Serialize)]
 struct RecoveryReport {
-    /// The node that is kept for the first group.
+    /// The node whose log is kept for the first group in `groups`.
     kept: u16,
     groups: Vec<GroupReport>,
     /// The nodes that are given up.
     lost: Vec<u16>,
 }
 
-/// A group that continues.
+/// The result for one recovered group.
 #[derive(Debug, Serialize)]
 struct GroupReport {
     group: u32,
-    /// The last entry that was kept; 0 if the group starts again empty.
+    /// The index of the last entry in the log that the group continues with, or 0 if the group restarts empty.
     last: u64,
-    /// The node that it continues with.
+    /// The node whose replica the group continues with.
     node: u16,
-    /// The kept entries that it goes on without.
+    /// The indexes of the lost kept entries, without which the group continues.
     lost_entries: Vec<Index>,
 }
 
@@ -149,7 +158,8 @@ impl Apply {
             return require_none_left_out(&left_out, |it| nodes.gone.contains(it));
         };
         if self.all && recovered.groups.first().is_some_and(|it| it.group == 0) {
-            // Group 0 has applied the rest of its log only now, and may have created groups.
+            // Group 0 has applied the rest of its log only during the recovery, and may have created more groups. Look
+            // for groups to recover once more.
             let nodes = nodes::find_after_creations(globals)?;
             let runner = Runner::without_ballot(&nodes, globals.timeout());
             let (mut late, lacking) = self.all_survivors(&runner)?;
@@ -168,7 +178,7 @@ impl Apply {
         })
     }
 
-    /// `None` if there is nothing to do.
+    /// Plans and performs the recovery of the groups in `all_survivors`. Returns `None` if there is nothing to do.
     fn recover(
         &self,
         console: &Console,
@@ -192,7 +202,7 @@ impl Apply {
                 nodes.name(node)
             ));
         }
-        // An earlier run may have ended before it had given up the nodes.
+        // An earlier run may have recovered the groups, but ended before it gave up the lost nodes.
         let is_repeated = lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered();
         if kept.is_empty() && !is_repeated {
             return Ok(None);
@@ -223,7 +233,8 @@ impl Apply {
 
         let keeper = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
         let runner = runner.with_promises(NodeId::new(keeper))?;
-        // No other run changes a replica after this look.
+        // Now that the nodes have promised the ballot, no other run can change a replica. Read the replicas again, and
+        // check that the choices are unchanged.
         let groups: Vec<GroupId> = all_survivors
             .iter()
             .map(|survivors| survivors.group)
@@ -266,7 +277,8 @@ impl Apply {
         })
     }
 
-    /// The groups to recover, and those that are left out.
+    /// Returns the surviving replicas of the groups to recover, and of the groups that `--all` leaves out. A group is
+    /// left out if it has no replica and `--empty` is not given, or if it has only new replicas that never caught up.
     fn all_survivors(
         &self,
         runner: &Runner<'_>,
@@ -388,7 +400,7 @@ fn carry_out(
     }
 }
 
-/// Lets all others stand aside, and the chosen one lead.
+/// Makes the other replicas of the group stand aside, and makes the replica on `node` the leader.
 fn take_over(
     runner: &Runner<'_>,
     survivors: &GroupSurvivors,

@@ -1,4 +1,5 @@
-//! `margay recover drop`: deletes a replica that is set aside.
+//! `margay recover drop`: deletes a replica that is *set aside*, which means that it is retained on disk but takes no
+//! part in its group.
 
 use super::nodes;
 use super::steps::Runner;
@@ -28,12 +29,12 @@ pub(super) struct Drop {
     yes: bool,
 }
 
-/// The result, for programs.
+/// The JSON output.
 #[derive(Debug, Serialize)]
 struct DropReport {
     group: u32,
     node: u16,
-    /// False if the node had no replica.
+    /// Whether the node had a replica of the group.
     was_there: bool,
 }
 

@@ -1,4 +1,8 @@
-//! What must hold before nodes are given up. They never return, so it concerns all groups, not only the recovered ones.
+//! Safety checks before a forced recovery gives up nodes.
+//!
+//! A node that is given up can never return with its data. That affects every group with a replica on the node, not
+//! only the groups that are being recovered. These checks therefore verify that the node is really down, and that no
+//! other group depends on it.
 
 use super::steps::{PAUSE, Runner};
 use super::survivors;
@@ -12,13 +16,15 @@ use margay_wire::admin::QuorumsRequest;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A host that has just failed still counts as heard for some seconds.
+/// How long to wait for the surviving nodes to stop reporting a connection to a lost node. A node that has just failed
+/// still counts as connected for a few seconds.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Checks that no survivor is connected to one of these nodes, which only this host cannot reach.
+/// Checks that no surviving node is connected to any of the `lost` nodes. Such a node would still be running, and only
+/// unreachable from this command's host.
 ///
 /// # Errors
-/// Names the node that runs.
+/// Fails with the name of a node that is still running.
 pub(super) fn require_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), Failure> {
     let (nodes, poll) = (runner.nodes, || heard_of(lost, runner));
     let Some((survivor, heard)) = retry(
@@ -34,7 +40,7 @@ pub(super) fn require_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(),
         .remedy("run this command on a host that reaches it, or stop it for good"))
 }
 
-/// Warns if a plan counts a node as silent that a survivor hears.
+/// Warns if a plan treats a node as down although a surviving node is still connected to it.
 pub(super) fn warn_of_heard(
     all_survivors: &[GroupSurvivors],
     runner: &Runner<'_>,
@@ -54,7 +60,7 @@ pub(super) fn warn_of_heard(
     }
 }
 
-/// A survivor, and one of these nodes that it is connected to.
+/// Returns a surviving node together with one of the `silent` nodes to which it is connected, if such a pair exists.
 fn heard_of(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> {
     runner.nodes.up.iter().find_map(|(survivor, address)| {
         let heard = ask_pooled(address, &QuorumsRequest, runner.deadline())
@@ -64,10 +70,11 @@ fn heard_of(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> 
     })
 }
 
-/// Checks that the run recovers every group that needs one of these nodes.
+/// Checks that this run recovers every stuck group that has a member on one of the `lost` nodes. Groups that are still
+/// waiting for a restore are exempt.
 ///
 /// # Errors
-/// Lists the other groups.
+/// Fails with a list of the other groups, unless `policy` accepts their loss.
 pub(super) fn require_no_other_loss(
     lost: &[NodeId],
     recovered: &[GroupSurvivors],
@@ -107,7 +114,7 @@ pub(super) fn require_no_other_loss(
         .map_err(|it| it.remedy(remedy))
 }
 
-/// Names the groups that a run may take on without some acknowledged writes.
+/// Reports the groups that may lose acknowledged writes in this recovery, and the nodes that may have had those writes.
 pub(super) fn announce_losses(
     recovered: &[GroupSurvivors],
     choices: &[Choice],
@@ -136,7 +143,7 @@ pub(super) fn announce_losses(
     let groups = groups
         .iter()
         .map(|(group, keyspace)| (*group, keyspace.as_str()));
-    // To accept that loss is what the verb is for.
+    // The loss is only reported, because accepting it is the purpose of `recover apply`.
     let policy = LossPolicy {
         console,
         is_accepted: true,

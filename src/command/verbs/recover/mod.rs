@@ -1,12 +1,16 @@
-//! `margay recover`: a group that cannot get its quorum back continues with the log of one replica.
+//! `margay recover`: forced (unsafe) recovery of a group that cannot regain its quorum. The group continues with the
+//! log of one surviving replica, and loses the entries that this log lacks.
 //!
-//! ```text
-//!   plan     what each node has of the group, and what each choice would cost
-//!   apply    all nodes promise a ballot ──> the other replicas stand aside ──> the chosen one leads alone
-//!            ──> group 0 gives up the lost nodes ──> the other nodes get new replicas
-//!            the same for a group whose kept entries no member has: the chosen one goes on without them
-//!   drop     deletes a replica that was set aside because it has more than the chosen one
-//! ```
+//! * `plan` shows what each node has of the group, and what a recovery would lose.
+//! * `apply` performs the recovery. It also handles a group whose *kept entries* (log entries that are part of the
+//!   machine's state) are lost on all members. The chosen replica then continues without those entries.
+//! * `drop` deletes a replica that is *set aside*: retained on disk but inactive, for example because it has entries
+//!   that the chosen replica lacks.
+//!
+//! `apply` first makes all reachable nodes promise a *ballot*, a unique number that excludes concurrent recoveries. For
+//! each group, the other replicas then stand aside, and the chosen replica becomes the leader on its own. Afterwards,
+//! the other nodes get new replicas of the group. Group 0, which holds the cluster's metadata, is handled first,
+//! because it must record that the lost nodes may never return with their data.
 
 mod apply;
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! Finds the nodes of the cluster that answer, and the groups that they have no leader for.
+//! Discovers the nodes of a cluster that still answer, and the groups that have no leader among them.
+//!
+//! During a recovery, no single node can be trusted to have a current map of the cluster. Every known address is
+//! therefore contacted, and the answers are merged.
 
 use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{NamedNode, endpoint_failure, in_parallel, retry};
@@ -11,22 +14,24 @@ use margay_wire::admin::{MapRequest, NodeInfoRequest, ReplicaRole, StatusRequest
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Groups of one page of a status.
+/// The number of groups to request per page of a node's status.
 const GROUPS_PER_PAGE: u32 = 1_024;
 /// How long a run waits for replicas that are about to be created.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node with an expired certificate or another mode has its data, and may be part of a majority that goes on.
+/// Returns an error if a request failed because of TLS, for example an expired certificate or a different TLS mode.
+/// Such a node must not count as lost: it has its data, and may be part of a majority that is still working.
 fn alive_but_refusing(error: OperatorError) -> Option<Failure> {
     let failure = endpoint_failure(error);
     let remedy = "a node runs there, so it is not lost: mend its TLS, or stop it";
     (failure.code() == Code::TlsRefused).then(|| failure.remedy(remedy))
 }
 
-/// The nodes of `--endpoints`, and all that these know. Whoever answers for another cluster counts as silent.
+/// Contacts the nodes of `--endpoints`, and then all nodes that they know of. A node that belongs to another cluster
+/// counts as not answering.
 ///
 /// # Errors
-/// If no member answers, or the TLS of a node that runs does not fit.
+/// Fails if no node of the cluster answers, or if the TLS setup of a running node does not match this command's.
 pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     let deadline = globals.deadline();
     let endpoints = globals.addresses();
@@ -37,7 +42,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
         nodes.learn(map.clone());
     }
     let (mut asked, mut answers) = (BTreeSet::new(), Vec::new());
-    // A survivor that was away knows addresses that are out of date, and others know better.
+    // A surviving node that was offline may know outdated addresses. Repeat until the answers reveal no new address.
     loop {
         let known = endpoints.iter().chain(nodes.addresses.values()).cloned();
         let new: Vec<String> = known.filter(|it| asked.insert(it.clone())).collect();
@@ -72,16 +77,17 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     }
 }
 
-/// The same, once the nodes have had a moment to create the replicas that the map gives them.
+/// Discovers the nodes like `find`, and then waits briefly for them to create the replicas that the cluster map assigns
+/// to them.
 ///
 /// # Errors
-/// As for [`find`].
+/// Fails if [`find`] fails.
 pub(super) fn find_after_creations(globals: &Globals) -> Result<Nodes, Failure> {
     let (nodes, creation_deadline) = (find(globals)?, Deadline::after(CREATION_TIMEOUT));
     let deadline = globals.deadline();
     for (node, address) in &nodes.up {
         let mut groups = nodes.map.iter().flat_map(|map| &map.groups);
-        // Groups are created in the order of their numbers.
+        // Groups are created in the order of their ids, so it is enough to wait for the last group.
         let Some(last) = groups.rfind(|it| it.members.contains(node)) else {
             continue;
         };
@@ -100,7 +106,8 @@ pub(super) fn find_after_creations(globals: &Globals) -> Result<Nodes, Failure> 
     Ok(nodes)
 }
 
-/// Are rules in force by which a replica is erased, and not set aside?
+/// Returns whether the cluster version in force (the *rules*) is so old that a recovery erases the other replicas,
+/// instead of retaining them on disk. Also returns `true` if no node reports its rules.
 pub(super) fn has_old_rules(nodes: &Nodes, deadline: Deadline) -> bool {
     let request = UpgradeRequest { raise: None };
     let mut answers = nodes
@@ -110,10 +117,10 @@ pub(super) fn has_old_rules(nodes: &Nodes, deadline: Deadline) -> bool {
     !answers.any(|it| it.rules_in_force >= Rules::MEMBERS)
 }
 
-/// The node that an operator means.
+/// Resolves the number or address that the operator gave to the id of a node.
 ///
 /// # Errors
-/// If no node that answers knows it.
+/// Fails if the nodes that answered do not know that node. Without a cluster map, any number is accepted.
 pub(super) fn resolve(nodes: &Nodes, named: &NamedNode) -> Result<NodeId, Failure> {
     let text = named.to_string();
     let mut known = nodes.addresses.iter().chain(&nodes.up);
@@ -129,11 +136,11 @@ pub(super) fn resolve(nodes: &Nodes, named: &NamedNode) -> Result<NodeId, Failur
     }
 }
 
-/// All groups that the cluster knows, or of which some node has a replica, damaged ones included. With each,
-/// whether a node leads it.
+/// Returns all groups that are in the cluster map or have a replica on a reachable node, including damaged replicas.
+/// Each group maps to whether a reachable node is its leader.
 ///
 /// # Errors
-/// If a node does not answer any more.
+/// Fails if a node has stopped answering.
 pub(super) fn groups(
     nodes: &Nodes,
     deadline: Deadline,

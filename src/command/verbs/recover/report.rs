@@ -1,4 +1,9 @@
-//! What an operator sees of groups that cannot go on by themselves.
+//! Builds the output of `recover plan`: the surviving replicas of groups, and advice on how to proceed. `recover apply`
+//! prints the same summary when it is run without `--yes`.
+//!
+//! A group is *stuck* if it cannot continue without a forced recovery. Either it has no leader and too few intact
+//! voters to elect one, or it is *starved*. In a starved group, the state machines have stopped because *kept entries*
+//! (log entries that are part of the state) are lost.
 
 use crate::terminal::{Envelope, table};
 use margay_engine::admin::recovery::{GroupSurvivors, Nodes, RESTORE_FIRST, leads, lost_flag};
@@ -7,14 +12,15 @@ use margay_wire::admin::{RemainsState, Survivor};
 use serde::{Serialize, Serializer};
 use std::collections::BTreeSet;
 
-/// The groups that cannot go on by themselves, for programs.
+/// The report about several groups, for the JSON and text output.
 #[derive(Debug, Serialize)]
 pub(super) struct Summary<'a> {
     #[serde(serialize_with = "each_in_envelope")]
     pub(super) groups: Vec<Report<'a>>,
 }
 
-/// A group is the same object in the list as it is alone.
+/// Serialises each group in its own envelope, so that a group's JSON object is the same in the list as when the group
+/// is shown alone.
 fn each_in_envelope<S: Serializer>(
     groups: &[Report<'_>],
     serializer: S,
@@ -22,19 +28,19 @@ fn each_in_envelope<S: Serializer>(
     serializer.collect_seq(groups.iter().map(Envelope::new))
 }
 
-/// The plan, for programs.
+/// The report about one group, for the JSON and text output.
 #[derive(Debug, Serialize)]
 pub(super) struct Report<'a> {
     group: u32,
     keyspace: Option<String>,
-    /// Does the group need an operator's decision?
+    /// Whether the group cannot continue without a forced recovery.
     pub(super) is_stuck: bool,
     replicas: Vec<Replica>,
-    /// The nodes that may have a vote and do not answer.
+    /// The nodes that do not answer, and that may have a voter of the group.
     silent: Vec<NodeId>,
     /// The node with the most complete log.
     best: Option<NodeId>,
-    /// The number of voters that are well, and of those that are needed.
+    /// The number of intact voters. `needed` is the number that an election requires.
     well: usize,
     needed: usize,
     pub(super) advice: String,
@@ -46,7 +52,7 @@ pub(super) struct Report<'a> {
     nodes: &'a Nodes,
 }
 
-/// A replica, for programs, too.
+/// One surviving replica in a `Report`.
 #[derive(Debug, Serialize)]
 struct Replica {
     node: NodeId,
@@ -58,10 +64,10 @@ struct Replica {
     committed: u64,
     leads: bool,
     reason: Option<String>,
-    /// The ballots of the recoveries that it has gone through.
+    /// The unique ids (*ballots*) of the forced recoveries that the replica has gone through.
     history: Vec<String>,
     is_aside: bool,
-    /// The kept entries for lack of which its machine has stopped.
+    /// The indexes of the kept entries whose loss has stopped the replica's state machine.
     lost_entries: Vec<Index>,
 }
 
@@ -109,7 +115,7 @@ impl<'a> Summary<'a> {
         }
     }
 
-    /// One line for each group.
+    /// Formats a table with one row per group, followed by advice.
     pub(super) fn text(&self) -> String {
         if self.groups.is_empty() {
             return "no group needs to be recovered".to_owned();
@@ -184,7 +190,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// The replicas, and what can be done.
+    /// Formats a table of the group's replicas, followed by advice.
     pub(super) fn text(&self) -> String {
         let header = [
             "NODE",

@@ -1,4 +1,9 @@
-//! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
+//! Sends the requests of a forced recovery to the nodes, and interprets their answers.
+//!
+//! Two concurrent recoveries could choose different logs for one group. A run that recovers groups therefore first
+//! picks a *ballot*, a number above all ballots that the nodes have promised so far, and makes the nodes promise it.
+//! Each request carries the ballot, so that a node can reject a run that has been superseded. A node whose version
+//! predates ballots gets the requests without one.
 
 use crate::cluster::{ask_pooled, endpoint_failure, in_parallel, retry};
 use crate::terminal::refused;
@@ -14,10 +19,10 @@ use margay_wire::refusal::Refusal;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// The pause between two questions to a node that is not ready.
+/// The pause before a request to a node that is not ready is repeated.
 pub(super) const PAUSE: Duration = Duration::from_millis(30);
 
-/// A run of `recover`, with the nodes that it speaks to.
+/// One run of `recover`, with the nodes that it contacts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Runner<'a> {
     pub(super) nodes: &'a Nodes,
@@ -27,7 +32,7 @@ pub(super) struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    /// A run that only looks.
+    /// Creates a runner that has no ballot yet, which is enough to inspect or drop replicas.
     pub(super) fn without_ballot(nodes: &'a Nodes, timeout: Duration) -> Self {
         let run = Run::new(nodes.cluster, Ballot::default());
         Self {
@@ -41,10 +46,11 @@ impl<'a> Runner<'a> {
         Deadline::after(self.timeout)
     }
 
-    /// The run with a ballot that all nodes have promised. `keeper` is the node whose log group 0 goes on with, or 0.
+    /// Picks a new ballot, makes all reachable nodes promise it, and returns a runner that uses it. `keeper` is the
+    /// node with whose log group 0 (the metadata group) continues, or 0 if this run does not recover group 0.
     ///
     /// # Errors
-    /// If another run is faster, or a node does not answer.
+    /// Fails if a concurrent run has obtained a promise for a higher ballot, or if a node does not answer.
     pub(super) fn with_promises(self, keeper: NodeId) -> Result<Self, Failure> {
         let ballot = self
             .promises()?
@@ -58,7 +64,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Asks all nodes for their promise, and returns the greatest ballot that one of them has.
+    /// Asks all reachable nodes to promise this runner's ballot. Returns the highest ballot that any of them has
+    /// promised.
     fn promises(&self) -> Result<Ballot, Failure> {
         let addresses: Vec<&String> = self.nodes.up.values().collect();
         let (request, deadline) = (RecoveryPromise(self.run), self.deadline());
@@ -73,7 +80,10 @@ impl<'a> Runner<'a> {
         })
     }
 
-    /// Asks the replica at an address, until its node is ready.
+    /// Sends `action` to the replica of `group` at `address`, and retries while the node is not ready. Falls back to
+    /// the older request without a ballot if the node does not understand the current request.
+    ///
+    /// `stamp` distinguishes groups that were given the same id before and after a recovery of group 0.
     pub(super) fn ask(
         &self,
         address: &str,
@@ -103,10 +113,11 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Tells a replica what to do, until it has done it. Returns whether the node had the replica.
+    /// Sends `action` to the replica on `node`, and retries until the replica has performed it. Returns `false` if the
+    /// node has no replica of the group.
     ///
     /// # Errors
-    /// If it refuses, or nobody knows what it did.
+    /// Fails if the replica refuses, or if the outcome is unknown.
     pub(super) fn send_action(
         &self,
         node: NodeId,
@@ -119,7 +130,7 @@ impl<'a> Runner<'a> {
             return Err(refused(group, format!("{name} does not answer")));
         };
         let attempt = || self.ask(address, group, stamp, action);
-        // For a while it believes in the last leader.
+        // A replica refuses for as long as it still believes that the last leader is alive, so retry.
         let answer = retry(deadline, PAUSE, attempt, |it| {
             matches!(it, Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)))
         });
@@ -128,7 +139,7 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// Asks a node again while it is not ready.
+/// Sends a request, and repeats it until `deadline` while the node is not ready.
 pub(super) fn ask_with_retries<Q: Question>(
     address: &str,
     question: &Q,
@@ -140,10 +151,11 @@ pub(super) fn ask_with_retries<Q: Question>(
     })
 }
 
-/// Did the node do what it was told? `false` if it has no replica.
+/// Interprets a node's answer to an action. Returns `true` if the replica has performed the action, and `false` if the
+/// node has no replica of the group.
 ///
 /// # Errors
-/// Why it did not.
+/// Fails with the reason if the node has refused the action.
 pub(super) fn evaluate_answer(
     group: GroupId,
     node: &str,
@@ -184,7 +196,7 @@ fn outvoted(ballot: Ballot) -> Failure {
         .remedy("let that one finish; then `margay recover plan` shows what is left")
 }
 
-/// Nobody knows whether the replica did what it was told. It may go on by itself.
+/// Returns the error for an action whose outcome is unknown. The replica may still complete the action on its own.
 pub(super) fn unknown(group: GroupId, node: &str, error: &OperatorError) -> Failure {
     let reason = match is_not_ready(error) {
         true => "its node is still at work, or waits for an election timeout to pass".to_owned(),

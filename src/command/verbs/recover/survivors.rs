@@ -1,4 +1,5 @@
-//! Asks what all nodes have of a group. Each node is asked, because the group may have no leader that knows it.
+//! Collects the surviving replicas of groups, as the input of a forced recovery. Every reachable node is asked, because
+//! the group may have no leader that could report on its members.
 
 use super::nodes;
 use super::steps::{Runner, ask_with_retries, rules_needed};
@@ -12,13 +13,13 @@ use margay_wire::admin::{
 };
 use std::collections::BTreeMap;
 
-/// Groups that are asked about, or recovered, at the same time.
+/// The maximum number of groups that are queried or recovered in parallel.
 pub(super) const GROUPS_AT_ONCE: usize = 16;
 
-/// Asks about a group that the operator named.
+/// Collects the surviving replicas of a group, and checks that the group exists.
 ///
 /// # Errors
-/// As for [`of`], and if there is no such group.
+/// Fails if [`of`] fails, or if no replica was found and the cluster map does not have the group either.
 pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
     let survivors = of(group, runner)?;
     if let Some(map) = runner
@@ -32,23 +33,23 @@ pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivor
     Ok(survivors)
 }
 
-/// All groups that need an operator's decision.
+/// Collects the surviving replicas of all groups that cannot continue without a forced recovery.
 ///
 /// # Errors
-/// As for [`of`].
+/// Fails if the groups cannot be listed, or if [`of`] fails for a group.
 pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<GroupSurvivors>, Failure> {
     let groups = nodes::groups(runner.nodes, runner.deadline())?.into_iter();
     let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
     let mut all_survivors = all_of(&unled, runner)?;
-    // Replicas that group 0 does not know are no group.
+    // Ignore leftover replicas of groups that group 0 (the metadata group) does not know.
     all_survivors.retain(|it| it.is_stuck() && !it.is_unknown());
     Ok(all_survivors)
 }
 
-/// Asks about these groups.
+/// Collects the surviving replicas of each of `groups`.
 ///
 /// # Errors
-/// As for [`named`].
+/// Fails if [`named`] fails for any of the groups.
 pub(super) fn all_of(
     groups: &[GroupId],
     runner: &Runner<'_>,
@@ -58,10 +59,11 @@ pub(super) fn all_of(
     all_survivors.collect()
 }
 
-/// Asks all nodes. There may be no replica of the group left.
+/// Asks all reachable nodes for their replica of `group`. The result may contain no replica.
 ///
 /// # Errors
-/// If the cluster goes by rules without recoveries, or a node that ran a moment ago cannot say what it has.
+/// Fails if the cluster version in force is too old for recoveries, or if a node that was reachable a moment ago cannot
+/// report its replica.
 fn of(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
     let inspect = RecoveryAction::Step(RecoverStep::Look);
     let up: Vec<&String> = runner.nodes.up.values().collect();
@@ -84,17 +86,19 @@ fn of(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
     Ok(survivors)
 }
 
-/// Asks these replicas what they have lost, and then what they have of that.
+/// Finds the group's lost *kept entries*, which are log entries that the state machine keeps as part of its state. A
+/// first round asks each replica which entries it has lost. A second round asks which of those entries each replica
+/// still has.
 ///
 /// # Errors
-/// If a node that ran a moment ago does not answer.
+/// Fails if a node that was reachable a moment ago does not answer.
 fn lost_entries(
     group: GroupId,
     replicas: &[&Survivor],
     runner: &Runner<'_>,
 ) -> Result<LostEntries, Failure> {
     let mut sought = Vec::new();
-    // What is lost may change between the two rounds. Then it is asked again.
+    // More entries may be reported as lost between two rounds. Repeat until all lost entries have been asked for.
     loop {
         let request = KeptRequest::new(group, sought.clone());
         let reports = in_parallel(replicas, |it| ask_replica(it, &request, runner));
@@ -128,7 +132,7 @@ fn ask_replica(
         .map_or("", String::as_str);
     let reply = match ask_with_retries(address, request, runner.deadline()) {
         Ok(report) => KeptEntryStatus::from(report),
-        // It is too old to keep entries, or its replica has just ended.
+        // The node's version is too old to have kept entries, or its replica has just been removed.
         Err(error) if error.refusal().is_some() => KeptEntryStatus::default(),
         Err(error) => return Err(endpoint_failure(error).with("group", request.group)),
     };

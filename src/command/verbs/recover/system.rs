@@ -1,4 +1,8 @@
-//! What group 0 must learn from a recovery: which nodes are given up, and what it may have forgotten.
+//! Records the consequences of a forced recovery in group 0, which holds the cluster's metadata.
+//!
+//! The nodes that were given up must not return with their old data. Also, if group 0 was itself recovered, it may have
+//! lost entries. It must then avoid reusing the ids of existing groups, and relearn what the surviving nodes know about
+//! the cluster's nodes.
 
 use super::nodes;
 use super::steps::{Runner, unknown};
@@ -11,10 +15,11 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::GroupsCountOn;
 use margay_wire::refusal::Refusal;
 
-/// Tells group 0, if it has a quorum.
+/// Records the recovery and the `lost` nodes in group 0. If group 0 has no quorum, or the cluster version is too old,
+/// records nothing and prints a note that the lost nodes are not yet barred.
 ///
 /// # Errors
-/// If nobody knows whether it has committed that.
+/// Fails if a request fails. It may then be unknown whether group 0 has committed the change.
 pub(super) fn record_recovery(
     console: &Console,
     runner: &Runner<'_>,

@@ -1,4 +1,5 @@
-//! `margay session expire`: ends the session of a client that holds something and does not let go.
+//! `margay session expire`: forcibly ends a client's session, for example to free a lock that the client does not
+//! release.
 
 use super::row::{Row, SessionName, table_of};
 use crate::cluster::{ask_leader, read_map, require_known_group};
@@ -27,7 +28,7 @@ pub(super) struct Expire {
     yes: bool,
 }
 
-/// The session, for programs.
+/// The JSON output.
 #[derive(Serialize)]
 struct Report {
     expired: bool,
@@ -65,7 +66,8 @@ impl Expire {
         Ok(Exit::Done)
     }
 
-    /// The session, if it can be expired.
+    /// Fetches the session from the leader of its group. Fails if the session is not open, or if the cluster version is
+    /// too old to expire sessions.
     fn fetch_session(&self, globals: &Globals, map: &Map) -> Result<SessionRow, Failure> {
         let SessionName { group, session } = self.name;
         let request = SessionListRequest::new(group, session, 1);

@@ -35,15 +35,15 @@ pub(super) struct List {
     from: Option<SessionName>,
 }
 
-/// The sessions, for programs.
+/// The JSON output.
 #[derive(Serialize)]
 struct Report {
     sessions: Vec<Row>,
-    /// The value of `--from` that continues the list; null at its end.
+    /// The value of `--from` that continues the list after `--limit` was reached. Null otherwise.
     next: Option<String>,
     /// The group at which the list ends early, because its leader did not answer.
     unanswered_group: Option<u32>,
-    /// The groups that are left out, because a restore has not opened them yet.
+    /// The groups that are omitted because they are still being restored from a backup.
     being_restored: Vec<u32>,
 }
 
@@ -94,7 +94,7 @@ impl List {
         listed
     }
 
-    /// The groups to ask, ascending.
+    /// Returns the groups to query, in ascending order.
     fn groups(&self, map: &Map) -> Result<Vec<GroupId>, Failure> {
         let mut groups = match (&self.keyspace, self.group.map(GroupId::new)) {
             (Some(name), _) => keyspaces::named(&map.keyspaces, name)?.groups.clone(),
@@ -110,7 +110,8 @@ impl List {
         Ok(groups)
     }
 
-    /// Adds the sessions of a group, up to the limit. Each page has the whole timeout.
+    /// Adds the sessions of a group to `report`, until `--limit` is reached. The timeout applies to each page
+    /// separately.
     fn add_group(
         &self,
         globals: &Globals,

@@ -1,4 +1,4 @@
-//! `margay session`: shows the sessions of clients, and ends one.
+//! `margay session`: lists the sessions of clients, or ends a session.
 
 mod expire;
 mod list;

@@ -1,4 +1,4 @@
-//! A session as the verbs name and show it.
+//! Defines how the subcommands of `margay session` name and display a session.
 
 use crate::cluster::UNKNOWN_CELL;
 use crate::terminal::{table, time};
@@ -8,7 +8,8 @@ use serde::Serialize;
 use std::fmt;
 use std::str::FromStr;
 
-/// `GROUP/NUMBER`: each group numbers its sessions by itself.
+/// The name of a session on the command line, `GROUP/NUMBER`. It includes the group because each group numbers its
+/// sessions independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SessionName {
     pub(super) group: GroupId,
@@ -35,7 +36,7 @@ impl fmt::Display for SessionName {
     }
 }
 
-/// A session, for programs.
+/// One session, for the JSON and text output.
 #[derive(Serialize)]
 pub(super) struct Row {
     id: String,
@@ -43,13 +44,13 @@ pub(super) struct Row {
     group: u32,
     session: u64,
     client: String,
-    /// Null if it has no connection to the leader.
+    /// The address of the client. Null if the client has no connection to the leader.
     address: Option<String>,
     timeout_ms: u64,
     silent_ms: u64,
     pending_events: u64,
     pending_outputs: u64,
-    /// Null unless an operator has expired it.
+    /// The time until the session ends, if an operator has expired it. Null otherwise.
     ends_in_ms: Option<u64>,
 }
 
@@ -89,7 +90,7 @@ impl Row {
     }
 }
 
-/// The table of these sessions.
+/// Formats the sessions as a table.
 pub(super) fn table_of<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
     let header = [
         "SESSION", "KEYSPACE", "CLIENT", "FROM", "TIMEOUT", "SILENT", "EVENTS", "OUTPUTS", "STATE",

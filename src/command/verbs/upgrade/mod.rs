@@ -1,7 +1,14 @@
-//! `margay upgrade`: shows the versions that nodes support and those in force, and raises the cluster to new ones.
+//! `margay upgrade`: shows which versions the nodes support and which are in force, and raises the cluster to newer
+//! versions.
 //!
-//! Before `finalize`, nodes write nothing that older binaries cannot read. So each node can go back to its previous
-//! binary.
+//! During a rolling upgrade, nodes run different binaries. Until `upgrade finalize`, they write nothing that the older
+//! binaries cannot read, so each node can still go back to its previous binary.
+//!
+//! `finalize` raises three things, once all nodes *offer* (support) them:
+//!
+//! * the *rules*, which are the cluster version that determines what may be written and sent;
+//! * the version of each state machine;
+//! * the *types* of each state machine, which are identified by a fingerprint of their shape.
 
 mod report;
 
@@ -49,15 +56,15 @@ struct Finalize {
     yes: bool,
 }
 
-/// A node, and its versions if it reported them.
+/// A node, and either its versions or the reason why they are unknown.
 struct NodeVersions {
     node: MapNode,
     versions: Result<Versions, UnavailableReason>,
 }
 
-/// Why the versions of a node are unknown.
+/// The reason why the versions of a node are unknown.
 enum UnavailableReason {
-    /// The node is too old to report them. These are the newest rules that it supports.
+    /// The node is too old to report its versions. The value is the newest rules that it supports.
     Older(Rules),
     /// The node does not answer.
     Silent(Failure),
@@ -65,7 +72,7 @@ enum UnavailableReason {
     Excluded,
 }
 
-/// The map of the cluster, and the versions of its nodes.
+/// The cluster map, and the versions that the nodes have reported.
 struct VersionSnapshot {
     map: Map,
     nodes: Vec<NodeVersions>,
@@ -87,7 +94,7 @@ impl Upgrade {
 }
 
 impl VersionSnapshot {
-    /// Asks all nodes in parallel, except for those in `without`.
+    /// Asks all nodes for their versions in parallel, except for the nodes in `without`.
     fn of(
         endpoints: &[String],
         without: &[NamedNode],
@@ -102,7 +109,8 @@ impl VersionSnapshot {
             true => Err(UnavailableReason::Excluded),
             false => versions_of(&addresses[&node.node], node_deadline),
         });
-        // Every certificate may read the map. One without a role must not be told that all nodes are down.
+        // Any certificate may read the map, but reading the versions needs a role. Report a missing role as such,
+        // instead of showing all nodes as down.
         if let Some(Err(UnavailableReason::Silent(denial))) = versions.iter().find(|it| {
             matches!(it, Err(UnavailableReason::Silent(it))
                     if it.code() == Code::AccessDenied)
@@ -132,7 +140,7 @@ impl VersionSnapshot {
         seen.filter(|seen| !matches!(seen.versions, Err(UnavailableReason::Excluded)))
     }
 
-    /// The nodes that are not waited for.
+    /// Returns the nodes that `--without` excludes.
     fn without(&self) -> Vec<NodeId> {
         let is_excluded =
             |seen: &&NodeVersions| matches!(seen.versions, Err(UnavailableReason::Excluded));
@@ -140,8 +148,8 @@ impl VersionSnapshot {
         seen.map(|seen| seen.node.node).collect()
     }
 
-    /// The newest rules that all nodes support. For a silent node these are the first ones, because nobody knows with
-    /// which binary it will return.
+    /// Returns the newest rules that all nodes support, apart from excluded nodes. A node that does not answer counts
+    /// as supporting only the first rules, because it could return with any binary.
     fn offered(&self) -> Rules {
         let offers = self
             .waited_for()
@@ -149,7 +157,8 @@ impl VersionSnapshot {
         offers.min().unwrap_or(Rules::FIRST)
     }
 
-    /// The nodes that block the upgrade: they do not answer, or support less than another node.
+    /// Returns the nodes that block the upgrade, because they do not answer or support only older rules than another
+    /// node.
     fn behind(&self) -> Vec<NodeId> {
         let newest = self.waited_for().filter_map(NodeVersions::offers).max();
         let behind = self.waited_for();
@@ -157,7 +166,8 @@ impl VersionSnapshot {
         behind.map(|seen| seen.node.node).collect()
     }
 
-    /// Whether each node knows that these rules are in force, and has raised all its groups.
+    /// Returns whether every node that is not excluded knows that `rules` are in force, and has upgraded all its
+    /// groups.
     fn has_followed(&self, rules: Rules) -> bool {
         self.waited_for().all(|seen| match &seen.versions {
             Ok(versions) => versions.rules_in_force >= rules && versions.groups_behind == 0,
@@ -175,7 +185,7 @@ impl VersionSnapshot {
         rules.max().unwrap_or(Rules::FIRST)
     }
 
-    /// The machines that keyspaces use.
+    /// Returns a report for each state machine that a keyspace uses.
     fn machines(&self) -> Vec<ReportMachine> {
         let keyspaces = self.map.keyspaces.iter();
         let names: BTreeSet<&str> = keyspaces.map(|it| it.machine.as_str()).collect();
@@ -186,7 +196,8 @@ impl VersionSnapshot {
         let offers = self.waited_for().map(|seen| seen.machine(name));
         let offers: Option<Vec<&MachineOffer>> = offers.collect();
         let offers = offers.unwrap_or_default();
-        // Compares only nodes that report versions. The table of nodes shows which others are too old or do not answer.
+        // Compare only the nodes that report versions. The table of nodes already shows which of the others are too old
+        // or do not answer.
         let reporting = || self.waited_for().filter(|seen| seen.versions.is_ok());
         let newest_of = |seen: &NodeVersions| seen.machine(name).map(|offer| offer.newest);
         let newest = reporting().filter_map(newest_of).max();
@@ -236,7 +247,7 @@ impl VersionSnapshot {
 }
 
 impl NodeVersions {
-    /// The newest rules that the node supports, if it reported them.
+    /// Returns the newest rules that the node supports, or `None` if that is unknown.
     fn offers(&self) -> Option<Rules> {
         match &self.versions {
             Ok(versions) => Some(versions.rules_newest),
@@ -245,7 +256,8 @@ impl NodeVersions {
         }
     }
 
-    /// What the node offers of a machine, if it has it and reported it.
+    /// Returns the versions of the machine `name` that the node supports. Returns `None` if the node lacks the machine,
+    /// or has not reported its versions.
     fn machine(&self, name: &str) -> Option<&MachineOffer> {
         let machines = &self.versions.as_ref().ok()?.machines;
         machines.iter().find(|machine| machine.name == name)
@@ -343,7 +355,7 @@ impl Finalize {
         loop {
             let answer = ask_cluster(&endpoints, &request, deadline)
                 .map_err(|error| unknown_outcome(endpoint_failure(error)))?;
-            // After the raise has begun, a node that is briefly away does not stop it.
+            // Once the upgrade has begun, a node that is briefly unreachable must not abort it.
             if !answer.lacking.is_empty() && !has_begun {
                 return Err(snapshot.lacking(&answer.lacking));
             }
@@ -351,7 +363,8 @@ impl Finalize {
             let latest = VersionSnapshot::of(&endpoints, &self.without, deadline)
                 .map_err(unknown_outcome)?;
             let report = latest.report();
-            // A survey counts the groups before it asks for the types, so only the next count covers new types.
+            // A snapshot counts the groups that are behind before it asks for the types. If the types came into force
+            // between those two requests, the count is stale, so wait for one more snapshot.
             if report.is_current && !had_new_types {
                 console.result(&report, text);
                 return Ok(Exit::Done);
@@ -365,7 +378,8 @@ impl Finalize {
     }
 }
 
-/// After the raise was requested, a missing answer leaves its progress unknown.
+/// Converts a missing answer into an "outcome unknown" error, because the upgrade was already requested and may have
+/// made progress. Other failures are returned unchanged.
 fn unknown_outcome(failure: Failure) -> Failure {
     if !matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown) {
         return failure;
@@ -381,7 +395,9 @@ fn unfinished(fact: &'static str, value: String) -> Failure {
 }
 
 impl VersionSnapshot {
-    /// A raise cannot be undone, so it must not fix a flaw, or a binary that cannot run its groups.
+    /// Fails if the upgrade would make a problem permanent, since an upgrade cannot be undone. That is the case if a
+    /// machine has a type that the encoding cannot represent and that blocks the upgrade, or if a node's binary cannot
+    /// run a group of a machine that would be raised.
     fn require_compatible_machines(
         &self,
         report: &Report,
@@ -419,11 +435,11 @@ impl VersionSnapshot {
     }
 }
 
-/// What to do when nodes offer different versions.
+/// The advice for nodes that offer different versions.
 const NEW_BINARY: &str = "start the new binary there; to leave out a dead node: --without NODE";
 
-/// Refuses while nodes offer different versions of a machine. Some nodes still run the old binary then, and raising
-/// only what all of them offer would look like a finished upgrade.
+/// Fails if the nodes offer different versions or types of a machine. Some nodes then still run the old binary, and
+/// raising only what all nodes offer would look like a finished upgrade.
 fn require_same_machines(report: &Report) -> Result<(), Failure> {
     let lacks = report.machines.iter().filter_map(|machine| {
         let lack = machine.lack()?;

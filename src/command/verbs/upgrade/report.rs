@@ -1,4 +1,8 @@
-//! What `margay upgrade` tells of the versions of a cluster.
+//! The report that `margay upgrade` prints about the versions of a cluster, as JSON or as text.
+//!
+//! The *rules* are the cluster version, which determines what may be written and sent. Each state machine has its own
+//! version too. A node *offers* the versions that its binary supports, and a version is *in force* once the cluster has
+//! been raised to it. *Kept entries* are log entries that a machine keeps as part of its state.
 
 use crate::terminal::table;
 use margay_engine::codes::program;
@@ -6,16 +10,16 @@ use margay_types::{GroupId, Rules};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-/// The versions of all nodes, for programs.
+/// The versions of the cluster's nodes and state machines.
 #[derive(Serialize)]
 pub(super) struct Report {
-    /// Whether all nodes support the same versions, and these are in force.
+    /// Whether all nodes support the same versions, and those versions are in force.
     pub(super) is_current: bool,
     pub(super) rules_in_force: u16,
     pub(super) rules_offered: u16,
     pub(super) nodes: Vec<ReportNode>,
     pub(super) machines: Vec<ReportMachine>,
-    /// The machines whose kept commands are refused, because the rules in force are too old.
+    /// The machines that keep entries, but whose commands for that are refused because the rules in force are too old.
     pub(super) waiting_for_rules: BTreeSet<String>,
 }
 
@@ -40,19 +44,20 @@ pub(super) struct ReportMachine {
     pub(super) in_force: Option<u32>,
     /// The newest version that any node has.
     pub(super) newest: Option<u32>,
-    /// Addresses of the nodes that do not have that version.
+    /// The addresses of the nodes that lack the version `newest`.
     pub(super) lacked_by: Vec<String>,
-    /// The oldest version that applied an entry which still lives on a node that answers, and a group with one.
+    /// The oldest version of the machine that applied an entry which is still kept, on any node that answers.
+    /// `oldest_live_group` is a group with such an entry.
     pub(super) oldest_live: Option<u32>,
     pub(super) oldest_live_group: Option<GroupId>,
-    /// The nodes of `lacked_by`, for people.
+    /// The nodes of `lacked_by`, as names for the text output.
     #[serde(skip)]
     pub(super) lacking: Vec<String>,
-    /// Whether all nodes offer types that are not in force yet.
+    /// Whether all nodes offer the same data types for the machine, and these types are not in force yet.
     pub(super) has_new_types: bool,
-    /// Which nodes have different types.
+    /// A description of the nodes whose data types for the machine differ, if there are any.
     pub(super) types_differ: Option<String>,
-    /// What the encoding cannot carry of its types.
+    /// Descriptions of the machine's types whose values the encoding cannot represent.
     pub(super) flaws: Vec<String>,
 }
 
@@ -63,7 +68,8 @@ impl Report {
 }
 
 impl ReportMachine {
-    /// The nodes without its newest version, or with other types; `None` if all have the same.
+    /// Describes the nodes that lack the machine's newest version, or else the nodes whose types differ. Returns `None`
+    /// if all nodes agree.
     pub(super) fn lack(&self) -> Option<String> {
         let Some(version) = self.newest.filter(|_| !self.lacked_by.is_empty()) else {
             return self.types_differ.clone();

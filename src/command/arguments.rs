@@ -1,4 +1,5 @@
-//! The arguments of the command line: a verb and its options.
+//! Parses the command line into the global options and a subcommand (`Verb`). `--config` and the TLS options are
+//! rejected where they would have no effect.
 
 use super::help;
 use super::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, version};
@@ -23,10 +24,11 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// Reads the command line, and the environment variables that can replace an option.
+    /// Parses the command line, and reads the environment variables that can replace an option.
     ///
     /// # Errors
-    /// The help or the version, if the user asked for it. Otherwise, what is wrong.
+    /// Returns a `clap::Error` that describes the invalid argument. As usual with clap, a request for the help or the
+    /// version is returned as an error too.
     pub(super) fn read(words: &[OsString], own_version: Option<&str>) -> Result<Self, clap::Error> {
         let mut command = Self::command();
         if let Some(own) = own_version {
@@ -46,7 +48,7 @@ impl Arguments {
             let named = std::env::var_os(ENDPOINTS_VARIABLE);
             globals.take_endpoints(named).map_err(refused)?;
         }
-        // `node move --all` has no endpoints, but a cluster.
+        // `node move --all` does not use the endpoints, but it still checks the name of the cluster.
         if verb.asks_cluster() || matches!(verb, Verb::Node(_)) {
             let cluster = std::env::var_os(CLUSTER_VARIABLE);
             globals.take_cluster(cluster).map_err(refused)?;
@@ -54,7 +56,8 @@ impl Arguments {
         Ok(arguments)
     }
 
-    /// Puts headings into a refusal that is a page of the help.
+    /// If the error is a help page, renders it again with the subcommands grouped under headings. Returns any other
+    /// error unchanged.
     fn add_help_headings(refusal: clap::Error, words: &[OsString]) -> clap::Error {
         let helps = [
             ErrorKind::DisplayHelp,
@@ -67,7 +70,8 @@ impl Arguments {
         again.err().unwrap_or(refusal)
     }
 
-    /// Refuses the options of TLS for verbs that connect to nothing. Their user may believe that they protect a node.
+    /// Rejects the TLS options for subcommands that connect to no node. These options configure a client, and the user
+    /// might otherwise believe that they protect the node.
     fn reject_unused_tls(&self) -> Result<(), clap::Error> {
         let reads_them =
             self.verb.connects() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));
@@ -79,7 +83,7 @@ impl Arguments {
         Err(Self::command().error(ErrorKind::ArgumentConflict, text))
     }
 
-    /// Refuses `--config` for verbs that do not read it, because it would have no effect.
+    /// Rejects `--config` for subcommands that do not read the file, because the option would have no effect.
     fn reject_unused_config(&self) -> Result<(), clap::Error> {
         match &self.globals.config {
             Some(path) if !self.verb.reads_file() => {
@@ -95,7 +99,8 @@ impl Arguments {
     }
 }
 
-/// Whether words that the parser has refused contain `-o json`, in any of its spellings.
+/// Returns whether the arguments contain `-o json`, in any of its spellings. This works on raw arguments, so that a
+/// command line that clap has rejected can still get its error as JSON.
 pub(super) fn requests_json(words: &[OsString]) -> bool {
     let options = words.iter().take_while(|word| *word != "--");
     let options: Vec<_> = options.map(|word| word.to_string_lossy()).collect();

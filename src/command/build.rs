@@ -1,11 +1,11 @@
-//! Finds the repository and the commit that this build comes from, for `margay generate project`. `MARGAY_REPOSITORY`
-//! and `MARGAY_COMMIT` override them.
+//! Determines the git repository and the commit that this build comes from, for `margay generate project`. The
+//! environment variables `MARGAY_REPOSITORY` and `MARGAY_COMMIT` override the detected values.
 
 use std::path::Path;
 use std::process::Command;
 
 fn main() {
-    // Otherwise a change of any file would run this again, and rebuild the crate.
+    // Without a `rerun-if` instruction, Cargo would rerun this script and rebuild the crate whenever any file changes.
     print_instruction("rerun-if-env-changed=MARGAY_REPOSITORY");
     let here = std::env::var("CARGO_MANIFEST_DIR").unwrap_or_default();
     let sources = here.strip_suffix("/src/command").unwrap_or(&here);
@@ -20,7 +20,8 @@ fn main() {
     }
 }
 
-/// Only a release has its commit built in. Other builds ask their sources later, so that no commit rebuilds them.
+/// Returns the commit to embed in a release build. Other builds embed the path of their sources instead, and look the
+/// commit up at run time, so that a new commit does not trigger a rebuild.
 fn commit(sources: &str) -> Option<String> {
     if std::env::var("PROFILE").as_deref() != Ok("release") {
         let is_repository = Path::new(sources).join(".git").exists();
@@ -29,7 +30,7 @@ fn commit(sources: &str) -> Option<String> {
     }
     let sources = Path::new(sources);
     let reflog = sources.join(git(sources, &["rev-parse", "--git-path", "logs/HEAD"])?);
-    // Cargo takes a missing file for one that has changed.
+    // Cargo treats a missing file as changed, and would rerun this script in every build.
     if reflog.exists() {
         print_instruction(&format!("rerun-if-changed={}", reflog.display()));
     }
@@ -37,7 +38,7 @@ fn commit(sources: &str) -> Option<String> {
 }
 
 fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
-    // An unpacked archive may lie in somebody else's repository.
+    // An unpacked source archive may be inside an unrelated repository, which git would then report on.
     sources.join(".git").exists().then_some(())?;
     let mut git = Command::new("git");
     let output = git.current_dir(sources).args(arguments).output().ok()?;
@@ -53,7 +54,8 @@ fn repository(sources: &Path) -> Option<String> {
     sources.join(".git").exists().then_some(())?;
     let origin = git(sources, &["config", "remote.origin.url"]);
     let origin = origin.unwrap_or_else(|| sources.display().to_string());
-    // Cargo checks out from a copy of its own, whose last fetch names the real address.
+    // For a git dependency, `origin` is Cargo's local clone in `git/db`. The last fetch of that clone names the real
+    // URL.
     let copy = Path::new(origin.trim().trim_start_matches("file://"));
     if !copy.parent().is_some_and(|it| it.ends_with("git/db")) {
         return Some(origin.trim().to_owned());
@@ -62,7 +64,8 @@ fn repository(sources: &Path) -> Option<String> {
     Some(fetched.split_whitespace().last()?.to_owned())
 }
 
-/// The address as Cargo takes it. A password or token in it must not get into the binary.
+/// Converts a git address or a local path into a URL that Cargo accepts. Removes a password or token from the URL,
+/// because it must not be embedded in the binary.
 fn url(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else {
         return match address.split_once(':') {

@@ -1,9 +1,9 @@
-//! The first page of the help, which lists the verbs under headings.
+//! Builds the top-level help page, which groups the subcommands under headings.
 
 use clap::Command;
 use margay_engine::codes::program;
 
-/// The headings with their verbs, in the order in which a new user needs them.
+/// The headings with their subcommands, in the order in which a new user needs them.
 const HEADINGS: [(&str, &str); 4] = [
     ("Data", "kv lock queue call query listen keyspace"),
     (
@@ -14,8 +14,10 @@ const HEADINGS: [(&str, &str); 4] = [
     ("Tools", "etcd gateway machine certs generate debug explain"),
 ];
 
-/// Gives the command that page. clap cannot group verbs, so this hides them from clap and lists them itself. Use the
-/// result only to print help: completion scripts and manual pages made from it would lack the verbs.
+/// Gives `command` a help page that groups the subcommands under `HEADINGS`.
+///
+/// clap cannot group subcommands, so this function hides them from clap and lists them in the help template. Use the
+/// result only to print help: completion scripts and manual pages generated from it would lack the subcommands.
 pub(super) fn with_headings(command: Command) -> Command {
     let names = command.get_subcommands().map(|verb| verb.get_name().len());
     let width = names.max().unwrap_or_default();
@@ -26,7 +28,7 @@ pub(super) fn with_headings(command: Command) -> Command {
     let mut page = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
     for (heading, names) in HEADINGS {
         page += &format!("{header}{heading}:{header:#}\n");
-        // A build may lack the verb `etcd`.
+        // The subcommand `etcd` is missing in a build without that feature.
         for verb in names
             .split(' ')
             .filter_map(|it| command.find_subcommand(it))

@@ -1,14 +1,22 @@
-//! The command line of a binary that contains Margay.
+//! The command line of a binary that contains Margay: parses the arguments, runs a subcommand, and returns the exit
+//! code. The code calls a subcommand a *verb*.
 //!
 //! ```text
-//!   arguments ──> verbs ──> exit code          verbs/      one file or folder for each verb
+//!   arguments ──> verbs ──> exit code          verbs/      one file or folder for each subcommand
 //!                   │
 //!                   ├──> cluster/   the state of a cluster, combined from the answers of its nodes
-//!                   ├──> local/     a node on this machine: settings, data directory, cores
+//!                   ├──> local/     a node on this host: settings, data directory, cores
 //!                   └──> terminal/  input from and output to the user
 //! ```
 //!
-//! A verb returns its result as a value. Only this file prints failures and turns them into exit codes.
+//! Invariants:
+//!
+//! * A subcommand returns the failure that ends it as a value, and this file prints it and turns it into the exit code.
+//!   The exceptions are usage errors, and subcommands such as `lock` that exit with the code of a program that they
+//!   have run.
+//! * A subcommand does not report success if `Console` failed to print its result, unless the reader has closed the
+//!   pipe.
+//! * A server that has failed exits even if printing its error blocks.
 
 mod arguments;
 mod cluster;
@@ -31,10 +39,11 @@ use verbs::Verb;
 pub use cluster::describe_cluster;
 pub use verbs::{PreparedNode, Program};
 
-/// How long a failed server tries to say why.
+/// How long a failed server may block on printing its error before the process exits anyway.
 const ERROR_PRINT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the command line. The first argument is the name of the program.
+/// Parses the command line, runs the subcommand, prints its failure if there is one, and returns the exit code. The
+/// first argument is the name of the program.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>) -> Exit {
     let words: Vec<OsString> = arguments.into_iter().collect();
     if let Some(name) = words.first() {
@@ -61,7 +70,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>)
     }
 }
 
-/// Ends the process unless the result is dropped in time. A failed server must end, even if nobody reads its output.
+/// Starts a thread that exits the process unless the returned sender is dropped within `ERROR_PRINT_TIMEOUT`. A failed
+/// server must exit even if printing blocks because its output is not being read.
 fn start_exit_watchdog(exit: Exit) -> Sender<()> {
     let (printed, dropped) = channel();
     let wait = move || {
@@ -69,7 +79,7 @@ fn start_exit_watchdog(exit: Exit) -> Sender<()> {
             std::process::exit(exit.number().into());
         }
     };
-    // Without a thread, it prints without a limit.
+    // If the thread cannot be started, the error is printed without a time limit.
     let _ = thread::Builder::new().spawn(wait);
     printed
 }
@@ -78,7 +88,7 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     let Arguments { mut globals, verb } = arguments;
     interruption::exit_on_signals_as_init();
     if matches!(verb, Verb::Lock(_)) {
-        // It belongs to the command that runs under the lock.
+        // Standard output belongs to the command that runs under the lock.
         console.yield_output();
     }
     if let Some(parent) = globals.parent {
@@ -87,7 +97,7 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if verb.connects() {
         globals.tls.apply()?;
     }
-    // A server first takes its signals and its address.
+    // A server must first set up its signal handling and bind its address, so it does not contact the cluster here.
     if verb.asks_cluster() && !verb.is_server() {
         cluster::select_cluster(console, &mut globals)?;
     }
@@ -101,7 +111,7 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
 
 /// Prints the help, the version, or what is wrong with the arguments.
 fn print_usage_error(refusal: &clap::Error, words: &[OsString]) -> Exit {
-    // If the reader is gone, nothing needs to be printed.
+    // A write error is ignored: if the reader is gone, the text is not needed.
     let _ = refusal.print();
     if refusal.exit_code() == 0 {
         return Exit::Done;

@@ -1,11 +1,12 @@
-//! When each keyspace was last saved, as `status` and the page show it.
+//! Fetches and formats the time of each keyspace's last backup, for `margay status` and a node's web page.
 
 use super::snapshot::ClusterSnapshot;
 use crate::terminal::{counted, date};
 use margay_client::operator::{Deadline, ask};
 use margay_wire::admin::backup_times::{BackupTimesRequest, LastBackup};
 
-/// What the first node that can tell knows. Empty if the nodes are too old.
+/// Returns the last backup of each keyspace, as reported by the first node that answers. The list is empty if no node
+/// answers, for example because their version does not know the request.
 pub(crate) fn last_backups(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<LastBackup> {
     let mut answers = snapshot.up().map(|(node, _)| {
         ask(
@@ -17,7 +18,8 @@ pub(crate) fn last_backups(snapshot: &ClusterSnapshot, deadline: Deadline) -> Ve
     answers.find_map(Result::ok).unwrap_or_default()
 }
 
-/// Nothing for a cluster that was never saved.
+/// Returns a line that names the keyspace with the oldest backup, and counts the keyspaces without one. Returns `None`
+/// if no keyspace has a backup.
 pub(crate) fn backup_line(all: &[LastBackup]) -> Option<String> {
     let (seconds, name) = all
         .iter()

@@ -1,7 +1,7 @@
-//! Does it fit? Verbs ask before they bring state to nodes.
+//! Checks whether the nodes have enough memory and disk space, before a subcommand creates, moves or restores replicas.
 //!
-//! A state needs at least its size in memory and on disk, and often more. So only what cannot fit is refused here.
-//! The nodes guard against the rest themselves.
+//! The state of a replica needs at least its own size both in memory and on disk, and often more. This check uses that
+//! lower bound, so it only rejects what certainly cannot fit. The nodes protect themselves against the other cases.
 
 use super::named_node::node_name;
 
@@ -13,12 +13,13 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{Map, Members, Move};
 use std::collections::BTreeMap;
 
-/// The state that each node is to get.
+/// The number of additional bytes of state that each node would have to store.
 #[derive(Debug, Default)]
 pub(crate) struct CapacityNeeds(BTreeMap<NodeId, u64>);
 
 impl CapacityNeeds {
-    /// What these moves bring to nodes that lack it.
+    /// Returns the needs of these replica moves. A node needs the size of a group's state if it joins the group and
+    /// does not have that state yet.
     pub(crate) fn of_moves(usage: &Usage, moves: &[Move]) -> Self {
         let nodes = |it: &Members| -> Vec<NodeId> {
             it.voters.iter().chain(&it.passive).copied().collect()
@@ -36,7 +37,7 @@ impl CapacityNeeds {
         needs
     }
 
-    /// What these groups would add to their members, if each grew to this size.
+    /// Returns the needs of the members of `groups`, if the state of each group grew to `state_bytes`.
     pub(crate) fn of_growth(
         usage: &Usage,
         map: &Map,
@@ -55,7 +56,7 @@ impl CapacityNeeds {
         needs
     }
 
-    /// Adds a new group, on the nodes that have most room left.
+    /// Adds the needs of a new group, assuming that its replicas go to the nodes with the most remaining capacity.
     pub(crate) fn add_group(
         &mut self,
         usage: &Usage,
@@ -85,7 +86,7 @@ impl CapacityNeeds {
         *sum = sum.saturating_add(bytes);
     }
 
-    /// A sentence for each node that lacks the room.
+    /// Returns a sentence for each node that lacks the memory or the disk space.
     pub(crate) fn shortages(&self, usage: &Usage, map: &Map) -> Vec<String> {
         let shortage = |(node, bytes): (&NodeId, &u64)| {
             let FreeCapacity {
@@ -105,8 +106,10 @@ impl CapacityNeeds {
         self.0.iter().filter_map(shortage).collect()
     }
 
+    /// Checks that every node has the capacity for its needs.
+    ///
     /// # Errors
-    /// Names the nodes that lack the room.
+    /// Returns `WouldNotFit`, naming the nodes that lack memory or disk space.
     pub(crate) fn require_capacity(&self, usage: &Usage, map: &Map) -> Result<(), Failure> {
         let shortages = self.shortages(usage, map);
         if shortages.is_empty() {

@@ -1,6 +1,9 @@
-//! What all verbs share that change the members of groups: they plan, begin, and wait.
+//! Plans a membership change, begins it, and waits for it. This code is shared by the subcommands that change the
+//! members of Raft groups.
 //!
-//! The cluster carries a change out. A verb only watches, so it may end at any time, and be repeated.
+//! A *change*, such as a rebalancing or the removal of a node, may involve many groups, and is identified by its
+//! `Cause`. The cluster carries it out, directed by the leader of group 0 (the metadata group). The subcommand only
+//! polls the progress, so it can be interrupted at any time and run again.
 
 use super::capacity_needs::CapacityNeeds;
 use super::cluster_choice::with_members;
@@ -24,12 +27,13 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The time between two looks at a change. It grows with a long one, because each costs a pass over all groups.
+/// The bounds of the pause between two polls of a change. The pause grows while the change lasts, because each poll
+/// costs the cluster a pass over all groups.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(100);
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Without `--timeout`, a verb waits this long for a change that cannot go on, or for a cluster that does not answer.
+/// Without `--timeout`, a subcommand gives up after this long if the change is stuck or the cluster does not answer.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Most moves in a table for people. The others are only counted.
+/// The maximum number of moves in a printed table. Further moves are only counted.
 const MOVES_SHOWN_MAX: usize = 20;
 
 /// How far a verb goes.
@@ -44,10 +48,11 @@ pub(crate) struct ChangeOptions {
     pub(crate) no_wait: bool,
 }
 
-/// Asks the leader of group 0.
+/// Sends a request about changes to the leader of group 0. If the leader refuses the change, the refusal is returned
+/// inside `Ok`.
 ///
 /// # Errors
-/// When it does not answer in time. Its refusal is the inner error.
+/// Fails if the leader does not answer in time, or does not know the request.
 pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
     globals: &Globals,
     question: &Q,
@@ -60,15 +65,16 @@ pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
     })
 }
 
-/// The changes that are under way.
+/// Returns the changes that are in progress.
 ///
 /// # Errors
-/// When the cluster does not answer, or cannot change yet.
+/// Fails if the cluster does not answer, or does not support changes until an upgrade is finalized.
 pub(crate) fn list(globals: &Globals) -> Result<Vec<Change>, Failure> {
     ask(globals, &ChangeListRequest::default())?.map_err(|refusal| refused(&refusal, None))
 }
 
-/// Why a change was refused, and what to do. With a map, nodes are named with their addresses.
+/// Converts the refusal of a change into a `Failure` with a reason and a remedy. If the cluster map is given, nodes are
+/// named with their addresses.
 pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
     use ChangeRefusal as Why;
     let name = |node: &NodeId| map.map_or(format!("node {node}"), |map| node_name(map, *node));
@@ -142,8 +148,11 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
     failure.with("changed", "nothing").remedy(remedy)
 }
 
-/// Is nothing left of this change that waiting could bring about? What the cluster does by itself for other reasons
-/// holds no verb, and neither do replicas of a lost node that have nowhere to go.
+/// Returns whether it is pointless to wait for this change any longer. That is the case if all its remaining groups are
+/// stuck, and one of these holds:
+///
+/// * The cluster began the change by itself, as background work (`Refill` or `Survey`).
+/// * The change removes a lost node, and no other node can take its replicas.
 fn has_ended(change: &Change) -> bool {
     let is_background = matches!(change.cause, Cause::Refill | Cause::Survey);
     let lacks_target_node = matches!(
@@ -153,12 +162,14 @@ fn has_ended(change: &Change) -> bool {
     change.stuck_count == change.left_count && (is_background || lacks_target_node)
 }
 
-/// Only group 0 is left of a leave. It lets the node go as soon as that holds nothing else.
+/// Returns whether a leaving node has only group 0 left to leave. Group 0 releases the node as soon as the node holds
+/// no other replica.
 fn awaits_empty_node(change: &Change) -> bool {
     matches!(change.cause, Cause::Leave(_)) && (change.left_count, change.stuck_count) == (1, 0)
 }
 
-/// How far some changes are, in thousandths and in words. `count` groups were left at most.
+/// Returns the combined progress of `changes`, in thousandths and as text. `count` is the total number of groups, that
+/// is, the highest number of unfinished groups that the caller has seen.
 pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     let sum = |of: fn(&Change) -> u64| changes.iter().map(of).sum::<u64>();
     let done_count = count.saturating_sub(sum(|it| it.left_count.into()));
@@ -180,14 +191,16 @@ pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     (permille, text)
 }
 
-/// Waits until these changes have ended, and shows their progress.
+/// Waits until the changes with these causes have ended, and shows their progress.
 ///
 /// # Errors
-/// When `--timeout` has passed. Without one: when nothing could go on for a while.
+/// Returns `ChangeUnfinished` when `--timeout` has passed. Without `--timeout`, it does so when the changes have been
+/// stuck, or the cluster has not answered, for `STALL_TIMEOUT`.
 pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Result<(), Failure> {
     let deadline = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
     let (mut progress, mut count, mut last_progress) = (Progress::new(console), 0, Duration::ZERO);
-    // A group that is being asked may turn out to lack a member.
+    // `Survey` asks groups for their members, and `Refill` adds missing members. A survey may reveal that a group
+    // lacks a member, so waiting for a refill includes waiting for the survey.
     let is_meant = |it: &Change| {
         causes.contains(&it.cause) || (it.cause == Cause::Survey && causes.contains(&Cause::Refill))
     };
@@ -242,18 +255,18 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
     }
 }
 
-/// A change, for programs.
+/// The JSON output for a change.
 #[derive(Serialize)]
 struct Report {
     change: String,
-    /// `planned`, `begun` or `done_text`.
+    /// `planned`, `begun` or `done`.
     state: &'static str,
     moves: Vec<ReportMove>,
-    /// The groups that keep their members, and get another preferred leader.
+    /// The groups that keep their members, and only get another preferred leader.
     leader_changes: Vec<u32>,
 }
 
-/// A move, for programs.
+/// The JSON output for a move: the members of one group before and after the change.
 #[derive(Serialize)]
 pub(crate) struct ReportMove {
     group: u32,
@@ -276,7 +289,7 @@ impl From<&Move> for ReportMove {
     }
 }
 
-/// A table of moves, with the numbers of the nodes.
+/// Formats the moves as a table with the node numbers of each group before and after the change.
 pub(crate) fn moves_text(moves: &[Move]) -> String {
     let list = |nodes: &[NodeId]| {
         let numbers: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
@@ -295,22 +308,22 @@ pub(crate) fn moves_text(moves: &[Move]) -> String {
     }
 }
 
-/// An order of an operator, with what its verb says about it.
+/// A change that an operator has requested, with the texts that the subcommand prints about it.
 pub(crate) struct ChangeJob {
     pub(crate) order: Order,
-    /// The name of the change that it begins.
+    /// The identifier of the change that `order` begins.
     pub(crate) cause: Cause,
-    /// What is true once it is done.
+    /// The text to print when the change is done. It describes the resulting state.
     pub(crate) done_text: String,
-    /// What to add if there was nothing to do.
+    /// An extra line to print if there was nothing to move.
     pub(crate) advice: Option<String>,
 }
 
 impl ChangeJob {
-    /// Plans the change, begins it, waits for it, and prints the result.
+    /// Plans the change, begins it, waits for it, and prints the result. `options` can omit the later steps.
     ///
     /// # Errors
-    /// When it is refused, cancelled meanwhile, or not finished in time.
+    /// Fails if the change is refused, does not fit on the nodes, is cancelled meanwhile, or does not finish in time.
     pub(crate) fn run(
         &self,
         console: &Console,
@@ -351,7 +364,8 @@ impl ChangeJob {
         Ok(Exit::Done)
     }
 
-    /// Sends the order. If another change is in its way, it waits for that one.
+    /// Sends the order, and returns its moves. If another change must end first, waits for that change and tries again,
+    /// except with `--no-wait` or `--dry-run`.
     fn send(
         &self,
         console: &Console,
@@ -375,7 +389,8 @@ impl ChangeJob {
         }
     }
 
-    /// A change also leaves the list when it is cancelled. Then there is something to do again.
+    /// Checks that the change was completed. A cancelled change disappears from the list of changes just like a
+    /// completed one, but planning the order again then yields moves. A rebalancing is not checked.
     fn require_not_cancelled(&self, globals: &Globals) -> Result<(), Failure> {
         let request = ChangeRequest::new(self.order.clone(), Intent::Plan);
         if self.order == Order::Rebalance || ask(globals, &request)? == Ok(Vec::new()) {

@@ -1,4 +1,4 @@
-//! Converts errors of the client into errors with codes.
+//! Converts errors of the client library into a `Failure`, which has a message code, facts and a remedy for the user.
 
 use super::operator_failure::{refused, tls_failure};
 use crate::terminal::refused;
@@ -8,7 +8,8 @@ use margay_client::{ClientError, SubmitError};
 use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
 
-/// Like [`client_failure`], for a call of this client. A timeout names the nodes that the client cannot reach.
+/// Converts the error of a call on `client`, like [`client_failure`]. For a timeout, the failure also names the nodes
+/// that the client cannot reach.
 pub(crate) fn call_failure(client: &Client, asked: &[String], error: ClientError) -> Failure {
     let contact = (error == ClientError::TimedOut).then(|| client.contact().ok());
     let unreached = contact.flatten().map(|it| it.unreached).unwrap_or_default();
@@ -29,7 +30,7 @@ fn timed_out(nodes: &str, unreached: &[String]) -> Failure {
         .remedy("margay health   shows what the cluster waits for")
 }
 
-/// The code of a client error, with its facts and its remedy. `asked` are the nodes that were asked.
+/// Converts a client error into a `Failure`. `asked` holds the addresses of the nodes that were contacted.
 pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
     let nodes = asked.join(",");
     match error {
@@ -61,7 +62,7 @@ pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
     }
 }
 
-/// The error for a command that is too large for any group.
+/// Returns the failure for a command that exceeds the size limit.
 fn too_large(bytes_max: usize) -> Failure {
     refused::because("the command is too large")
         .with("at most", format!("{bytes_max} bytes, with its header"))

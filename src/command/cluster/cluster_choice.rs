@@ -1,4 +1,8 @@
-//! Makes sure, before a verb begins, that its endpoints belong to one cluster, and to the one that the user expects.
+//! Checks, before a subcommand runs, that its endpoints all belong to one cluster, and that this is the cluster which
+//! the user named with `--cluster`.
+//!
+//! It also skips the endpoints of nodes that a forced recovery has given up. In a forced recovery, an operator lets the
+//! cluster continue without its lost nodes. Such a node may still be running, with outdated data.
 
 use super::map::read_map;
 use super::operator_failure::endpoint_failure;
@@ -10,13 +14,14 @@ use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Formation, KnownNodesRequest, MapNode, NodeInfo};
 use std::time::Duration;
 
-/// How long the address of a member may take to show that another node has it now.
+/// How long to wait for the node at a member's address to identify itself. Another node may have taken that address.
 const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Asks the endpoints for their cluster, and keeps those in `globals` that the verb may ask.
+/// Asks the endpoints which cluster they belong to, and records in `globals` which of them the subcommand may use. A
+/// single endpoint is asked only if `--cluster` is given.
 ///
 /// # Errors
-/// They belong to different clusters, or none belongs to that of `--cluster`.
+/// Fails if the endpoints belong to different clusters, or if none belongs to the cluster that `--cluster` names.
 pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result<(), Failure> {
     let expected = globals.cluster.clone();
     let chosen = choose_cluster(&globals.addresses(), expected.as_deref(), globals.timeout());
@@ -32,7 +37,8 @@ pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result
     Ok(())
 }
 
-/// The endpoints of nodes that another endpoint knows to be gone, in a later history than theirs.
+/// Returns the endpoints whose nodes were given up by a forced recovery. A node counts as given up if another endpoint
+/// has a later history (it knows of further recoveries), and lists the node as gone.
 fn given_up_endpoints(endpoints: &[String], timeout: Duration) -> Vec<String> {
     if endpoints.len() < 2 {
         return Vec::new();
@@ -52,10 +58,10 @@ fn given_up_endpoints(endpoints: &[String], timeout: Duration) -> Vec<String> {
     gone.map(|(address, _)| address.clone()).collect()
 }
 
-/// Checks `--cluster` for a node that a verb asks without the endpoints.
+/// Checks `--cluster` against a node that a subcommand contacts directly, rather than through the endpoints.
 ///
 /// # Errors
-/// It belongs to a cluster with another name.
+/// Returns `WrongCluster` if the node belongs to a cluster with another name.
 pub(crate) fn require_expected_cluster(
     globals: &Globals,
     address: &str,
@@ -73,11 +79,11 @@ pub(crate) fn require_expected_cluster(
     }
 }
 
-/// The options for a verb that waits for a change. Its endpoints may fail or leave meanwhile, so it may ask the other
-/// members, too.
+/// Returns a copy of `globals` in which the other members of the cluster are fallbacks for the endpoints. A subcommand
+/// that waits for a membership change needs them, because its endpoints may fail or leave meanwhile.
 ///
 /// # Errors
-/// Why no endpoint has answered.
+/// Fails if no endpoint answers.
 pub(crate) fn with_members(globals: &Globals) -> Result<Globals, Failure> {
     let (mut nodes, endpoints) = (read_map(globals)?.nodes, globals.addresses());
     nodes.retain(|node| !endpoints.contains(&node.address));

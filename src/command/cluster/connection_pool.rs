@@ -1,12 +1,14 @@
-//! Connections that are kept between requests, for verbs that ask about each of thousands of groups.
+//! Reuses connections between requests, for subcommands that send a request for each of thousands of groups.
 
 use margay_client::operator::{Deadline, Line, OperatorError, Question};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The connections that no thread is using. There are at most as many to a node as threads have asked it at once.
+/// The connections that no thread is using. The number of connections to a node never exceeds the number of threads
+/// that have used that node at the same time.
 static IDLE: Mutex<Vec<Line>> = Mutex::new(Vec::new());
 
-/// Asks one node, on an idle connection if there is one. The request must be safe to repeat.
+/// Sends a request to one node, on an idle connection if there is one. The request must be safe to repeat, because it
+/// may be sent again if a reused connection fails.
 ///
 /// # Errors
 /// See [`OperatorError`].
@@ -19,7 +21,7 @@ pub(crate) fn ask_pooled<Q: Question>(
     let was_kept = kept.is_some();
     let mut line = kept.unwrap_or_else(|| Line::to(address.to_owned()));
     let mut answer = line.ask(question, deadline);
-    // The node may have been restarted since the last request.
+    // The node may have restarted since the last request, which leaves the pooled connection dead.
     if was_kept
         && answer.as_ref().is_err_and(|it| it.refusal().is_none())
         && deadline.left().is_some()

@@ -1,14 +1,15 @@
-//! Which nodes are full, when a command was refused for lack of space.
+//! Finds out which nodes are full after a command was refused for lack of space, so that the error can name them.
 
 use crate::terminal::Globals;
 use margay_client::operator::full_nodes;
 use margay_engine::codes::{Code, Failure};
 use std::time::Duration;
 
-/// The time to find out why a command was refused.
+/// The timeout for asking the nodes whether they are full.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Adds to a refusal for lack of space which nodes are full, and of what.
+/// Adds to a `LittleSpace` failure which nodes are full, and which resource they lack. Returns any other failure
+/// unchanged.
 pub(crate) fn name_full_nodes(failure: Failure, globals: &Globals) -> Failure {
     if failure.code() != Code::LittleSpace {
         return failure;

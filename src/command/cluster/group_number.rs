@@ -1,14 +1,14 @@
-//! Checks a number of a group that an operator has typed.
+//! Validates a group number that an operator has typed.
 
 use crate::terminal::refused;
 use margay_engine::codes::Failure;
 use margay_types::GroupId;
 use margay_wire::admin::Map;
 
-/// Demands that the map has this group.
+/// Checks that the cluster map contains this group.
 ///
 /// # Errors
-/// `Refused`, with the numbers that exist.
+/// Returns `Refused`, with the range of group numbers, if there is no such group.
 pub(crate) fn require_known_group(group: GroupId, map: &Map) -> Result<(), Failure> {
     if map.group(group).is_some() {
         return Ok(());

@@ -1,12 +1,13 @@
-//! The state of a group, combined from all its members.
+//! Derives the state of each Raft group from the reports of the nodes, each of which describes only its own replica.
 //!
 //! ```text
-//!   the leading replica, else the best informed ──> the members, and which of them vote
-//!   each member's own node ───────────────────────> the state of its replica; nothing if it does not answer
-//!   voters that answer, compared to the quorum ───> state of the group
+//!   the leader, else the most up-to-date replica ──> the members, and which of them vote
+//!   each member's own node ────────────────────────> the state of its replica; unknown if it does not answer
+//!   the voters that answer, compared to a quorum ──> the state of the group
 //! ```
 //!
-//! A replica counts as leader only if it says so itself. What others say about the leader may be outdated.
+//! A replica counts as the leader only if it reports that role itself, because the followers' view may be outdated. The
+//! exception is a leader that this host cannot reach because no forwarded port leads to it.
 
 use super::snapshot::ClusterSnapshot;
 use margay_machine::Stopped;
@@ -15,7 +16,7 @@ use margay_wire::admin::{GroupStatus, Keyspace, MapGroup, MemberStatus, MemberTy
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The machine of group 0, as shown in lists of groups.
+/// The name of the state machine of group 0 (the metadata group), as shown in lists of groups.
 const SYSTEM_MACHINE: &str = "system";
 
 /// The state of a group.
@@ -26,27 +27,27 @@ pub(crate) struct GroupOverview<'a> {
     pub(crate) keyspace: &'a str,
     pub(crate) machine: &'a str,
     pub(crate) state: GroupState,
-    /// The node with the leading replica; `None` when no replica says that it leads.
+    /// The node of the leader; `None` if the group has no known leader.
     pub(crate) leader: Option<NodeId>,
     /// The highest term that any replica reports.
     pub(crate) term: Term,
     /// The highest commit index that any replica reports.
     pub(crate) commit: Index,
     pub(crate) sessions: u32,
-    /// The members, by node.
+    /// The members, sorted by node id.
     pub(crate) members: Vec<MemberOverview<'a>>,
 }
 
 /// The state of a group, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GroupState {
-    /// It has a leader, and all members take part.
+    /// The group has a leader, and the replicas of all members were reported.
     Ok,
-    /// It has a leader, but a member does not take part.
+    /// The group has a leader, but a member's node does not answer or lacks the replica.
     Degraded,
-    /// A quorum answers, but there is no leader.
+    /// A quorum of voters answers, but there is no leader.
     NotLed,
-    /// The machine of a replica has stopped.
+    /// The state machine of a replica has stopped.
     Stopped,
     /// There is no leader, and too few voters answer to elect one.
     NoQuorum,
@@ -56,16 +57,16 @@ pub(crate) enum GroupState {
 #[derive(Debug)]
 pub(crate) struct MemberOverview<'a> {
     pub(crate) node: NodeId,
-    /// Its number in the group; `None` when no replica reported the configuration.
+    /// The member's replica number in the group; `None` if no replica reported the configuration.
     pub(crate) replica: Option<ReplicaNumber>,
     pub(crate) member_type: MemberType,
-    /// What its own node reports; `None` when the node does not answer or has no such replica.
+    /// The report of the member's own node; `None` if that node does not answer or has no such replica.
     pub(crate) status: Option<&'a GroupStatus>,
-    /// The highest index that the leader knows to be on its disk.
+    /// The highest index that the leader knows to be on the member's disk.
     pub(crate) match_index: Option<Index>,
-    /// How long the leader has not heard from it, in milliseconds.
+    /// The time since the leader last heard from the member, in milliseconds.
     pub(crate) silent_ms: Option<u64>,
-    /// Number of committed entries that it has not applied yet, as far as any replica knows.
+    /// The number of entries that any replica reports as committed, and that this member has not applied yet.
     pub(crate) lag_entries: Option<u64>,
 }
 
@@ -73,7 +74,7 @@ pub(crate) struct MemberOverview<'a> {
 type ReplicaReports<'a> = Vec<(NodeId, &'a GroupStatus)>;
 
 impl<'a> GroupOverview<'a> {
-    /// All groups of a cluster, by id.
+    /// Returns the state of all groups of the cluster, ordered by id.
     pub(crate) fn all(snapshot: &'a ClusterSnapshot) -> Vec<Self> {
         let mut reports: BTreeMap<GroupId, ReplicaReports<'a>> = BTreeMap::new();
         for (node, status) in snapshot.up() {
@@ -93,7 +94,7 @@ impl<'a> GroupOverview<'a> {
             .map(|group| {
                 let reports = reports.remove(&group.group).unwrap_or_default();
                 let mut overview = Self::new(group, keyspaces.get(&group.group).copied(), &reports);
-                // A leader that cannot be asked from here is known by those who follow it.
+                // If the leader is out of reach of this host, accept its followers' report of who leads.
                 let mut followed = reports.iter().filter_map(|(_, replica)| replica.leader);
                 let unasked = followed.find(|node| snapshot.is_out_of_reach(*node));
                 overview.leader = overview.leader.or(unasked);
@@ -158,24 +159,25 @@ impl<'a> GroupOverview<'a> {
         }
     }
 
-    /// The members that vote.
+    /// Returns the members that vote.
     pub(crate) fn voters(&self) -> impl Iterator<Item = &MemberOverview<'a>> {
         self.members
             .iter()
             .filter(|member| member.member_type == MemberType::Active)
     }
 
-    /// The voters whose nodes answer and have their replica.
+    /// Returns the voters whose nodes answer and have the replica.
     pub(crate) fn voters_present(&self) -> impl Iterator<Item = &MemberOverview<'a>> {
         self.voters().filter(|member| member.status.is_some())
     }
 
-    /// Number of voters in a quorum.
+    /// Returns the number of voters that form a quorum.
     pub(crate) fn quorum(&self) -> usize {
         self.voters().count() / 2 + 1
     }
 
-    /// Whether the machine of any replica has stopped.
+    /// Returns whether the state machine of any replica has stopped. A machine that is still being built from its
+    /// checkpoint does not count.
     pub(crate) fn has_stopped_replica(&self) -> bool {
         let mut reports = self.members.iter().filter_map(|member| member.status);
         reports.any(|replica| {
@@ -188,7 +190,7 @@ impl<'a> GroupOverview<'a> {
 }
 
 impl GroupState {
-    /// The state in one word.
+    /// Returns the word by which this state is shown to the user.
     pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -200,13 +202,14 @@ impl GroupState {
     }
 }
 
-/// Has the group gone on without this replica, whether or not it knows? Then its voters are those of the past.
+/// Returns whether this replica was removed from its group, which the replica itself may not know. The configuration
+/// that such a replica reports is outdated.
 fn is_removed(
     (node, own): &(NodeId, &GroupStatus),
     group: &MapGroup,
     reports: &ReplicaReports<'_>,
 ) -> bool {
-    // Numbers only grow, so a configuration with a greater one is the later one.
+    // Replica numbers only increase, so a configuration that contains a higher number is the later one.
     let is_later = |other: &GroupStatus| {
         let greatest = |it: &GroupStatus| it.members.iter().map(|it| it.replica).max();
         greatest(other) > greatest(own).max(Some(own.replica))
@@ -215,13 +218,13 @@ fn is_removed(
     !group.members.contains(node) || reports.iter().any(|(_, other)| is_later(other))
 }
 
-/// The members according to a replica's configuration.
+/// Returns the members according to the configuration that the replica `best` reports.
 fn members_by_replica<'a>(
     best: &GroupStatus,
     reports: &ReplicaReports<'a>,
 ) -> Vec<MemberOverview<'a>> {
     let member = |member: &MemberStatus| {
-        // Its node may have another replica: the one that it replaces, or that replaces it.
+        // Match the replica number too. During a replacement, the node may hold the member's predecessor or successor.
         let mut reports = reports.iter();
         let own = reports.find(|(node, own)| (*node, own.replica) == (member.node, member.replica));
         MemberOverview {
@@ -237,8 +240,8 @@ fn members_by_replica<'a>(
     best.members.iter().map(member).collect()
 }
 
-/// The members according to the map, when no node reports the group. They count as voters, because new groups have only
-/// voters.
+/// Returns the members according to the cluster map, for a group that no member reports on. They all count as voters,
+/// because new groups have only voters.
 fn members_by_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
     let member = |node: &NodeId| MemberOverview {
         node: *node,
@@ -252,7 +255,7 @@ fn members_by_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
     group.members.iter().map(member).collect()
 }
 
-/// The fields with which every report about a group begins, for programs.
+/// The fields with which every JSON report about a group begins.
 #[derive(Debug, Serialize)]
 pub(crate) struct GroupSummary {
     pub(crate) group: u32,
@@ -268,7 +271,7 @@ pub(crate) struct GroupSummary {
 }
 
 impl GroupSummary {
-    /// The summary of a group in a survey.
+    /// Summarizes `group`. The snapshot supplies the address of the leader.
     pub(crate) fn new(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Self {
         Self {
             group: group.group.number(),

@@ -1,12 +1,14 @@
-//! The cluster that the user has named, as a verb asks it.
+//! Sends a subcommand's requests to the cluster that the user has named in the global options.
 
 use super::operator_failure::endpoint_failure;
 use crate::terminal::Globals;
 use margay_client::operator::{OperatorError, Question, ask_cluster};
 use margay_engine::codes::Failure;
 
-/// The endpoints and the timeout of a verb. Each call has the whole timeout, so requests that must end together share
-/// one [`Globals::deadline`] instead.
+/// A handle for sending requests with the endpoints and the timeout of the global options.
+///
+/// Each call gets the full timeout. Requests that must finish within one timeout together should share one
+/// [`Globals::deadline`] instead of using this type.
 pub(crate) struct Cluster<'a>(&'a Globals);
 
 impl<'a> Cluster<'a> {
@@ -14,12 +16,13 @@ impl<'a> Cluster<'a> {
         Self(globals)
     }
 
-    /// The answer to a question, or why no endpoint has given one.
+    /// Sends a request to the cluster, and returns the answer. Fails if no endpoint gives an answer.
     pub(crate) fn ask<Q: Question>(&self, question: &Q) -> Result<Q::Answer, Failure> {
         self.try_ask(question).map_err(endpoint_failure)
     }
 
-    /// The same, for a verb that has its own words for some refusals.
+    /// Sends a request like `ask`, but returns the unconverted error, so that the caller can give its own message for
+    /// some refusals.
     pub(crate) fn try_ask<Q: Question>(&self, question: &Q) -> Result<Q::Answer, OperatorError> {
         ask_cluster(&self.0.addresses(), question, self.0.deadline())
     }

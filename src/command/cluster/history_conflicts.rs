@@ -1,7 +1,8 @@
-//! Finds endpoints that belong to the cluster, and go on in another history of group 0.
+//! Detects endpoints that belong to the cluster, but disagree with its other nodes about forced recoveries.
 //!
-//! Nodes that a recovery gave up end when they meet a survivor. Until then both sides run, and only whoever has the
-//! addresses of both can tell.
+//! A forced recovery lets group 0 (the metadata group) continue without its quorum, and gives up the lost nodes. The
+//! group's *history* is the list of its recoveries. A node that was given up exits when it meets a survivor. Until then
+//! both sides keep running, and only a client that has addresses of both sides can notice the conflict.
 
 use super::node_tables::fetch_table;
 
@@ -10,16 +11,18 @@ use margay_engine::codes::Code;
 use margay_types::{ClusterId, History};
 use std::cmp::Ordering;
 
-/// What is said of an endpoint with another history.
+/// The message code and the text that report an endpoint with a different history.
 pub(super) type HistoryConflict = (Code, String);
 
-/// The history of the node at an address, if it answers and belongs to the cluster.
+/// Returns the history of the node at `address`, or `None` if the node does not report one or belongs to another
+/// cluster.
 pub(super) fn history_at(address: &str, cluster: ClusterId, deadline: Deadline) -> Option<History> {
     let known = fetch_table(address, deadline).ok()??;
     (known.cluster == cluster).then_some(known.table.revision.history)
 }
 
-/// `None` if the endpoint has the history of the nodes that are shown.
+/// Compares the history `other` of an endpoint with `own`, the history of the nodes that the subcommand reports on.
+/// Returns `None` if the two are equal.
 pub(super) fn compare_histories(
     own: &History,
     endpoint: &str,

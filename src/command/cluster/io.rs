@@ -1,4 +1,4 @@
-//! The I/O drivers of the nodes, as `status` and the page show them.
+//! Fetches and formats which I/O driver each node uses, for `margay status` and a node's web page.
 
 use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
@@ -10,7 +10,7 @@ use margay_types::NodeId;
 use margay_wire::admin::{IoReport, IoRequest, MapNode};
 use serde::Serialize;
 
-/// The driver of a node, for programs.
+/// The JSON output for the I/O driver of a node.
 #[derive(Debug, Serialize)]
 pub(crate) struct IoOverview {
     node: NodeId,
@@ -21,7 +21,7 @@ pub(crate) struct IoOverview {
 }
 
 impl IoOverview {
-    /// Asks the nodes that are up. Those of older versions are left out.
+    /// Asks all nodes that are up. Nodes that fail to answer, such as those of older versions, are omitted.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
         let answers = in_parallel(&nodes, |node| {
@@ -41,7 +41,8 @@ impl IoOverview {
         answers.into_iter().flatten().collect()
     }
 
-    /// A line names its nodes unless it holds for all `node_count` of them.
+    /// Returns one line for each distinct driver report. A line names its nodes unless it applies to all `node_count`
+    /// nodes.
     pub(crate) fn lines(all: &[Self], node_count: usize) -> Vec<String> {
         by_nodes(
             all.iter()

@@ -1,4 +1,8 @@
-//! Finds keyspaces by name.
+//! Looks up a keyspace by name and connects a client to it, for the subcommands that read or write data.
+//!
+//! A keyspace is a named set of Raft groups that run the same state machine. Its *slots* determine which of these
+//! groups holds a key. The *map* lists the nodes, keyspaces and groups of the cluster. A node's copy of the map may lag
+//! behind group 0 (the metadata group), so the lookups here retry.
 
 use super::client_failure::{call_failure, client_failure};
 use super::machine_types::{machine_trouble, with_stop_reason};
@@ -11,10 +15,10 @@ use margay_client::{ClientError, Machine, Options, Refusal};
 use margay_engine::codes::Failure;
 use margay_wire::admin::{Keyspace, SlotMap, Slots};
 
-/// The keyspace with this name.
+/// Returns the keyspace with this name.
 ///
 /// # Errors
-/// `Refused`, with the names that exist.
+/// Returns `Refused`, with the names that exist, if there is no such keyspace.
 pub(crate) fn named<'a>(keyspaces: &'a [Keyspace], name: &str) -> Result<&'a Keyspace, Failure> {
     if let Some(found) = keyspaces.iter().find(|keyspace| keyspace.name == name) {
         return Ok(found);
@@ -27,10 +31,10 @@ pub(crate) fn named<'a>(keyspaces: &'a [Keyspace], name: &str) -> Result<&'a Key
     })
 }
 
-/// Connects a client, and finds the slots of a keyspace that must have this machine.
+/// Connects a client, and returns it with the slots of the keyspace `name`, which must run `machine`.
 ///
 /// # Errors
-/// When no node answers, the keyspace does not exist, or it has another machine.
+/// Fails if no node answers, the keyspace does not exist, or it runs another machine.
 pub(crate) fn connect(
     console: &Console,
     globals: &Globals,
@@ -43,7 +47,8 @@ pub(crate) fn connect(
     found.map(|(client, slots, _)| (client, slots))
 }
 
-/// Like [`connect`], for a keyspace that may have any of these machines. Also returns the one that it has.
+/// Connects like [`connect`], but accepts a keyspace that runs any of `machines`. Also returns the machine that the
+/// keyspace runs.
 ///
 /// # Errors
 /// See [`connect`].
@@ -69,10 +74,10 @@ pub(crate) fn connect_to_any<'a>(
         )))
 }
 
-/// Connects a client, and finds a map that has this keyspace.
+/// Connects a client, and returns it with a map that contains the keyspace `name`.
 ///
 /// # Errors
-/// When no node answers, or the keyspace does not exist.
+/// Fails if no node answers, or the keyspace does not exist.
 pub(crate) fn connect_with_map(
     console: &Console,
     globals: &Globals,
@@ -89,7 +94,8 @@ pub(crate) fn connect_with_map(
         None => Client::connect_with(&endpoints.join(","), options, left),
     };
     let client = client.map_err(failed)?;
-    // The client has looked for a map that group 0 confirms. There the name may belong to another keyspace, or none.
+    // While connecting, the client tried to get a map that group 0 confirms. If that map is newer, use it: the
+    // keyspace may have been deleted, or its name reused.
     if client.driver().map().version > known.map.version {
         known = client.driver().slot_map(name).map_err(failed)?;
     }
@@ -104,10 +110,10 @@ pub(crate) fn connect_with_map(
     Ok((client.within(globals.timeout()), known))
 }
 
-/// The handle of a keyspace that [`connect`] has found.
+/// Returns the typed handle of a keyspace that [`connect`] has found.
 ///
 /// # Errors
-/// It is gone, or runs another machine.
+/// Fails if the keyspace no longer exists, or runs another machine than `M`.
 pub(crate) fn typed<M: Machine>(
     client: &Client,
     endpoints: &[String],
@@ -117,10 +123,11 @@ pub(crate) fn typed<M: Machine>(
     retry_lookup(client, endpoints, name, deadline, || client.keyspace(name))
 }
 
-/// Repeats a search of the client for a keyspace that is known to exist.
+/// Runs `lookup` for a keyspace that is known to exist, and retries until the deadline while the client does not find
+/// the keyspace.
 ///
 /// # Errors
-/// Those of the search.
+/// Returns the last error of `lookup`, converted into a `Failure`.
 pub(crate) fn retry_lookup<T>(
     client: &Client,
     endpoints: &[String],
@@ -128,7 +135,7 @@ pub(crate) fn retry_lookup<T>(
     deadline: Deadline,
     lookup: impl Fn() -> Result<T, ClientError>,
 ) -> Result<T, Failure> {
-    // The node of the client may learn of a new keyspace later than the one that has named it.
+    // The node that the client uses may learn of a new keyspace later than the node that reported the keyspace.
     let found = retry(
         deadline,
         PAUSE,
@@ -136,7 +143,8 @@ pub(crate) fn retry_lookup<T>(
         |it| matches!(it, Err(ClientError::NoKeyspace(missing)) if missing == name),
     );
     found.map_err(|error| {
-        // The first group tells which machine a keyspace has, unless that machine has stopped.
+        // The lookup asks the keyspace's first group which machine it runs. That times out if the machine has stopped,
+        // so check for this cause.
         let map = client.driver().map();
         let keyspace = named(&map.keyspaces, name)
             .ok()
@@ -146,7 +154,7 @@ pub(crate) fn retry_lookup<T>(
     })
 }
 
-/// Why a call of a ready machine in this keyspace has failed.
+/// Converts the error of a call to a built-in state machine in the keyspace `name` into a `Failure`.
 pub(crate) fn failure(
     client: &Client,
     endpoints: &[String],
@@ -164,8 +172,10 @@ pub(crate) fn failure(
     call_failure(client.driver(), endpoints, error)
 }
 
-/// Finds a map with a keyspace. A node may learn of a new keyspace a little after the cluster confirmed its
-/// creation, and one that is cut off never does. So this tries again, beginning with the next node.
+/// Fetches a map that contains the keyspace `name`.
+///
+/// A node may learn of a new keyspace shortly after the cluster has confirmed its creation, and a partitioned node does
+/// not learn of it at all. So this function retries, starting each attempt with the next endpoint.
 fn find_slot_map(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
     let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
     for () in attempts(deadline, PAUSE) {

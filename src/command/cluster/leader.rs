@@ -1,4 +1,5 @@
-//! Reaches the leader of a group through any one endpoint, and says why if there is none.
+//! Sends a request to the leader of a Raft group, starting from any endpoint. If the group has no leader, the failure
+//! tells the user what to check.
 
 use super::leader_error::LeaderError;
 use super::named_node::node_names;
@@ -11,7 +12,8 @@ use margay_types::GroupId;
 use margay_wire::Refusal;
 use margay_wire::admin::Map;
 
-/// Asks the leader of a group, and waits out an election or a move until the deadline. The map may be old.
+/// Sends a request to the leader of `group`. Retries until the deadline during an election or a move of the group.
+/// `map` may be outdated.
 ///
 /// # Errors
 /// See [`LeaderError`], which converts into a [`Failure`].
@@ -30,7 +32,8 @@ pub(crate) fn ask_leader<Q: Question>(
     }
 }
 
-/// A group without a leader may still have all its data, so the remedies name only commands that change nothing.
+/// Converts the error of a request to a leader into a `LeaderError`. A group without a leader may still have all its
+/// data, so the remedies do not suggest destructive commands.
 fn classify_error(
     map: &Map,
     group: GroupId,

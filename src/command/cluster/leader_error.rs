@@ -1,17 +1,17 @@
-//! Why a question to the leader of a group has failed.
+//! The error of a request to the leader of a Raft group.
 
 use crate::terminal::refused;
 use margay_engine::codes::Failure;
 use margay_types::GroupId;
 
-/// Why the leader of a group has given no answer.
+/// The reason why a request to the leader of a group has failed.
 #[derive(Debug)]
 pub(crate) enum LeaderError {
-    /// The cluster has no such group, or not any more.
+    /// The group does not exist, or no longer exists.
     Gone(GroupId),
     /// The node runs a version that does not know the request.
     NotUnderstood,
-    /// Any other cause, with its remedy.
+    /// The request failed for any other reason. The `Failure` is ready to be shown to the user.
     Failed(Failure),
 }
 

@@ -1,4 +1,5 @@
-//! What the nodes say about their logs, and about the entries that machines keep there.
+//! Fetches the nodes' reports about their logs, including the log entries that state machines retain as part of their
+//! state.
 
 use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, ask};
@@ -6,7 +7,8 @@ use margay_types::NodeId;
 use margay_wire::admin::{LogsReport, LogsRequest};
 use std::collections::BTreeMap;
 
-/// Asks these nodes in parallel. Those that are too old, or do not answer, are left out.
+/// Asks these nodes in parallel for their reports. Nodes that do not answer, or whose version does not know the
+/// request, are omitted.
 pub(crate) fn logs_of<'a>(
     nodes: impl Iterator<Item = (NodeId, &'a str)>,
     deadline: Deadline,

@@ -1,7 +1,9 @@
-//! The machines that the nodes have, and the version with which the first keyspace of a machine begins.
+//! Asks the nodes which state machines and machine versions their binaries contain, and chooses the version for the
+//! first keyspace of a machine.
 //!
-//! Every later keyspace gets the same version, until an operator raises it. So a node that happens to be away must not
-//! decide it.
+//! That version is then *in force*: every later keyspace of the machine gets it too, until an operator raises it. So
+//! the choice must not depend on whether a node happens to be down. The cluster as a whole also has a version in force,
+//! which is called its *rules*.
 
 use super::logs::logs_of;
 use super::named_node::node_names;
@@ -13,13 +15,15 @@ use margay_wire::admin::{MachineOffer, Map, MapNode, Upgrade, UpgradeRequest};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The version that stands for the cluster's own choice: the one in force, or else the oldest.
+/// The version number that leaves the choice to the cluster. The cluster takes the version in force, or else the oldest
+/// version.
 const CHOSEN_BY_CLUSTER: u32 = 1;
 
-/// The nodes have a quarter of the timeout to say what they have, and at least this long.
+/// The minimum time that the nodes get to list their machines, unless the subcommand's whole timeout is shorter.
+/// Normally they get a quarter of that timeout.
 const ASK_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// What the nodes of a cluster have said about their machines.
+/// The nodes' reports about the state machines in their binaries.
 pub(crate) struct MachineOffers<'a> {
     map: &'a Map,
     reports: Vec<Upgrade>,
@@ -38,8 +42,13 @@ impl<'a> MachineOffers<'a> {
         Self { map, reports }
     }
 
-    /// The version to ask for when the operator names none: the newest that all nodes have. A minority that does not
-    /// answer is passed over, unless an upgrade is under way: then it may still run the old binary.
+    /// Returns the version to request if the operator names none. This is the newest version that all answering nodes
+    /// support, or `CHOSEN_BY_CLUSTER` in these cases:
+    ///
+    /// * The machine already has a version in force, an answering node lacks the machine, or the cluster still has its
+    ///   first rules.
+    /// * No majority of the nodes answers.
+    /// * A node does not answer while an upgrade is in progress, because that node may still run the old binary.
     pub(crate) fn first_version(&self, machine: &str) -> u32 {
         let is_open = |report: &Upgrade| {
             let is_unused = offer(report, machine).is_some_and(|it| it.in_force.is_none());
@@ -54,7 +63,8 @@ impl<'a> MachineOffers<'a> {
         newest.unwrap_or(CHOSEN_BY_CLUSTER)
     }
 
-    /// What an operator should know about the version that a keyspace has got without being asked for it.
+    /// Returns a note for the operator about the `version` that a keyspace got by default. There is a note if a newer
+    /// version exists, or if nodes that did not answer may matter.
     pub(crate) fn remark(&self, machine: &str, version: u32) -> Option<String> {
         let silent_nodes = node_names(self.map, self.silent_nodes());
         let is_first = self.first_version(machine) != CHOSEN_BY_CLUSTER;
@@ -73,7 +83,8 @@ impl<'a> MachineOffers<'a> {
         }
     }
 
-    /// Is the machine `kv`, or does it keep entries, which the rules in force do not allow yet?
+    /// Returns whether the rules in force are too old for this machine. That concerns `kv`, and any other machine that
+    /// retains log entries as part of its state, before `Rules::KEEPING`.
     pub(crate) fn waits_for_rules(&self, machine: &str, endpoints: &[String]) -> bool {
         if self
             .reports
@@ -96,7 +107,7 @@ impl<'a> MachineOffers<'a> {
             .any(|it| it == machine)
     }
 
-    /// The nodes that have said that they lack one of these versions of a machine, or all of it.
+    /// Returns the answering nodes that lack the machine, or do not support all its versions from `oldest` to `newest`.
     pub(crate) fn lacking(&self, machine: &str, oldest: u32, newest: u32) -> Vec<NodeId> {
         let has = |report: &Upgrade| {
             offer(report, machine).is_some_and(|it| it.oldest <= oldest && newest <= it.newest)
@@ -108,7 +119,7 @@ impl<'a> MachineOffers<'a> {
             .collect()
     }
 
-    /// The newest rules that a node knows to be in force.
+    /// Returns the newest rules that any node reports as in force.
     pub(crate) fn rules_in_force(&self) -> Option<Rules> {
         self.reports
             .iter()
@@ -116,13 +127,14 @@ impl<'a> MachineOffers<'a> {
             .max()
     }
 
-    /// The names of the machines that any node has.
+    /// Returns the names of the machines that at least one node has.
     pub(crate) fn names(&self) -> BTreeSet<&str> {
         let offers = self.reports.iter().flat_map(|report| &report.machines);
         offers.map(|offer| offer.name.as_str()).collect()
     }
 
-    /// The newest version that all nodes have that answered.
+    /// Returns the newest version of the machine that all answering nodes support, or `None` if one of them lacks the
+    /// machine.
     fn newest(&self, machine: &str) -> Option<u32> {
         let newest = |report| offer(report, machine).map(|it| it.newest);
         self.reports.iter().map(newest).min().flatten()

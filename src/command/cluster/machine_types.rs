@@ -1,4 +1,9 @@
-//! The types that the nodes have for the machines of their author.
+//! Fetches and compares the data types of the state machines in the nodes' binaries, and finds out why a machine does
+//! not answer.
+//!
+//! A machine's *shape* is the structure of its types, and its *fingerprint* is the name that stands for that shape. A
+//! shape is *in force* once the cluster allows groups to use it. A *flaw* is a type whose values the encoding cannot
+//! represent.
 
 use super::named_node::node_names;
 use super::parallel::in_parallel;
@@ -10,10 +15,11 @@ use margay_wire::admin::{MachineTypes, Map, TypesRequest};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The time to find out why a call has failed.
+/// The timeout for the requests that diagnose a failed call.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the nodes have told. One that is too old for the question has no types.
+/// The machine types that each node has reported. The list is empty for a node that did not answer, or whose version
+/// does not know the request.
 #[derive(Debug, Default)]
 pub(crate) struct NodeTypes(BTreeMap<NodeId, Vec<MachineTypes>>);
 
@@ -32,14 +38,15 @@ impl NodeTypes {
         Self(answers.into_iter().collect())
     }
 
-    /// The types of a machine on each node that has told some.
+    /// Returns the types of `machine` on each node that has reported them.
     pub(crate) fn of(&self, machine: &str) -> impl Iterator<Item = (NodeId, &MachineTypes)> {
         self.0
             .iter()
             .filter_map(move |(node, all)| Some((*node, all.iter().find(|it| it.name == machine)?)))
     }
 
-    /// The shape that all nodes offer, unless it is in force.
+    /// Returns the fingerprint of `machine` if all nodes report the same one, and some node reports that it is not in
+    /// force yet.
     pub(crate) fn new_fingerprint(&self, machine: &str) -> Option<&str> {
         let first = &self.of(machine).next()?.1.fingerprint;
         let is_common = self
@@ -51,7 +58,8 @@ impl NodeTypes {
         (is_common && is_new).then_some(first)
     }
 
-    /// The nodes whose types are not those of the first one, in words.
+    /// Returns a sentence that names the nodes whose types for `machine` differ from those of the first node, or `None`
+    /// if all agree.
     pub(crate) fn difference(&self, map: &Map, machine: &str) -> Option<String> {
         let (first, types) = self.of(machine).next()?;
         let others = self
@@ -68,13 +76,13 @@ impl NodeTypes {
     }
 }
 
-/// The refusal for these flaws of a machine.
+/// Returns the failure that rejects a machine because of these flaws.
 pub(crate) fn flaws_failure(machine: &str, flaws: &[String]) -> Failure {
     let failure = Failure::new(Code::TypeFlawed).with("machine", machine);
     flaws.iter().fold(failure, |all, it| all.with("flaw", it))
 }
 
-/// The flaws that some node sees in a machine.
+/// Asks any one node for the flaws of `machine`. The list is empty if no node answers.
 pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
     let answers = ask_cluster(endpoints, &TypesRequest, Deadline::after(DIAGNOSIS_TIMEOUT));
     let mut machines = answers.unwrap_or_default().into_iter();
@@ -84,7 +92,8 @@ pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
         .unwrap_or_default()
 }
 
-/// Why the machine of a group does not answer, if a node knows: it has stopped, or a query panics.
+/// Asks the nodes why the machine of `group` does not answer. Returns the code and text of the first report that the
+/// machine has stopped, that a binary cannot run it, or that a query has panicked.
 pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(Code, String)> {
     let snapshot =
         ClusterSnapshot::of_group(endpoints, group, Deadline::after(DIAGNOSIS_TIMEOUT)).ok()?;
@@ -97,7 +106,7 @@ pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(C
     })
 }
 
-/// Adds to a failure that the machine has stopped, if that is its [trouble](machine_trouble).
+/// Adds to `failure` that the machine has stopped, if the result of [`machine_trouble`] says so.
 pub(crate) fn with_stop_reason(failure: Failure, trouble: Option<(Code, String)>) -> Failure {
     match trouble.filter(|(code, _)| *code != Code::QueryPanicked) {
         Some((code, text)) => failure
@@ -107,7 +116,8 @@ pub(crate) fn with_stop_reason(failure: Failure, trouble: Option<(Code, String)>
     }
 }
 
-/// The replicas whose binary cannot run their group: the node, the machine, and what the node says.
+/// Returns the replicas that their node's binary cannot run. Each item has the node, the name of the machine, and a
+/// message for the user.
 pub(crate) fn incompatible_replicas(
     endpoints: &[String],
     map: &Map,

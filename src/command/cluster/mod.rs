@@ -1,7 +1,11 @@
-//! The state of a cluster. All nodes are asked, and their answers are combined.
+//! The code that subcommands share to talk to a running cluster: it sends requests, converts errors for the user, and
+//! determines the state of the cluster.
+//!
+//! A node reports only on its own replicas, so all nodes are asked, and their answers are combined:
 //!
 //! ```text
-//!   survey ──> groups ──> reasons ──> overview      reports of the nodes, state of the groups, problems, summary
+//!   snapshot ──────────> groups ─────────────> reason ──────> overview
+//!   reports of nodes     state of each group   problems       summary
 //! ```
 
 mod backups;

@@ -1,4 +1,5 @@
-//! A node as operators name it, by number or by address, and as it is shown to them, with both.
+//! Parses and formats the names of nodes. An operator names a node by its number or by its address, and messages show
+//! both.
 
 use margay_client::input::Endpoint;
 use margay_client::operator::node_info;
@@ -10,7 +11,7 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// How long an address that the map does not have may take to say which node it is.
+/// How long to wait for the node at an address to identify itself, if the cluster map does not list that address.
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The value of an argument that names a node of the cluster.
@@ -45,15 +46,19 @@ impl fmt::Display for NamedNode {
 }
 
 impl NamedNode {
-    /// The node that is meant. An address that the map spells otherwise is asked for its incarnation.
+    /// Returns the map's entry for the named node.
+    ///
+    /// The map may spell an address differently from the operator. In that case, the node at the address is asked for
+    /// its incarnation (the id of its data directory), which is then looked up in the map.
     ///
     /// # Errors
-    /// The cluster has no such node. The failure lists those that it has.
+    /// Returns `ValueRefused`, with a list of all nodes, if the cluster has no such node.
     pub(crate) fn resolve<'a>(&self, map: &'a Map) -> Result<&'a MapNode, Failure> {
         self.resolve_or(map, Code::ValueRefused)
     }
 
-    /// The same, for a verb whose scripts expect the exit code of another code.
+    /// Resolves the node like `resolve`, but fails with `code`. This is for a subcommand whose exit code scripts rely
+    /// on.
     pub(crate) fn resolve_or<'a>(&self, map: &'a Map, code: Code) -> Result<&'a MapNode, Failure> {
         let found = match self {
             Self::Number(node) => map.node(*node),
@@ -77,14 +82,15 @@ fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
     })
 }
 
-/// Checks an address that a node is to have in its cluster.
+/// Validates an address by which the cluster is to know a node.
 ///
 /// # Errors
-/// It means all interfaces, as in the `listen` setting of a server. Other machines cannot use it to reach the node.
+/// Fails for a wildcard address such as `0.0.0.0`. A server can listen on it, but other hosts cannot use it to reach
+/// the node.
 pub(crate) fn reject_wildcard_address(endpoint: &Endpoint) -> Result<(), Failure> {
     let text = endpoint.to_string();
     let is_any = |it: SocketAddr| it.ip().to_canonical().is_unspecified();
-    // The resolver also reads `0` and `0.0` as that address.
+    // The resolver also accepts `0` and `0.0` as the wildcard address.
     let is_zeros = text.trim_start_matches(['0', '.']).starts_with(':');
     if !is_zeros && !text.parse().is_ok_and(is_any) {
         return Ok(());
@@ -97,12 +103,12 @@ pub(crate) fn reject_wildcard_address(endpoint: &Endpoint) -> Result<(), Failure
         .remedy("name the node by an address that the others can reach"))
 }
 
-/// `node 2 (10.0.0.2:7400)`.
+/// Formats a node as `node 2 (10.0.0.2:7400)`.
 pub(crate) fn node_at(node: NodeId, address: &str) -> String {
     format!("node {node} ({address})")
 }
 
-/// A node with the address that the map has for it, or its number alone.
+/// Formats a node with its address from the map, or with only its number if the map lacks the node.
 pub(crate) fn node_name(map: &Map, node: NodeId) -> String {
     match map.node(node) {
         Some(known) => node_at(node, &known.address),
@@ -110,13 +116,14 @@ pub(crate) fn node_name(map: &Map, node: NodeId) -> String {
     }
 }
 
-/// Several nodes, separated by commas.
+/// Formats several nodes like `node_name`, separated by commas.
 pub(crate) fn node_names(map: &Map, nodes: impl IntoIterator<Item = NodeId>) -> String {
     let names: Vec<String> = nodes.into_iter().map(|it| node_name(map, it)).collect();
     names.join(", ")
 }
 
-/// Adds the address to each `node 2` in a text. Nodes report numbers only, because addresses may change.
+/// Adds the address after each phrase such as `node 2` in `text`. The nodes' own reports contain only numbers, because
+/// addresses may change.
 pub(super) fn with_addresses(map: &Map, text: &str) -> String {
     let mut pieces = text.split("node ");
     let mut whole = pieces.next().unwrap_or_default().to_owned();

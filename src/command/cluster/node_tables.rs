@@ -1,4 +1,8 @@
-//! Reads and changes the table of nodes.
+//! Reads and changes the node table, which has a row with the address and the state of each node of the cluster.
+//!
+//! Group 0 (the metadata group) owns the table, and each node stores a copy. The row of a node that has left stays in
+//! the table as a *tombstone*. The table can be changed only under rules 6 or later; the *rules* are the version that
+//! the cluster has put in force.
 
 use super::changes;
 use super::named_node::node_at;
@@ -15,13 +19,14 @@ use margay_wire::admin::{
 };
 use std::time::Duration;
 
-/// The pause between two looks at the table.
+/// The pause between two polls of the table.
 pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(100);
 
-/// The copy of one node. It needs no quorum. `None` if its binary is too old to have one.
+/// Fetches one node's copy of the table, which works without a quorum. Returns `None` if the node's binary is too old
+/// to have a table.
 ///
 /// # Errors
-/// Why the node does not answer.
+/// Fails if the node does not answer.
 pub(crate) fn fetch_table(
     address: &str,
     deadline: Deadline,
@@ -33,10 +38,10 @@ pub(crate) fn fetch_table(
     }
 }
 
-/// The table that the leader of group 0 has. `None` before rules 6.
+/// Fetches the table from the leader of group 0, by planning an empty change. Returns `None` before rules 6.
 ///
 /// # Errors
-/// Why no leader answers.
+/// Fails if no leader answers.
 pub(crate) fn leader_table(
     endpoints: &[String],
     deadline: Deadline,
@@ -46,10 +51,10 @@ pub(crate) fn leader_table(
     Ok(answer.ok().map(|changed| changed.table))
 }
 
-/// Plans or makes a change of the table.
+/// Plans or makes a change of the table, depending on `request`.
 ///
 /// # Errors
-/// Why no leader of group 0 answers, or why it refuses.
+/// Fails if no leader of group 0 answers, or if the leader refuses the change.
 pub(crate) fn change_table(
     endpoints: &[String],
     request: &NodeChangeRequest,
@@ -57,7 +62,7 @@ pub(crate) fn change_table(
 ) -> Result<NodeChanged, Failure> {
     loop {
         let answer = ask_for_change(endpoints, request, deadline)?;
-        // The connections to a machine that has just failed take some seconds to end.
+        // The cluster may still be connected to a host that has just failed. Such connections close within seconds.
         let is_transient = answer == Err(NodeRefusal::Connected);
         if !is_transient || deadline.left() < Some(2 * POLL_PAUSE) || !deadline.pause(POLL_PAUSE) {
             return answer.map_err(|refusal| node_refused(&refusal));
@@ -80,11 +85,14 @@ fn is_too_old(error: &OperatorError) -> bool {
     error.refusal() == Some(&Refusal::BadRequest)
 }
 
-/// Once group 0 has a leader again: takes over the rows and tombstones that the survivors know from earlier histories,
-/// and gives up the `lost` data directories. It can be repeated. Returns the table, or `None` before rules 6.
+/// Repairs the table after a forced recovery, once group 0 has a leader again. Returns the new table, or `None` before
+/// rules 6. The call can safely be repeated.
+///
+/// The recovery may have lost recent changes of the table. This function restores the rows and tombstones that the
+/// `survivors` know from before the recovery, and marks the `lost` data directories as given up.
 ///
 /// # Errors
-/// Why no leader of group 0 answers, or why it refuses.
+/// Fails if no leader of group 0 answers, or if the leader refuses the change.
 pub(crate) fn merge_tables(
     endpoints: &[String],
     survivors: &[KnownNodes],
@@ -99,12 +107,12 @@ pub(crate) fn merge_tables(
     change_table(endpoints, &merge, deadline).map(|changed| Some(changed.table))
 }
 
-/// `node 2 (10.0.0.2:7400)`.
+/// Formats the node of a row as `node 2 (10.0.0.2:7400)`.
 pub(crate) fn row_name(row: &NodeRow) -> String {
     node_at(row.node, &row.address)
 }
 
-/// The failure for a change that the cluster refuses.
+/// Converts the cluster's refusal of a change of the table into a `Failure`.
 pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
     const LIST_NODES: &str = "margay node list   shows all nodes";
     let (reason, remedy) = match refusal {

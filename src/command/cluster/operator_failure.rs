@@ -1,4 +1,5 @@
-//! Converts errors of operators' requests into errors with codes.
+//! Converts the errors of administrative requests into a `Failure`, which has a message code, facts and a remedy for
+//! the user.
 
 use crate::terminal::refused;
 use margay_client::operator::OperatorError;
@@ -6,14 +7,14 @@ use margay_client::tls::is_refusal;
 use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
 
-/// The option that names the nodes. The remedy mentions it.
+/// The place on the command line where the user gave a node's address. The remedy tells the user to correct it there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddressSource {
-    /// `--endpoints`, which all verbs have.
+    /// The global option `--endpoints`.
     EndpointsOption,
-    /// `--nodes` of a bootstrap.
+    /// The option `--nodes` of `margay bootstrap`.
     NodesOption,
-    /// An argument without a name.
+    /// A positional argument.
     Positional,
 }
 
@@ -27,12 +28,12 @@ impl AddressSource {
     }
 }
 
-/// [`operator_failure`] for nodes that were found through `--endpoints`.
+/// Calls [`operator_failure`] for a node whose address came from `--endpoints`.
 pub(crate) fn endpoint_failure(error: OperatorError) -> Failure {
     operator_failure(error, AddressSource::EndpointsOption)
 }
 
-/// The code of an error, with its facts and its remedy.
+/// Converts the error of an administrative request into a `Failure`.
 pub(crate) fn operator_failure(error: OperatorError, source: AddressSource) -> Failure {
     match error {
         OperatorError::NoAddress => Failure::new(Code::Unreachable)
@@ -84,7 +85,7 @@ pub(crate) fn operator_failure(error: OperatorError, source: AddressSource) -> F
     }
 }
 
-/// The error when one side of a connection refuses the TLS of the other.
+/// Returns the failure for a connection on which one side rejected the other's TLS setup.
 pub(super) fn tls_failure(address: &str, reason: &str) -> Failure {
     Failure::new(Code::TlsRefused)
         .with("node", address)
@@ -92,7 +93,7 @@ pub(super) fn tls_failure(address: &str, reason: &str) -> Failure {
         .remedy("check --tls, --tls-ca, --tls-cert and --tls-key, or their variables MARGAY_TLS_*")
 }
 
-/// The error when a node refuses a request.
+/// Returns the failure for a request that the node at `address` has refused.
 pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
     let text = if matches!(refusal, Refusal::UnknownGroup) {
         "it has no replica of the group: it has only just joined, or lost its log".to_owned()

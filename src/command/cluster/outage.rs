@@ -1,13 +1,15 @@
-//! What a failure would do: given the nodes that are taken away, which groups stop, and which may lose acknowledged
-//! writes. `health`, `stop-check`, `remove`, `replace` and `move` all ask here.
+//! Predicts the effect of taking some nodes away: which Raft groups would lose their quorum, and which might lose
+//! acknowledged writes. `margay health`, and the `node` subcommands `stop-check`, `remove`, `replace` and `move`, all
+//! use this code.
 //!
-//! ```text
-//!   intact   the voter's node answers, and its replica has forgotten nothing and is not damaged
-//!   ready    it is intact, and the asker's own test passes: up to date, for example
-//!   goes on  in each set of voters, a ready one reaches a quorum of ready ones
-//! ```
+//! * A voter is *intact* if its node answers, and its replica is not damaged and has forgotten no vote or acknowledged
+//!   entry.
+//! * A voter is *ready* if it is intact and passes a test that the caller supplies, for example that it is up to date.
+//! * A group stays available if, in each of its sets of voters, some ready voter is connected to a quorum of ready
+//!   voters.
 //!
-//! A group has two sets in a joint configuration, and one more if an open change wants other voters.
+//! A group normally has one set of voters, and two in a joint configuration. If a membership change is pending, the
+//! voters that the group is to get are checked as a further set.
 
 use super::groups::{GroupOverview, MemberOverview};
 use super::restores::awaits_restore;
@@ -19,28 +21,29 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::NodeState;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most groups of one keyspace that a refusal names. The others are counted.
+/// The maximum number of groups of one keyspace that a message names. Further groups are only counted.
 const GROUPS_NAMED_MAX: usize = 16;
 
-/// A group that would stop.
+/// A group that would lose its quorum.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Outage {
     pub(crate) group: GroupId,
-    /// Empty for group 0.
+    /// The keyspace of the group; empty for group 0 (the metadata group).
     pub(crate) keyspace: String,
-    /// The size of a quorum, in the set of voters that lacks one.
+    /// The size of a quorum in the set of voters that would lack one.
     pub(crate) needed: usize,
-    /// The most ready voters of that set that reach each other.
+    /// The ready voters of that set that are connected to the best possible leader, including that leader.
     pub(crate) left: Vec<NodeId>,
-    /// Its other voters that stay.
+    /// The other voters of that set that are not taken away. They are not ready, or not connected.
     pub(crate) lacking: Vec<NodeId>,
-    /// Too few intact voters stay, so waiting does not help.
+    /// Whether fewer than a quorum of intact voters would remain, so that waiting would not help.
     pub(crate) needs_recovery: bool,
-    /// A quorum may have acknowledged writes that no intact voter has that stays.
+    /// Whether a quorum may have acknowledged writes that none of the remaining intact voters has.
     pub(crate) may_lose_writes: bool,
 }
 
-/// The groups that have a vote on the nodes that are `away`, and would stop without them.
+/// Returns the groups that have a voter on the nodes in `away`, and would have no quorum without these nodes.
+/// `is_ready` is the caller's additional test for a voter.
 pub(crate) fn outage(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
@@ -50,7 +53,7 @@ pub(crate) fn outage(
     let reports = || snapshot.quorums.values();
     let wanted: BTreeMap<_, _> = reports().flat_map(|it| &it.wanted).cloned().collect();
     let of_group = |group: &GroupOverview<'_>| {
-        // Such a group serves nobody, and its state is still in the backup.
+        // A group that is still being restored serves no clients, and its state is still in the backup.
         if group.leader.is_none() && awaits_restore(snapshot, group) {
             return None;
         }
@@ -60,7 +63,8 @@ pub(crate) fn outage(
             away,
         };
         let evaluate = |set: &Vec<NodeId>| voters.evaluate(set, |it| is_ready(group, it));
-        // Voters that are only wanted have promised nothing, and the change can be cancelled.
+        // The future voters of a pending change have acknowledged nothing as voters, and the change can be cancelled.
+        // So a missing quorum among them needs no recovery and loses no writes.
         let later = wanted.get(&group.group).and_then(evaluate);
         let later = later.map(|it| Outage {
             needs_recovery: false,
@@ -74,16 +78,17 @@ pub(crate) fn outage(
     groups.iter().filter_map(of_group).collect()
 }
 
-/// What may be lost if the directory that answers as a node is a copy, and its original never returns.
+/// The groups that could lose writes if a node runs from a copy of its data directory, and the original never returns.
+/// Each group is listed with its keyspace.
 #[derive(Default)]
 pub(crate) struct CopyDataLoss<'a> {
-    /// The copy lacks their replica, or has an older one.
+    /// The groups whose replica is missing from the copy, or is known to be outdated there.
     pub(crate) known: Vec<(GroupId, &'a str)>,
-    /// No other node can tell whether the copy has all their writes.
+    /// The groups for which no other node can confirm that the copy has all their writes.
     pub(crate) possible: Vec<(GroupId, &'a str)>,
 }
 
-/// Judges the directory that answers as this node.
+/// Determines which groups could lose writes, assuming that `node` runs from a copy of its data directory.
 pub(crate) fn copy_data_loss<'a>(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'a>],
@@ -94,7 +99,7 @@ pub(crate) fn copy_data_loss<'a>(
         .filter(|it| it.may_lose_writes)
         .map(|it| it.group)
         .collect();
-    // A restart turns the first code into the second.
+    // A node reports an outdated replica as `OlderDiskInUse`, and after a restart as `CommandsMayBeLost`.
     let codes = [Code::OlderDiskInUse, Code::CommandsMayBeLost].map(Code::number);
     let reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);
     let older: BTreeSet<GroupId> = reasons
@@ -116,7 +121,7 @@ pub(crate) fn copy_data_loss<'a>(
     lost
 }
 
-/// Does the node of a member answer, with a replica that may vote?
+/// Returns whether the member's node answers, and has a replica that may vote.
 pub(super) fn is_intact(
     snapshot: &ClusterSnapshot,
     group: GroupId,
@@ -134,7 +139,7 @@ pub(super) fn is_intact(
     member.status.is_some() && !reasons.any(|it| it.group == Some(group) && is_flaw(it.code))
 }
 
-/// One group, while some nodes are away.
+/// The voters of one group, under the assumption that the nodes in `away` are gone.
 struct Voters<'a> {
     snapshot: &'a ClusterSnapshot,
     group: &'a GroupOverview<'a>,
@@ -142,7 +147,7 @@ struct Voters<'a> {
 }
 
 impl Voters<'_> {
-    /// The sets of which the group needs a majority now.
+    /// Returns the sets of voters in each of which the group currently needs a majority.
     fn sets(&self) -> Vec<Vec<NodeId>> {
         let informed = self.snapshot.quorums.iter();
         let informed = informed.filter(|(node, _)| self.group.leader.is_none_or(|it| it == **node));
@@ -153,7 +158,8 @@ impl Voters<'_> {
         }
     }
 
-    /// `None` if this set has no vote on the nodes that are away, or keeps its quorum.
+    /// Returns the outage that this set of voters would suffer. Returns `None` if the set has no voter on the nodes in
+    /// `away`, or keeps its quorum.
     fn evaluate(
         &self,
         set: &[NodeId],
@@ -164,7 +170,7 @@ impl Voters<'_> {
             .copied()
             .filter(|it| !self.away.contains(it))
             .collect();
-        // A voter that is only wanted gets its vote when it has caught up.
+        // A future voter gets its vote only after it has caught up, so it counts if its node is available.
         let intact_where = |predicate: &dyn Fn(&MemberOverview<'_>) -> bool| -> Vec<NodeId> {
             let counts = |node: &NodeId| match self.voter(*node) {
                 Some(it) => is_intact(self.snapshot, self.group.group, it) && predicate(it),
@@ -202,7 +208,7 @@ impl Voters<'_> {
         })
     }
 
-    /// Does the node answer, and is it not about to be stopped?
+    /// Returns whether the node answers and is not draining. A draining node is about to be stopped.
     fn is_available(&self, node: NodeId) -> bool {
         let is_draining = self
             .snapshot
@@ -211,12 +217,14 @@ impl Voters<'_> {
         self.snapshot.status(node).is_some() && !is_draining
     }
 
-    /// A node has two voters while its replica is replaced. The one that it has counts.
+    /// Returns the group's voter on `node`. While a replica is being replaced, the node has two voters, and the one
+    /// that the node reports is preferred.
     fn voter(&self, node: NodeId) -> Option<&MemberOverview<'_>> {
         let there = self.group.voters().filter(|it| it.node == node);
         there.max_by_key(|it| it.status.is_some())
     }
 
+    /// Returns `false` if `node` reports that the shard with its replica has a silent connection to `other`.
     fn hears(&self, node: NodeId, other: NodeId) -> bool {
         let shard = self.voter(node).and_then(|it| it.status).map(|it| it.shard);
         let known = self.snapshot.quorums.get(&node).zip(shard);
@@ -224,20 +232,21 @@ impl Voters<'_> {
     }
 }
 
-/// What a verb does about writes that it may lose.
+/// Decides whether a subcommand may proceed although it could lose acknowledged writes.
 #[derive(Clone, Copy)]
 pub(crate) struct LossPolicy<'a> {
     pub(crate) console: &'a Console,
-    /// `--lose-writes`.
+    /// Whether the operator has accepted the loss with `--lose-writes`.
     pub(crate) is_accepted: bool,
 }
 
 impl LossPolicy<'_> {
-    /// The verb would shut out `what`, which may have the only copy of what these groups have acknowledged. Lists them
-    /// by keyspace.
+    /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` names it in
+    /// messages. It may have the only copy of acknowledged writes of `groups`, which the error or the warnings list by
+    /// keyspace.
     ///
     /// # Errors
-    /// If there are any, and the operator has not accepted that.
+    /// Returns `WouldLoseWrites` if `groups` is not empty, and the operator has not accepted the loss.
     pub(crate) fn check<'a>(
         self,
         what: &str,
@@ -276,7 +285,7 @@ impl LossPolicy<'_> {
     }
 }
 
-/// `groups 3 4 of keyspace orders`.
+/// Formats groups as `groups 3 4 of keyspace orders`.
 fn listed(keyspace: &str, mut groups: Vec<String>) -> String {
     let noun = if groups.len() == 1 { "group" } else { "groups" };
     if groups.len() > GROUPS_NAMED_MAX {

@@ -1,4 +1,5 @@
-//! The state of a cluster, combined from the reports of its nodes.
+//! Summarizes the state of a cluster from the reports of its nodes: one record for each node, totals for the groups,
+//! and all problems and warnings.
 
 use super::groups::{GroupOverview, GroupState};
 use super::reason::{Reason, own_reasons, reasons};
@@ -9,7 +10,7 @@ use margay_wire::admin::{MapNode, MemberType, SpaceMark, Status};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The state of a cluster, for programs.
+/// The state of a cluster, in the layout of the JSON output.
 #[derive(Debug, Serialize)]
 pub(crate) struct Overview {
     pub(crate) cluster: String,
@@ -24,21 +25,23 @@ pub(crate) struct Overview {
 pub(crate) struct NodeOverview {
     pub(crate) node: u16,
     pub(crate) address: String,
-    /// `ok`, `unwell` when it reports problems, or `down`.
+    /// `ok`, `unwell` if the node reports problems, or `down`.
     pub(crate) state: String,
-    /// Its membership in group 0: `voter`, `passive`, `reserve`, or empty when unknown.
+    /// The node's membership in group 0 (the metadata group): `voter`, `passive`, `reserve`, or empty if unknown.
     pub(crate) role: String,
     pub(crate) shards: usize,
     pub(crate) replicas: u32,
     pub(crate) leads: u32,
-    /// Number of entries that its replicas have not applied yet, although some node reports them as committed.
+    /// The number of entries that this node's replicas have not applied yet, although some node reports them as
+    /// committed.
     pub(crate) lag_entries: u64,
     pub(crate) sessions: u32,
-    /// Number of requests from clients and operators since its process started.
+    /// The number of requests from clients and operators since the node's process started.
     pub(crate) requests: u64,
-    /// Number of these requests that arrived through the wrong shard, from clients without the map.
+    /// The number of requests that arrived at the wrong shard (core) and were forwarded, because their clients lacked
+    /// the cluster map.
     pub(crate) hopped_requests: u64,
-    /// The state of its fullest log: `free`, `soft`, `hard`, or empty when unknown.
+    /// How full the node's fullest log is: `free`, at its `soft` limit, at its `hard` limit, or empty if unknown.
     pub(crate) space: String,
     pub(crate) up_ms: u64,
     pub(crate) version: String,
@@ -57,7 +60,7 @@ pub(crate) struct GroupsOverview {
 }
 
 impl Overview {
-    /// Combines the answers of a survey.
+    /// Builds the overview from the nodes' answers in `snapshot`.
     pub(crate) fn new(snapshot: &ClusterSnapshot) -> Self {
         let groups = GroupOverview::all(snapshot);
         let mut lag: BTreeMap<NodeId, u64> = BTreeMap::new();
@@ -80,19 +83,20 @@ impl Overview {
         }
     }
 
-    /// Whether there are no problems.
+    /// Returns whether the cluster has no problems. Warnings do not count.
     pub(crate) fn is_healthy(&self) -> bool {
         self.health.is_empty()
     }
 }
 
 impl NodeOverview {
-    /// Whether the node answers.
+    /// Returns whether the node answers.
     pub(crate) fn is_up(&self) -> bool {
         self.state != DOWN
     }
 
-    /// A value that only the node itself can report, or a dash if it does not answer.
+    /// Formats a table cell for a value that only the node itself can report. Returns a dash if the node does not
+    /// answer.
     pub(crate) fn cell(&self, value: impl ToString) -> String {
         if self.is_up() {
             value.to_string()
@@ -108,7 +112,7 @@ const DOWN: &str = "down";
 /// Shown in a table when a value is unknown.
 pub(crate) const UNKNOWN_CELL: &str = "-";
 
-/// A leader in the column LEADER of a table: `2 (n2:7400)`.
+/// Formats a leader for the column LEADER of a table, as in `2 (n2:7400)`.
 pub(crate) fn leader_cell(node: Option<u16>, address: Option<&str>) -> String {
     let known = node.zip(address);
     known.map_or(UNKNOWN_CELL.to_owned(), |(node, address)| {
@@ -184,7 +188,7 @@ fn node_down(node: &MapNode) -> NodeOverview {
     }
 }
 
-/// The node's membership in group 0, as its own replica reports it.
+/// Returns the node's membership in group 0, as the node's own replica reports it.
 fn role(node: NodeId, status: &Status) -> &'static str {
     let system = status
         .groups
@@ -194,7 +198,7 @@ fn role(node: NodeId, status: &Status) -> &'static str {
     member.map_or("", |member| member_label(member.member_type))
 }
 
-/// The type of a member in one word.
+/// Returns the word by which a type of member is shown to the user.
 pub(crate) const fn member_label(member: MemberType) -> &'static str {
     match member {
         MemberType::Active => "voter",

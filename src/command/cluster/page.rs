@@ -1,4 +1,5 @@
-//! What the page of a node shows of its cluster: what `status`, `health`, `group list` and `change list` show.
+//! Collects the data for the web page that a node serves about its cluster. The page shows the same facts as the
+//! subcommands `status`, `health`, `group list` and `change list`.
 
 use super::backups::last_backups;
 use super::groups::GroupOverview;
@@ -18,10 +19,11 @@ use margay_wire::admin::ChangeListRequest;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// Asks all nodes. It needs no quorum, except for the changes.
+/// Asks all nodes of `cluster` for their state, and returns it as JSON for a node's web page. The call blocks. It works
+/// without a quorum, except that the list of membership changes is then missing.
 ///
 /// # Errors
-/// Why no node has described this cluster.
+/// Returns a message if none of the `endpoints` describes this cluster.
 pub fn describe_cluster(
     cluster: ClusterId,
     endpoints: &[String],
@@ -42,7 +44,8 @@ pub fn describe_cluster(
         .member_rows()
         .map(|it| json!({ "node": it.node, "zone": it.zone }))
         .collect();
-    // The page is open to certificates without a role, which must not learn the administrators.
+    // Clients whose certificate has no role may read the page. They must not learn who the administrators are, so
+    // only these fields of the report are copied.
     let security = SecurityOverview::all(&snapshot, deadline).into_iter();
     let shown = |it: SecurityOverview| {
         json!({
@@ -78,7 +81,7 @@ fn describe(snapshot: &ClusterSnapshot) -> Value {
     })
 }
 
-/// A list and not an object, because there may be ten thousand.
+/// Encodes a group as a JSON array rather than an object, to save space: there may be ten thousand groups.
 fn group(group: &GroupOverview<'_>) -> Value {
     let nodes = |is_present: bool| {
         let members = group.members.iter();
@@ -100,7 +103,8 @@ fn group(group: &GroupOverview<'_>) -> Value {
     ])
 }
 
-/// The lines of `health`, and the number of those left out. Each code has its share, so that none hides another.
+/// Returns the rows of `margay health` that fit on the page, and the number of omitted rows. Each message code gets an
+/// equal share of the rows, so that a frequent problem does not hide the others.
 fn first_of_each(reasons: &[Reason]) -> (Vec<Vec<String>>, usize) {
     let mut by_code: BTreeMap<u16, Vec<Reason>> = BTreeMap::new();
     for reason in reasons {
@@ -131,7 +135,8 @@ fn explanations(reasons: &[Reason]) -> Map<String, Value> {
     explained.collect()
 }
 
-/// Null if the leader of group 0 does not tell them.
+/// Returns the membership changes in progress, or null if the leader of group 0 (the metadata group) does not list
+/// them.
 fn changes(endpoints: &[String]) -> Value {
     let deadline = Deadline::after(PAGE_CHANGES_TIMEOUT);
     let Ok(Ok(changes)) = ask_cluster(endpoints, &ChangeListRequest::default(), deadline) else {

@@ -1,9 +1,10 @@
-//! Asks several nodes at once, so that a silent one does not delay the others.
+//! Sends requests to several nodes concurrently, so that an unresponsive node does not delay the requests to the
+//! others.
 
 use std::panic::resume_unwind;
 use std::thread;
 
-/// Asks all nodes in parallel, each in its own thread. The answers are in the order of the nodes.
+/// Calls `ask_node` for all nodes in parallel, each in its own thread. Returns the results in the order of `nodes`.
 pub(crate) fn in_parallel<N: Sync, T: Send>(
     nodes: &[N],
     ask_node: impl Fn(&N) -> T + Sync,

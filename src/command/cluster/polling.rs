@@ -1,15 +1,16 @@
-//! Asks again and again, with pauses, until a deadline.
+//! Helpers that repeat an operation, with pauses, until a deadline.
 
 use margay_client::operator::Deadline;
 use std::time::Duration;
 
-/// One item for each attempt: the first at once, and each other after a pause, while there is time for that pause.
+/// Returns an iterator that yields once for each attempt. It yields the first item immediately, and sleeps for `pause`
+/// before each later item. It ends when the deadline leaves no time for another pause.
 pub(crate) fn attempts(deadline: Deadline, pause: Duration) -> impl Iterator<Item = ()> {
     let later = std::iter::from_fn(move || deadline.pause(pause).then_some(()));
     std::iter::once(()).chain(later)
 }
 
-/// Repeats `attempt` while there is time and `is_transient` says that its result is transient. Returns the last result.
+/// Repeats `attempt` until `is_transient` returns `false` for its result, or the time is up. Returns the last result.
 pub(crate) fn retry<T>(
     deadline: Deadline,
     pause: Duration,

@@ -1,11 +1,13 @@
-//! The problems of a cluster, each with its code.
+//! Finds the problems of a cluster, as `margay health` lists them. Each problem is a `Reason` with a message code.
+//!
+//! The nodes report their own problems, but some problems only show when the reports of all nodes are compared:
 //!
 //! ```text
-//!   of a node      the problems that it reports, or why it does not answer
-//!   of a group     it has no leader: too few voters answer, or they do not agree on one
-//!                  it has one, but a voter's node is up without its replica
-//!   between nodes  both answer here, but one does not hear the other
-//!                  their doors serve different keyspaces
+//!   of a node      the problems that it reports, or the reason why it does not answer
+//!   of a group     it has no leader, because too few voters answer or they have not elected one
+//!                  it has a leader, but a voter's node is up without its replica
+//!   between nodes  both answer this command, but one does not hear the other
+//!                  their doors (etcd proxies) serve different keyspaces
 //! ```
 
 use super::groups::{GroupOverview, GroupState, MemberOverview};
@@ -21,26 +23,26 @@ use margay_wire::admin::{GroupStatus, HealthReason, NodeState, ReplicaRole};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A member is cut off when its leader has not heard from it for this long. Leaders send requests many times per
+/// A member counts as cut off if its leader has not heard from it for this long. Leaders send requests many times per
 /// second.
 const CUT_OFF_MS: u64 = 2_000;
 
-/// Most groups named on one line. The others are only counted.
+/// The maximum number of groups that one line names. Further groups are only counted.
 const GROUPS_NAMED_MAX: usize = 8;
 
 /// A problem of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Reason {
     pub(crate) code: u16,
-    /// The address of the node, if the problem is limited to one.
+    /// The address of the node, if the problem concerns a single node.
     pub(crate) node: Option<String>,
-    /// The number of that node.
+    /// The number of the node, if the problem concerns a single node.
     pub(crate) node_number: Option<u16>,
     /// How long the problem has existed, in milliseconds; null when that is unknown.
     pub(crate) since_ms: Option<u64>,
-    /// The shard, if the problem is limited to one.
+    /// The shard (core of the node), if the problem concerns a single shard.
     pub(crate) shard: Option<u16>,
-    /// The group, if the problem is limited to one.
+    /// The group, if the problem concerns a single group.
     pub(crate) group: Option<u32>,
     pub(crate) text: String,
 }
@@ -58,14 +60,15 @@ impl Reason {
         }
     }
 
-    /// The title of the code; empty if a node of a later version sent a code that this binary does not know.
+    /// Returns the title of the message code. It is empty if a node of a later version sent a code that this binary
+    /// does not know.
     pub(crate) fn title(&self) -> &'static str {
         let mut codes = Code::ALL.iter();
         let known = codes.find(|code| code.number() == self.code);
         known.map_or("", |code| code.title())
     }
 
-    /// The facts without the title, for places that show the title separately.
+    /// Returns the text without the title at its start, for output that shows the title separately.
     fn facts(&self) -> &str {
         let title = self.title();
         match self.text.strip_prefix(title) {
@@ -75,7 +78,7 @@ impl Reason {
     }
 }
 
-/// All problems: first those of nodes, then those of groups.
+/// Returns all problems of the cluster: first those of nodes, then those of groups.
 pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let rivals = snapshot.history_conflicts.iter();
     let rivals = rivals.map(|(code, text)| Reason::new(*code, text.clone()));
@@ -94,13 +97,13 @@ pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) 
     reasons
 }
 
-/// Gives each node both its number and its address.
+/// Completes a reason, so that each node in it is named by both its number and its address.
 fn name_nodes(snapshot: &ClusterSnapshot, reason: &mut Reason) {
     let mut nodes = snapshot.map.nodes.iter();
     let node = nodes.find(|node| Some(&node.address) == reason.node.as_ref());
     let number = node.map(|node| node.node.number());
     reason.node_number = reason.node_number.or(number);
-    // That text has the words of the user's machine.
+    // The text of a stopped machine quotes the user's own state machine, so it must stay unchanged.
     if reason.code != Code::StoppedMachine.number() {
         reason.text = with_addresses(&snapshot.map, &reason.text);
     }
@@ -136,7 +139,8 @@ fn of_node(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
         .collect()
 }
 
-/// The problems that a node reports. A leader is not blamed for a member that is behind because its disk hangs.
+/// Returns the problems that a node reports itself. A leader's report that a member lags is omitted if that member's
+/// disk hangs, because the problem is not the leader's.
 pub(super) fn own_reasons(
     snapshot: &ClusterSnapshot,
     node: NodeId,
@@ -219,7 +223,7 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
             let text = format!("has {present} of {voters}; up, but without a replica: {lacking}");
             (Code::TooFewReplicas, text)
         }
-        // Nodes report stopped machines themselves, and a member that is down is reported with its node.
+        // Nodes report stopped machines themselves, and a member that is down is reported as a problem of its node.
         GroupState::Ok | GroupState::Degraded | GroupState::Stopped => return None,
     };
     Some(Reason {
@@ -228,8 +232,8 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
     })
 }
 
-/// Is the node of this member up without the replica, and does no other reason say so? A replica that is about to be
-/// born has as long to answer its leader as any other.
+/// Returns whether the member's node is up but lacks the replica, and no other reason reports this. A replica that is
+/// about to be created gets the same grace period, `CUT_OFF_MS`, to answer its leader as any other member.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
@@ -245,13 +249,15 @@ fn lacks_replica(
     member.status.is_none() && is_overdue && !is_reported && group.group != GroupId::SYSTEM
 }
 
-/// Does the node say that its disk hangs? Then it answers no leader, although the network is well.
+/// Returns whether the node reports that its disk hangs. Such a node does not answer its leaders, although the network
+/// works.
 fn has_hung_disk(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
     let mut reported = snapshot.status(node).into_iter().flat_map(|it| &it.health);
     reported.any(|reason| reason.code == Code::DiskHangs.number())
 }
 
-/// Finds nodes that answer, but lost everything, or have not heard from the leaders yet. Nobody knows what they lack.
+/// Finds nodes that answer, but have no replica of group 0 (the metadata group), or have not heard from the leaders of
+/// their groups yet. It is unknown how much data these nodes lack.
 fn of_newcomers(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut empty: BTreeSet<NodeId> = BTreeSet::new();
@@ -263,7 +269,7 @@ fn of_newcomers(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec
                 Some(status) if group.leader.is_some() && !is_cut_off && has_no_leader(status) => {
                     *waiting.entry(member.node).or_default() += 1;
                 }
-                // Without group 0 a node does not know of its other replicas, either.
+                // Without its replica of group 0, a node does not know which other replicas it should have.
                 None if group.group == GroupId::SYSTEM && member.replica.is_some() => {
                     empty.insert(member.node);
                 }
@@ -286,7 +292,7 @@ fn of_newcomers(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec
     reasons
 }
 
-/// A node answers, and has no replica of group 0.
+/// Returns the problem of a node that answers, but has no replica of group 0.
 fn of_empty_node(snapshot: &ClusterSnapshot, node: NodeId) -> Reason {
     let is_new = snapshot
         .member_rows()
@@ -309,7 +315,8 @@ fn has_no_leader(status: &GroupStatus) -> bool {
     status.leader.is_none() && status.role != ReplicaRole::Leader && status.stopped.is_none()
 }
 
-/// Finds members that answer here, but not to the leader of their group. Returns one problem for each pair of nodes.
+/// Finds members that answer this command but not the leader of their group, and adds the results of `of_dead_links`.
+/// Returns one problem for each affected pair of nodes.
 fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut cut: BTreeMap<(NodeId, NodeId), (u64, usize)> = BTreeMap::new();
     for group in groups {
@@ -343,7 +350,8 @@ fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Rea
         .collect()
 }
 
-/// Finds nodes that answer here, and say that they do not hear each other. No leader needs their link yet.
+/// Finds pairs of nodes that answer this command, but report a silent connection between them. Pairs for which
+/// `is_reported` is true are skipped, which leaves the connections that no leader needs yet.
 fn of_dead_links(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
@@ -359,7 +367,7 @@ fn of_dead_links(
             .is_some_and(|it| it.up_ms >= CUT_OFF_MS)
             && !has_hung_disk(snapshot, node)
     };
-    // A node that has lost its log knows no peers, and has a reason of its own.
+    // A node that has lost its log knows no peers, and is already reported for that loss.
     let has_log = |node| {
         snapshot
             .status(node)
@@ -405,8 +413,8 @@ fn of_dead_links(
     pairs.into_iter().map(reason).collect()
 }
 
-/// The rows of a table: `M212`, its title, its place, and the facts. Problems that differ only in their group share a
-/// row.
+/// Formats problems as table rows with four cells: the code (such as `M212`), its title, the location, and the facts.
+/// Problems that differ only in their group share a row.
 pub(crate) fn rows(reasons: &[Reason]) -> Vec<Vec<String>> {
     let mut folded: Vec<(&Reason, Vec<u32>)> = Vec::new();
     for reason in reasons {
@@ -464,7 +472,8 @@ fn groups_named(groups: &[u32]) -> Option<String> {
     Some(text)
 }
 
-/// Does a node run, although this host cannot ask it? Its own reason says so, and what it has is unknown.
+/// Returns whether this host gets no answer from the node, although other nodes hear it. The node is reported as a
+/// problem of its own, and the state of its replicas is unknown.
 fn is_only_heard(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
     snapshot.status(node).is_none() && snapshot.is_heard(node)
 }

@@ -1,8 +1,9 @@
-//! Warns of groups that have too few voters to survive the loss of one node, although the cluster has more nodes.
+//! Warns of Raft groups that have too few voters to survive the loss of one node, although the cluster has more nodes.
 //!
-//! Such a group serves normally, so no node reports a problem. The check looks only at the voters that groups have now.
-//! It therefore covers every cause alike, on nodes of any version: a keyspace from before rules 13, an explicit
-//! `--replicas 1`, and new replicas that are still catching up. Group 0 is checked too.
+//! Such a group serves normally, so no node reports a problem. The check looks only at the current voters of each
+//! group, so it works with nodes of any version and covers every cause. The causes include an explicit `--replicas 1`,
+//! new replicas that are still catching up, and a keyspace that was created before the cluster's version (its *rules*)
+//! reached 13. Group 0, the metadata group, is checked too.
 
 use super::groups::GroupOverview;
 use super::snapshot::ClusterSnapshot;
@@ -13,21 +14,23 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{MemberType, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most keyspaces that get a warning of their own. The last warning counts the others.
+/// The maximum number of keyspaces that get a warning of their own. The last warning counts the remaining keyspaces.
 /// Test: `many_keyspaces_are_counted_and_not_all_named`.
 const KEYSPACES_NAMED_MAX: usize = 16;
 
 /// A keyspace whose groups have too few voters.
 struct Shortage {
-    /// The smallest set of voters that one of its groups depends on.
+    /// The smallest set of voters that any group of the keyspace depends on.
     voters: BTreeSet<NodeId>,
-    /// Whether each of those groups is getting enough voters already.
+    /// Whether each affected group already has a pending change that gives it enough voters.
     is_catching_up: bool,
-    /// The number to which `--passive` must fall, if passive replicas occupy nodes that the new voters need.
+    /// The value to which `--passive` must be lowered, if passive (non-voting) replicas occupy nodes that new voters
+    /// need.
     passive_limit: Option<usize>,
 }
 
-/// Returns the text of one warning for each keyspace with too few voters, and a node that it cannot lose.
+/// Returns a warning text for each keyspace with too few voters, together with a node that the keyspace cannot afford
+/// to lose.
 pub(super) fn shortages(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
@@ -70,8 +73,9 @@ pub(super) fn shortages(
     warnings
 }
 
-/// Returns how many passive replicas fit beside `needed` voters, if the group has more than that. Each replica needs a
-/// node of its own, so `keyspace alter --replicas` alone would then be refused.
+/// Returns how many passive replicas fit on the nodes beside `needed` voters, or `None` if the group does not have more
+/// than that. Each replica needs a node of its own, so with too many passive replicas, `keyspace alter --replicas`
+/// alone would be refused.
 fn passive_limit(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
@@ -92,15 +96,18 @@ fn passive_limit(
     };
     let nodes = &snapshot.map.nodes;
     let usable_count = nodes.iter().map(|it| it.node).filter(is_usable).count();
-    // If even the voters do not fit, the command can work only after the other nodes are back.
+    // If the usable nodes do not even suffice for the voters, the suggested command can work only after the other
+    // nodes are back. So count all nodes.
     let limit = usable_count
         .checked_sub(needed)
         .unwrap_or(nodes.len() - needed);
     (passive.count() > limit).then_some(limit)
 }
 
-/// During a change of its voters, a group needs a majority of both the old and the new set. So a group that goes from
-/// one voter to three depends on the first one until all members have left the joint configuration.
+/// Returns the smallest set of voters in which the group needs a majority.
+///
+/// During a change of its voters, a group needs a majority of both the old and the new set. So a group that grows from
+/// one voter to three depends on the original voter until all members have left the joint configuration.
 fn smallest_voter_set(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> BTreeSet<NodeId> {
     let reports = group
         .voters_present()
@@ -119,7 +126,7 @@ fn smallest_voter_set(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> 
 }
 
 impl Shortage {
-    /// `keyspace` is empty for group 0.
+    /// Returns the text of the warning. `keyspace` is empty for group 0.
     fn text(&self, keyspace: &str, node_count: usize) -> String {
         let has = format!(
             "has {} in a cluster of {node_count} nodes",

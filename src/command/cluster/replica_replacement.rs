@@ -1,6 +1,7 @@
-//! Replaces the replica of a group on a node, and waits until the new one votes.
+//! Asks the leader of a Raft group to replace the replica on one node with a new one, and waits until the new replica
+//! votes.
 //!
-//! The group does the work by itself. So whoever waits here may give up at any time, and wait again later.
+//! The group carries out the replacement by itself. So the caller may stop waiting at any time, and resume later.
 
 use super::connection_pool::ask_pooled;
 use super::leader::ask_leader;
@@ -13,13 +14,14 @@ use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
 use margay_wire::admin::{Intent, Map, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 use std::time::Duration;
 
-/// The first pause between two looks at the progress. An empty group needs hardly longer.
+/// The first pause between two polls of the progress. Replacing the replica of an empty group takes hardly longer.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(25);
 
-/// The longest pause between two looks.
+/// The longest pause between two polls.
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// A group, the node whose replica is replaced, and how to reach them.
+/// The group and the node whose replica is replaced, with the options and the cluster map that are needed to reach
+/// them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplaceTarget<'a> {
     pub(crate) globals: &'a Globals,
@@ -31,24 +33,25 @@ pub(crate) struct ReplaceTarget<'a> {
 /// How long to wait for a new replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplaceTimeouts {
-    /// The end of all waiting.
+    /// The deadline for the whole replacement.
     pub(crate) overall: Deadline,
-    /// How long its node may take to create it. Filling it takes as long as its state needs.
+    /// How long the node may take to create the new replica. This does not limit the time for copying the state to it.
     pub(crate) creation: Duration,
 }
 
 impl ReplaceTarget<'_> {
-    /// What would be done, or how far it is. Changes nothing.
+    /// Returns what a replacement would do, or how far a running replacement has got. Changes nothing.
     ///
     /// # Errors
-    /// Why the replica cannot be replaced, or why nobody says.
+    /// Fails if the replica cannot be replaced, or if no leader answers.
     pub(crate) fn plan(&self, replica: Option<ReplicaNumber>) -> Result<Replacement, LeaderError> {
         let (group, node, intent) = (self.group, self.node, Intent::Plan);
         let leader = self
             .map
             .group(group)
             .and_then(|it| self.map.node(it.leader?.node));
-        // The map is mostly right, and a node has thousands of groups.
+        // First try the leader that the map names, on a pooled connection. The map is usually right, and a caller may
+        // ask about each of a node's thousands of groups.
         let request = ReplicaReplace {
             group,
             node,
@@ -63,10 +66,11 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Replaces a replica, and waits until the new one votes. Returns its number. `on_progress` gets each new step.
+    /// Replaces the replica `old`, waits until the new replica votes, and returns its number. `on_progress` is called
+    /// whenever the progress text changes.
     ///
     /// # Errors
-    /// Why it cannot be replaced, or how far it is when the patience is over.
+    /// Fails if the replica cannot be replaced. Also fails if a timeout expires, and then reports the progress so far.
     pub(crate) fn replace(
         &self,
         old: ReplicaNumber,
@@ -81,7 +85,7 @@ impl ReplaceTarget<'_> {
                 Deadline::after(self.globals.timeout().min(left.max(POLL_PAUSE_MAX)));
             let replacement = match self.ask(Some(old), Intent::Begin, poll_deadline) {
                 Ok(Replacement::Done { replica }) => return Ok(replica),
-                // The last look has too little time to say anything about the group.
+                // This poll had less than the normal timeout, so its failure says nothing about the group.
                 Err(LeaderError::Failed(_))
                     if !last_progress.is_empty() && left < self.globals.timeout() =>
                 {
@@ -106,7 +110,8 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Asks the leader. A slow write or another change refuses only for a while, so that is waited out.
+    /// Sends the request to the leader. Retries until the deadline after a refusal that may be transient, such as one
+    /// that a slow write or another change causes.
     fn ask(
         &self,
         replica: Option<ReplicaNumber>,
@@ -121,7 +126,8 @@ impl ReplaceTarget<'_> {
         };
         let mut last = None;
         loop {
-            // A repetition without time for its answer would turn a refusal into an unknown outcome.
+            // A retry gets a full timeout. If it had too little time for its answer, it would turn a definite refusal
+            // into an unknown outcome.
             let time = last.map_or(deadline, |_| self.globals.deadline());
             let answer = ask_leader(self.globals, self.map, self.group, &request, time);
             let refusal = match (answer, last) {
@@ -145,7 +151,8 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Is it refused because the group has too few voters to spare one, however well they are?
+    /// Returns whether the refusal is due to the group needing all its voters for a quorum. Such a group cannot spare a
+    /// voter even if all are healthy.
     fn needs_all_voters(&self, refusal: ReplaceRefusal) -> bool {
         let members = self.map.group(self.group).map(|group| group.members.len());
         matches!(refusal, ReplaceRefusal::QuorumLost { needed, .. } if members == Some(needed.into()))
@@ -191,7 +198,7 @@ impl ReplaceTarget<'_> {
     }
 }
 
-/// How far it is, on one line.
+/// Formats the progress of a replacement as one line.
 fn progress(replacement: Replacement) -> String {
     match replacement {
         Replacement::UnderWay {

@@ -1,4 +1,5 @@
-//! Finds the groups that a restore has not opened yet. They serve nobody and may have no leader, but nothing is lost.
+//! Finds the Raft groups that are being restored from a backup, and are not open to clients yet. Such a group may have
+//! no leader, but that does not mean that data is lost.
 
 use super::groups::GroupOverview;
 use super::snapshot::ClusterSnapshot;
@@ -9,10 +10,10 @@ use margay_types::{GroupId, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The verbs that ask have other work, so a silent node must not hold them up for long.
+/// The timeout for asking the nodes. It is short, so that an unresponsive node does not delay the caller's main task.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The groups that are being restored. None if the nodes do not say it in time.
+/// Returns the groups that are being restored. The set is empty if the nodes do not answer in time.
 pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
     let deadline = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
     let Ok(snapshot) = ClusterSnapshot::of(&globals.addresses(), deadline) else {
@@ -23,7 +24,10 @@ pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
     closed.map(|it| it.group).collect()
 }
 
-/// One member may only have missed the opening. So the leader must say it, or else all voters that answer.
+/// Returns whether the group is still being restored.
+///
+/// A single member that says so may merely have missed the entry that opened the group. So the leader must report it,
+/// or, if there is no leader, all voters that answer.
 pub(crate) fn awaits_restore(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> bool {
     let says = |node: NodeId| {
         let mut reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);

@@ -1,4 +1,4 @@
-//! Small clusters for the tests of what is derived from a survey.
+//! Builds small clusters for the tests of code that evaluates a `ClusterSnapshot`.
 
 use super::snapshot::ClusterSnapshot;
 use margay_engine::codes::{Code, Failure};
@@ -37,7 +37,7 @@ pub(crate) fn map(groups: &[u32]) -> Map {
                 group: GroupId::new(*group),
                 incarnation: 0,
                 members: vec![ONE, TWO],
-                // Hints do not count. Only a replica that leads does.
+                // The tested code must ignore this hint, and go by the replica that reports itself as leader.
                 leader: Some(LeaderHint {
                     node: TWO,
                     term: Term::new(1),
@@ -86,7 +86,7 @@ pub(crate) fn group(group: u32, role: ReplicaRole, commit: u64, applied: u64) ->
     }
 }
 
-/// A node that answers, with these replicas. Those with the number 1 get the number of the node.
+/// Returns the answer of a node that has these replicas. A replica number of 1 is replaced with the number of the node.
 pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> NodeAnswer {
     for group in groups.iter_mut().filter(|it| it.replica.number() == 1) {
         group.replica = ReplicaNumber::new(node.number());
@@ -117,7 +117,7 @@ pub(crate) fn down() -> NodeAnswer {
     NodeAnswer::Down(failure)
 }
 
-/// A survey of two nodes with these groups.
+/// Returns a snapshot of two nodes that have these groups.
 pub(crate) fn snapshot(groups: &[u32], one: NodeAnswer, two: NodeAnswer) -> ClusterSnapshot {
     ClusterSnapshot {
         map: map(groups),

@@ -1,4 +1,7 @@
-//! How the nodes protect their connections, as `status` and `access` show it.
+//! Fetches and formats how the nodes use TLS, for `margay status` and `margay access`.
+//!
+//! A node may run two child processes that have their own certificates: a *door* (etcd proxy) and a *gateway* (JSON
+//! proxy).
 
 use super::operator_failure::endpoint_failure;
 use super::parallel::in_parallel;
@@ -15,22 +18,22 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The security of a node, for programs.
+/// The JSON output for the TLS state of a node.
 #[derive(Debug, Serialize)]
 pub(crate) struct SecurityOverview {
     pub(crate) node: u16,
-    /// Whether other machines can reach its port.
+    /// Whether the node listens on an address other than loopback, so that other hosts can reach its port.
     exposed: bool,
-    /// Whether it has TLS, and runs a door that has none.
+    /// Whether the node has TLS, but runs a door without TLS.
     plain_door: bool,
-    /// When the first certificate of its door or its gateway expires, in seconds since 1970.
+    /// The earliest expiry among the certificates of the node's door and gateway, in seconds since 1970.
     door_expiry_seconds: Option<u64>,
     #[serde(flatten)]
     pub(crate) report: SecurityReport,
 }
 
 impl SecurityOverview {
-    /// Asks the nodes that are up. One of an older version has no TLS.
+    /// Asks all nodes that are up. A node whose version does not know the request has no TLS, and gets the mode `off`.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let nodes: Vec<_> = snapshot.up().collect();
         in_parallel(&nodes, |(node, status)| {
@@ -59,14 +62,16 @@ impl SecurityOverview {
         })
     }
 
-    /// Returns when the first certificate of the node or its children expires, and whether that is a child's own.
+    /// Returns the earliest expiry among the certificates of the node and its child processes, and whether that
+    /// certificate belongs to a child.
     fn first_expiry(&self) -> Option<(u64, bool)> {
         let of_node = self.report.expiry_seconds.map(|it| (it, false));
         let of_child = self.door_expiry_seconds.map(|it| (it, true));
         of_node.into_iter().chain(of_child).min()
     }
 
-    /// A line for each mode, and one for each who speaks plain text. Nothing for a cluster on one machine without TLS.
+    /// Returns a line for each TLS mode in use, one for the earliest expiry, and one for each party that uses plain
+    /// text. Returns no lines for a cluster without TLS that listens only on loopback.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         if all
             .iter()
@@ -135,7 +140,8 @@ fn plain_line(node: u16, who: &PlainSpeaker) -> String {
     )
 }
 
-/// The failure of a request for grants or the audit, which a cluster with older rules does not know yet.
+/// Converts the error of a request about role grants or the audit log into a `Failure`. If the cluster does not know
+/// the request, the failure says that the cluster version `needed` must be put in force.
 pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
     if error.refusal() != Some(&Refusal::BadRequest) {
         return endpoint_failure(error);
@@ -145,10 +151,11 @@ pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
         .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")
 }
 
-/// Follows the grants, for a door or a gateway at which they hold for callers.
+/// Starts to track the cluster's role grants, for a door or gateway that enforces them on its clients
+/// (`--caller-roles`).
 ///
 /// # Errors
-/// No node tells them.
+/// Fails if no node supplies the grants.
 pub(crate) fn caller_roles(globals: &Globals) -> Result<Arc<Roles>, Failure> {
     Roles::follow(globals.addresses(), globals.timeout()).map_err(|error| {
         match error.refusal() == Some(&Refusal::BadRequest) {

@@ -1,4 +1,5 @@
-//! Asks nodes for the state of their founding, their door and their gateway.
+//! Asks nodes for the state of their *services*: the automatic founding of the cluster, the door (etcd proxy) and the
+//! gateway (JSON proxy).
 
 use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, Line, OperatorError};
@@ -7,10 +8,10 @@ use margay_wire::Refusal;
 use margay_wire::admin::{Map, MapNode, ServiceState, ServiceStateRequest, ServicesRequest};
 use std::collections::BTreeMap;
 
-/// Asks a node for the state of its services. For a node of 0.1.2, only the field `services` is filled in.
+/// Asks a node for the state of its services. A node of version 0.1.2 supplies only the field `services`.
 ///
 /// # Errors
-/// The node does not answer, or is older still.
+/// Fails if the node does not answer, or is older than 0.1.2.
 pub(crate) fn ask_service_state(
     line: &mut Line,
     deadline: Deadline,
@@ -19,7 +20,7 @@ pub(crate) fn ask_service_state(
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
             let mut state = ServiceState::default();
             state.services = line.ask(&ServicesRequest::default(), deadline)?;
-            // Such a node never reports that it has listened, and a founding must not wait for that for ever.
+            // Such a node cannot report `has_listened`, and the founding of a cluster would wait for that flag forever.
             state.has_listened = true;
             Ok(state)
         }

@@ -1,7 +1,11 @@
-//! Compares the settings and the doors of the nodes with each other, and the endpoints of a command with the cluster.
+//! Finds inconsistencies between the settings of the nodes, and between the endpoints of a command and the cluster.
 //!
-//! Each node can be healthy by itself while the whole is unsafe: doors serve different stores, a host has the file of
-//! another cluster, or the operator counts on a node that never joined. Only a command that asks all of them sees that.
+//! Each node can be healthy by itself while the cluster as a whole is unsafe. For example, the nodes' doors (etcd
+//! proxies) may serve different keyspaces, a host may have the configuration file of another cluster, or the operator
+//! may count on a node that never joined. Only a command that asks all nodes can see that.
+//!
+//! A node runs its door and its gateway (JSON proxy) as child processes, which are identified here by their
+//! subcommands, `etcd` and `gateway`.
 
 use super::parallel::in_parallel;
 use super::service_state::service_states;
@@ -15,10 +19,11 @@ use margay_wire::admin::{Formation, Map, NodeInfoRequest, ServiceState};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long an endpoint that is no member's address has to say which node it is.
+/// How long to wait for an endpoint that is not a member's address to identify itself. It also limits the requests of
+/// `taken_port_warning`.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Describes which nodes' doors are configured for which keyspace. Returns `None` if all have the same.
+/// Describes which nodes' doors are configured for which keyspace. Returns `None` if all doors have the same keyspace.
 pub(crate) fn door_disagreement<'a>(
     states: impl Iterator<Item = (NodeId, &'a ServiceState)>,
 ) -> Option<String> {
@@ -43,8 +48,8 @@ pub(crate) fn door_disagreement<'a>(
     })
 }
 
-/// Describes the difference between a member's setting `cluster.name`, which is empty if it is not set, and the name of
-/// its cluster. Returns `None` if there is no difference.
+/// Returns a message if a member's setting `cluster.name` differs from the actual name of its cluster. `configured` is
+/// empty if the setting is absent, which is not a mismatch.
 pub(crate) fn name_mismatch(configured: &str, actual: &str) -> Option<String> {
     (!configured.is_empty() && configured != actual).then(|| {
         format!(
@@ -54,8 +59,8 @@ pub(crate) fn name_mismatch(configured: &str, actual: &str) -> Option<String> {
     })
 }
 
-/// Returns a warning for each member whose `cluster.name` is not that of its cluster, and for each endpoint at which no
-/// member answers. The survey already reports a member that does not answer at its own address.
+/// Returns a warning for each member whose `cluster.name` is wrong, and for each endpoint at which no member answers.
+/// Endpoints that are members' own addresses are skipped, because the snapshot already reports those members as down.
 pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = Vec::new();
     for (node, status) in snapshot.up() {
@@ -86,7 +91,8 @@ pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -
     warnings
 }
 
-/// Says what answers at an endpoint. Returns `None` if it is one of the nodes in the map.
+/// Describes the node that answers at an endpoint, or says that none does. Returns `None` if it is one of the nodes in
+/// the map.
 fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<String> {
     let info = ask(endpoint, &NodeInfoRequest, deadline);
     if info.as_ref().is_ok_and(|info| {
@@ -111,7 +117,7 @@ fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<St
     }
 }
 
-/// Returns the warning that no other node runs a child process with this verb.
+/// Returns the warning that no other node has a serving child process with the subcommand `verb`.
 pub(crate) fn last_child_warning(verb: &str) -> String {
     let (code, child) = (Code::DoorDown, if verb == "etcd" { "door" } else { verb });
     format!(
@@ -119,7 +125,8 @@ pub(crate) fn last_child_warning(verb: &str) -> String {
     )
 }
 
-/// Returns the verbs of the child processes that serve on one of `nodes`, and on no other node.
+/// Returns the subcommands of the child processes that serve on one of `nodes`, and on no other node. The nodes in
+/// `also_stopped` do not count as other nodes.
 pub(crate) fn last_serving_children(
     snapshot: &ClusterSnapshot,
     nodes: &[NodeId],
@@ -129,7 +136,8 @@ pub(crate) fn last_serving_children(
         let Some((state, status)) = snapshot.services.get(&node).zip(snapshot.status(node)) else {
             return Vec::new();
         };
-        // A node of 0.1.2 names only the URL of its door, and reports an outage as a reason of `health`.
+        // A node of version 0.1.2 reports only the URL of its door. If the door is down, that shows in its health
+        // report.
         let is_older = state.services.door_url.is_some() && state.door_keyspace.is_none();
         match is_older
             && status
@@ -153,8 +161,8 @@ pub(crate) fn last_serving_children(
     last
 }
 
-/// Returns a warning if a door is to serve one of these keyspaces, and another program has the port of a door, or a
-/// node cannot be asked about its port.
+/// Returns a warning if an etcd may still be running beside a door that is configured for one of `keyspaces`. That is
+/// suspected if another program listens on the port of a door, or if a node does not answer.
 pub(crate) fn taken_port_warning(
     map: &Map,
     keyspaces: &[&str],

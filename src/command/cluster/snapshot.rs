@@ -1,16 +1,18 @@
-//! Asks all nodes of a cluster in parallel for their state.
+//! Collects the state of a cluster by asking all its nodes in parallel. The result is a `ClusterSnapshot`, which has
+//! nothing to do with Raft's snapshots.
 //!
 //! ```text
-//!   any endpoint ──> map ──> each node in the map: its whole state in pages, and its own map
-//!                             └─ or the reason why there is none: the node is down
+//!   any endpoint ──> map ──> each node in the map: its state (in pages) and its own map,
+//!                            or the reason why the node counts as down
 //! ```
 //!
-//! A map is as new as the replica of group 0 that it comes from. The newest of all maps is used. An older one may lack
-//! a group that was just created, and then nobody would notice that it has no leader.
+//! The *map* lists the nodes, keyspaces and groups of the cluster. A node's map is only as recent as its replica of
+//! group 0 (the metadata group), so the newest of all maps is used. An older map may lack a group that was just
+//! created, and it would then go unnoticed if that group had no leader.
 //!
-//! A node that answers only at an endpoint, such as a forwarded port, is asked there.
+//! A node that answers only at one of the endpoints, for example through a forwarded port, is contacted there.
 //!
-//! A silent node uses up at most half of the remaining time, and does not delay the other nodes.
+//! An unresponsive node uses up at most half of the remaining time, and does not delay the requests to the other nodes.
 
 use super::history_conflicts::{HistoryConflict, compare_histories, history_at};
 use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
@@ -29,7 +31,7 @@ use margay_wire::admin::{
 };
 use std::collections::BTreeMap;
 
-/// Number of groups in one answer.
+/// The maximum number of groups in one page of a node's state.
 const PAGE_GROUPS: u32 = 1024;
 
 /// The state of a cluster.
@@ -39,29 +41,32 @@ pub(crate) struct ClusterSnapshot {
     pub(crate) map: Map,
     /// The state of each node in the map.
     pub(crate) answers: BTreeMap<NodeId, NodeAnswer>,
-    /// The endpoints of the nodes that do not answer at their own addresses.
+    /// For each node that does not answer at its own address, the endpoint at which it answers.
     pub(super) alternate_addresses: BTreeMap<NodeId, String>,
-    /// Endpoints of this cluster that have another history.
+    /// The endpoints that belong to this cluster, but disagree with its nodes about which forced recoveries have
+    /// happened.
     pub(super) history_conflicts: Vec<HistoryConflict>,
-    /// The links and open changes of the nodes that answer, unless they are too old to tell.
+    /// Each answering node's report on its connections and on pending changes of voters. Nodes of older versions are
+    /// missing.
     pub(super) quorums: BTreeMap<NodeId, QuorumsReport>,
-    /// The settings and the doors of the nodes that answer, unless they are too old to tell.
+    /// Each answering node's report on its cluster settings and its door (etcd proxy). Nodes of older versions are
+    /// missing.
     pub(crate) services: BTreeMap<NodeId, ServiceState>,
-    /// The newest table of nodes that one of them has.
+    /// The newest node table that any node has. It holds the state of each node, such as joining, draining or gone.
     pub(super) table: Option<NodeTable>,
 }
 
 /// The state of a node.
 #[derive(Clone, Debug)]
 pub(crate) enum NodeAnswer {
-    /// The node answers.
+    /// The node answered with this state.
     Up(Box<Status>),
-    /// The node does not answer, or another one answers at its address. This is the reason.
+    /// The node does not answer, or another node answers at its address. The failure gives the reason.
     Down(Failure),
 }
 
 impl ClusterSnapshot {
-    /// Asks the nodes that have answered what they use.
+    /// Asks the nodes that are up for their memory and disk usage.
     pub(crate) fn usage(&self) -> Usage {
         Usage::ask(
             &self
@@ -71,15 +76,16 @@ impl ClusterSnapshot {
         )
     }
 
-    /// [`Self::of`] with the endpoints and the whole timeout of a verb.
+    /// Calls [`Self::of`] with the endpoints and the full timeout of the global options.
     pub(crate) fn ask(globals: &Globals) -> Result<Self, Failure> {
         Self::of(&globals.addresses(), globals.deadline())
     }
 
-    /// Asks the endpoints for the map, and then each node in it for its state.
+    /// Asks the endpoints for the map, and then each node in the map for its state.
     ///
     /// # Errors
-    /// Why no endpoint knows the cluster. A node that cannot be reached is not an error, but counts as down.
+    /// Fails if no endpoint supplies the map, or if the nodes deny access. An unreachable node is not an error, but
+    /// counts as down.
     pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
         let mut snapshot = Self::collect_with(endpoints, deadline, all_pages)?;
         snapshot.ask_for_quorums(deadline.share(2));
@@ -87,7 +93,8 @@ impl ClusterSnapshot {
         Ok(snapshot)
     }
 
-    /// The same, but asks only for the replicas of one group.
+    /// Takes a partial snapshot, which asks each node only about one group. The fields `quorums`, `services`, `table`
+    /// and `history_conflicts` stay empty.
     ///
     /// # Errors
     /// See [`Self::of`].
@@ -120,7 +127,7 @@ impl ClusterSnapshot {
             let ask_node = |node: &MapNode| -> Result<_, OperatorError> {
                 let address = &addresses[&node.node];
                 let status = status(address, node_deadline)?;
-                // The node's state is used even without its map.
+                // The node's state is used even if the request for its map fails.
                 Ok((status, ask(address, &MapRequest, node_deadline).ok()))
             };
             for (node, answer) in nodes.iter().zip(in_parallel(&nodes, ask_node)) {
@@ -137,7 +144,7 @@ impl ClusterSnapshot {
             }
             addresses.retain(|node, at| asked_map.node(*node).is_some_and(|it| it.address != *at));
             alternate_addresses = addresses;
-            // A node that was replaced is asked again where it is now.
+            // If the newer map has another address for a node, as after a replacement, ask the node again there.
             let address = |map: &Map, node| map.node(node).map(|node| node.address.clone());
             answers.retain(|node, _| address(&asked_map, *node) == address(&map, *node));
         }
@@ -156,7 +163,8 @@ impl ClusterSnapshot {
         Ok(snapshot)
     }
 
-    /// A node that does not say whom it hears counts as down: nothing may be concluded from its silence.
+    /// Fills in `quorums`, `services` and `table`. A node that fails to answer is marked as down, because a missing
+    /// report must not be taken to mean that its connections work.
     fn ask_for_quorums(&mut self, deadline: Deadline) {
         let nodes: Vec<(NodeId, String)> = self
             .up()
@@ -189,10 +197,11 @@ impl ClusterSnapshot {
         self.table = (!tables.is_empty()).then(|| newest_table(&tables));
     }
 
-    /// Takes what answers at an address for this node, which the map may still have elsewhere.
+    /// Replaces the answer of `node` with the state of the node at `address`. The map may still have another address
+    /// for it.
     ///
     /// # Errors
-    /// Why nothing answers there.
+    /// Fails if no node answers at `address`.
     pub(crate) fn refresh_node_at(
         &mut self,
         node: NodeId,
@@ -205,17 +214,18 @@ impl ClusterSnapshot {
         Ok(())
     }
 
-    /// The nodes of the table that are not gone.
+    /// Returns the rows of the node table, except those of nodes that are gone from the cluster.
     pub(crate) fn member_rows(&self) -> impl Iterator<Item = &NodeRow> {
         self.table.iter().flat_map(NodeTable::members)
     }
 
-    /// Does a node that answers have a live connection to this one?
+    /// Returns whether any answering node has recently heard from `node`.
     pub(crate) fn is_heard(&self, node: NodeId) -> bool {
         self.quorums.values().any(|it| it.heard.contains(&node))
     }
 
-    /// Every certificate may read the map. One without a role must not be told that all nodes are down.
+    /// Fails if no node is up and some node has denied access. Any certificate may read the map, but reading a node's
+    /// state needs a role. A user without that role must not be told that all nodes are down.
     fn require_access(&self) -> Result<(), Failure> {
         let is_up = |it: &NodeAnswer| matches!(it, NodeAnswer::Up(_));
         if self.answers.values().any(is_up) {
@@ -226,8 +236,10 @@ impl ClusterSnapshot {
         denial.cloned().map_or(Ok(()), Err)
     }
 
-    /// Two data directories may have one number: after a replacement, or a recovery that did not know the first. Only
-    /// the newest map says which one counts.
+    /// Marks a node as down if its incarnation (the id of its data directory) differs from the one in the map.
+    ///
+    /// Two data directories can have the same node number, after a replacement or after a forced recovery that did not
+    /// know of the first directory. Only the newest map says which of them is the member.
     fn check_incarnations(&mut self) {
         for node in &self.map.nodes {
             let answering = self.status(node.node).map(|it| it.incarnation);
@@ -240,8 +252,11 @@ impl ClusterSnapshot {
         }
     }
 
-    /// A node that answers only at an endpoint was started with another `listen`, or its port is forwarded. In the
-    /// second case the addresses of the other nodes may not work from here, either.
+    /// Examines the nodes that answer only at an endpoint, and not at their own address. There are two causes:
+    ///
+    /// * The node was started with a wrong `listen` setting. It is marked as down.
+    /// * The node's port is forwarded. Then the addresses of the other nodes may not work from this host either, so the
+    ///   nodes that did not answer are marked as out of reach.
     fn check_alternate_addresses(&mut self, deadline: Deadline) {
         let mut is_outside = false;
         for (node, endpoint) in &self.alternate_addresses {
@@ -267,7 +282,8 @@ impl ClusterSnapshot {
         }
     }
 
-    /// Asks the endpoints that are not in the map.
+    /// Asks the endpoints that lead to no node of the map for their history (their list of forced recoveries), and
+    /// compares it with the history of a member.
     fn find_history_conflicts(
         &self,
         endpoints: &[String],
@@ -297,19 +313,19 @@ impl ClusterSnapshot {
         history_conflicts.into_iter().flatten().collect()
     }
 
-    /// Where a node is asked: at its own address, or at the endpoint that leads to it.
+    /// Returns the address at which to contact a node: its own address, or the endpoint that leads to it.
     pub(crate) fn contact_address<'a>(&'a self, node: &'a MapNode) -> &'a str {
         self.alternate_addresses
             .get(&node.node)
             .unwrap_or(&node.address)
     }
 
-    /// Whether a node may be well although it does not answer, because no forwarded port leads to it.
+    /// Returns whether the node may be healthy although it does not answer, because no forwarded port leads to it.
     pub(crate) fn is_out_of_reach(&self, node: NodeId) -> bool {
         self.failure(node).map(Failure::code) == Some(Code::OutOfReach)
     }
 
-    /// The nodes that answer, with their states.
+    /// Returns the nodes that answer, with their states.
     pub(crate) fn up(&self) -> impl Iterator<Item = (&MapNode, &Status)> {
         let status = |node: &MapNode| self.status(node.node);
         self.map
@@ -318,7 +334,7 @@ impl ClusterSnapshot {
             .filter_map(move |node| Some((node, status(node)?)))
     }
 
-    /// The state of a node; `None` when it does not answer.
+    /// Returns the state of a node, or `None` if it is down.
     pub(crate) fn status(&self, node: NodeId) -> Option<&Status> {
         match self.answers.get(&node)? {
             NodeAnswer::Up(status) => Some(status),
@@ -326,7 +342,7 @@ impl ClusterSnapshot {
         }
     }
 
-    /// Why a node does not answer; `None` when it does.
+    /// Returns why a node counts as down, or `None` if it is up.
     pub(crate) fn failure(&self, node: NodeId) -> Option<&Failure> {
         match self.answers.get(&node)? {
             NodeAnswer::Up(_) => None,
@@ -334,7 +350,7 @@ impl ClusterSnapshot {
         }
     }
 
-    /// The address of a node, or its id if the map does not contain it.
+    /// Returns the address of a node, or the text `node N` if the map does not contain it.
     pub(crate) fn address(&self, node: NodeId) -> String {
         match self.map.node(node) {
             Some(known) => known.address.clone(),
@@ -343,7 +359,7 @@ impl ClusterSnapshot {
     }
 }
 
-/// `None` from a node that does not know the request.
+/// Turns the refusal of a node whose version does not know the request into `Ok(None)`.
 fn unless_too_old<T>(answer: Result<T, OperatorError>) -> Result<Option<T>, OperatorError> {
     match answer {
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
@@ -380,8 +396,8 @@ fn classify_answer(map: &Map, node: &MapNode, answer: Result<Status, OperatorErr
     }
 }
 
-/// Why the node that answers at this address is another one; `None` if it is the right one. Its directory may have been
-/// formatted again, or its port may now belong to something else.
+/// Returns a failure if the process that answers at the node's address is not that node. For example, the data
+/// directory may have been formatted again, or another node may have taken the port.
 fn identity_mismatch(map: &Map, node: &MapNode, status: &Status) -> Option<Failure> {
     let failure = |code| Failure::new(code).with("node", &node.address);
     match &status.formation {

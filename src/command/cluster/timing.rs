@@ -1,4 +1,4 @@
-//! The timeouts that the nodes go by, and whether they use leases, as `status` shows them.
+//! Fetches and formats the election timeout of each node, and whether the node uses leader leases, for `margay status`.
 
 use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
@@ -8,19 +8,19 @@ use margay_wire::admin::{Leases, MapNode, TimingRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The timeouts of a node, for programs.
+/// The JSON output for the timing of a node.
 #[derive(Debug, Serialize)]
 pub(crate) struct TimingOverview {
     node: u16,
     election_timeout_ms: u64,
     heartbeat_ms: u64,
     leases: bool,
-    /// Why it uses no leases; null if it does.
+    /// The reason why the node uses no leases; null if it uses them.
     leases_off_because: Option<&'static str>,
 }
 
 impl TimingOverview {
-    /// Asks the nodes that are up. Those of older versions are left out.
+    /// Asks all nodes that are up. Nodes that fail to answer, such as those of older versions, are omitted.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
         let answers = in_parallel(&nodes, |node| {
@@ -46,7 +46,7 @@ impl TimingOverview {
         answers.into_iter().flatten().collect()
     }
 
-    /// One line if all nodes agree. Otherwise each line names its nodes.
+    /// Returns one line if all nodes agree. Otherwise returns a line for each variant, naming its nodes.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         let line = |it: &Self| {
             let because = it.leases_off_because;
@@ -61,7 +61,8 @@ impl TimingOverview {
     }
 }
 
-/// Each different line once. It names its nodes, unless all `node_count` have it.
+/// Merges identical lines from different nodes. Each resulting line names its nodes, unless it came from all
+/// `node_count` nodes.
 pub(super) fn by_nodes(
     lines: impl Iterator<Item = (u16, String)>,
     node_count: usize,

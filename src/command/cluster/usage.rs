@@ -1,4 +1,4 @@
-//! The memory and the disk of each node, and how full each keyspace is.
+//! Fetches and formats the memory and disk usage of each node, and how full each keyspace is.
 
 use super::parallel::in_parallel;
 
@@ -12,37 +12,37 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The time for the nodes to answer. No verb fails for one that does not.
+/// The timeout for the nodes' answers. A node that misses it is omitted, and does not make the subcommand fail.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most keyspaces that `status` names.
+/// The maximum number of keyspaces that `margay status` names.
 const KEYSPACES_NAMED_MAX: usize = 5;
 
-/// What the nodes that have answered use. Those of an older version do not tell.
+/// The usage reports of the nodes that answered. Nodes of older versions do not report their usage.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     nodes: BTreeMap<NodeId, UsageReport>,
-    /// Of the largest replica of each group.
+    /// For each group, the usage of its largest replica.
     groups: BTreeMap<GroupId, GroupUsage>,
 }
 
-/// What a node uses, for programs.
+/// The JSON output for the usage of a node.
 #[derive(Debug, Serialize)]
 pub(crate) struct NodeUsage {
     node: u16,
     memory_used_bytes: Option<u64>,
     memory_limit_bytes: Option<u64>,
     log_bytes: u64,
-    /// How much more its logs take before they refuse commands.
+    /// How many more bytes the node's logs can take before they refuse commands.
     disk_room_bytes: Option<u64>,
 }
 
-/// How full a keyspace is, for programs.
+/// The JSON output for the usage of a keyspace.
 #[derive(Debug, Serialize)]
 pub(crate) struct KeyspaceUsage {
     name: String,
-    /// Of one replica of each group.
+    /// The total size of the keyspace's state, counting one replica of each group.
     state_bytes: u64,
-    /// How much of its limit the fullest group uses.
+    /// The percentage of its limit that the fullest group uses.
     full_percent: Option<u16>,
 }
 
@@ -54,7 +54,7 @@ pub(super) struct FreeCapacity {
 }
 
 impl Usage {
-    /// Asks the nodes of a map.
+    /// Asks all nodes of the cluster map for their usage.
     pub(crate) fn of_map(map: &Map) -> Self {
         Self::ask(
             &map.nodes
@@ -89,14 +89,14 @@ impl Usage {
         self.groups.get(&group)
     }
 
-    /// Does this node have the state of the group in its memory?
+    /// Returns whether the node has the state of the group in its memory.
     pub(super) fn has(&self, node: NodeId, group: GroupId) -> bool {
         self.nodes
             .get(&node)
             .is_some_and(|it| it.groups.iter().any(|it| it.group == group))
     }
 
-    /// What a node does not tell has no limit.
+    /// Returns the free memory and disk space of a node. A resource that the node has not reported counts as unlimited.
     pub(super) fn free_capacity(&self, node: NodeId) -> FreeCapacity {
         let report = self.nodes.get(&node);
         let memory = report
@@ -119,7 +119,7 @@ impl Usage {
         self.nodes.iter().map(node).collect()
     }
 
-    /// `None` if no node has the state of any of its groups.
+    /// Returns the usage of a keyspace, or `None` if no node has the state of any of its groups.
     pub(crate) fn keyspace(&self, keyspace: &Keyspace) -> Option<KeyspaceUsage> {
         let groups = || keyspace.groups.iter().filter_map(|it| self.group(*it));
         groups().next().map(|_| KeyspaceUsage {
@@ -142,7 +142,7 @@ impl NodeUsage {
         self.node
     }
 
-    /// `node 1   memory 470 MiB of 512 MiB (91 %)   log 1.2 GiB, free_capacity for 30 GiB more`.
+    /// Formats the usage as in `node 1   memory 470 MiB of 512 MiB (91 %)   log 1.2 GiB, room for 30 GiB more`.
     pub(crate) fn line(&self) -> String {
         let memory = self
             .memory_used_bytes
@@ -169,7 +169,8 @@ impl NodeUsage {
 }
 
 impl KeyspaceUsage {
-    /// A line for each of the largest keyspaces, and for those that are over half full.
+    /// Returns a line for each of up to `KEYSPACES_NAMED_MAX` keyspaces, and a line that counts the rest. Keyspaces
+    /// that are more than half full come first, and then the largest. Empty keyspaces are omitted.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         let mut filled: Vec<&Self> = all.iter().filter(|it| it.state_bytes > 0).collect();
         filled.sort_by_key(|it| std::cmp::Reverse((it.full_percent > Some(50), it.state_bytes)));
@@ -188,7 +189,7 @@ impl KeyspaceUsage {
     }
 }
 
-/// `62 MiB, 97 % of its limit`.
+/// Formats a size as in `62 MiB, 97 % of its limit`.
 pub(crate) fn size_text(state_bytes: u64, percent: Option<u16>) -> String {
     rough_size(state_bytes)
         + &percent

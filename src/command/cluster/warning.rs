@@ -1,5 +1,7 @@
-//! What an operator should know although everything serves. It is no reason of `health`: a cluster for tests may live
-//! in memory, and a drain may be intended.
+//! Finds risks that an operator should know about, although the cluster serves normally.
+//!
+//! A warning does not make `margay health` fail, because the situation may be intended. For example, a test cluster may
+//! keep its data only in memory, and a node may be drained for maintenance.
 
 use super::groups::GroupOverview;
 use super::outage::outage;
@@ -15,15 +17,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// A verb that has done its work spends at most this long on finding its warnings.
+/// The maximum time that a subcommand spends on finding warnings after it has done its work.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A risk on one node, or in the zone of that node.
+/// A risk that concerns one node, or the zone of that node.
 #[derive(Debug, Serialize)]
 pub(crate) struct Warning {
     code: u16,
     title: &'static str,
-    /// 0 for an endpoint that is no node of the cluster.
+    /// The number of the node, or 0 for an endpoint that is not a node of the cluster.
     node: u16,
     address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,8 +62,8 @@ impl Warning {
             .collect()
     }
 
-    /// Prints a warning for each keyspace that has too few replicas. The verb that calls this has succeeded already, so
-    /// a cluster that does not answer is no error.
+    /// Prints a warning for each keyspace that has too few voters. The calling subcommand has already succeeded, so it
+    /// is not an error if the cluster does not answer.
     pub(crate) fn print_shortages(console: &Console, globals: &Globals) {
         let deadline = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
         if let Ok(snapshot) = ClusterSnapshot::of(&globals.addresses(), deadline) {
@@ -79,12 +81,13 @@ impl Warning {
             .collect()
     }
 
+    /// Returns a warning for each zone whose failure would stop groups that a better placement could protect.
     fn of_zones(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         for NodeRow { zone, node, .. } in snapshot.member_rows().filter(|it| !it.zone.is_empty()) {
             zones.entry(zone).or_default().push(*node);
         }
-        // Is there a placement in which no zone has more than a minority?
+        // An outage is avoidable if the voters can be placed so that no zone has more than a minority of them.
         let is_avoidable = |group| {
             let at = groups.binary_search_by_key(&group, |it| it.group);
             let voters = at.map_or(0, |at| groups[at].voters().count());
@@ -97,7 +100,8 @@ impl Warning {
                     >= voters
         };
         let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
-            // The others stop because a voter is unwell, which has a reason of its own.
+            // Count only groups that have too few voters outside the zone. The other groups would stop because a voter
+            // is unhealthy, which is reported separately.
             let outages = outage(snapshot, groups, nodes, |_, _| true).into_iter();
             let misplaced = outages.filter(|it| {
                 it.left.len() + it.lacking.len() < it.needed && is_avoidable(it.group)
@@ -119,7 +123,7 @@ impl Warning {
         zones.iter().filter_map(warning).collect()
     }
 
-    /// Returns a warning about an endpoint that is no node of the cluster.
+    /// Returns a warning about an endpoint that is not a node of the cluster.
     pub(super) fn of_endpoint(code: Code, endpoint: &str, text: String) -> Self {
         Self {
             code: code.number(),

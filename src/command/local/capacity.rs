@@ -1,4 +1,5 @@
-//! How many shards the disk and the limit of open files carry. A start and the checks use the same code.
+//! Determines how many shards (threads with a log of their own) the free disk space and the limit of open files allow.
+//! A starting node and `margay check` both use this code.
 
 use super::placement::{PlacementError, placements};
 use crate::terminal::counted;
@@ -13,14 +14,15 @@ use std::path::{self, Path};
 /// The shards of a node, fitted to its host.
 pub(crate) struct ShardPlan {
     pub(crate) shards: Vec<ShardPlacement>,
-    /// Why `auto` takes fewer shards than the cores allow.
+    /// The reason why the setting `auto` yields fewer shards than the cores allow, if it does.
     pub(crate) fewer_because: Option<String>,
-    /// Why the first start cannot make the logs.
+    /// The error if the disk is too small for the logs that the first start must create.
     pub(crate) shortage: Option<PlacementError>,
 }
 
 impl ShardPlan {
-    /// A directory that has its logs keeps them all, even on a full disk.
+    /// Plans the shards. `fixed_count` is the number of shards of a data directory that already has its logs. Such a
+    /// directory keeps all its shards, even on a full disk.
     pub(crate) fn new(
         config: &Config,
         host: &HostCores,
@@ -41,7 +43,7 @@ impl ShardPlan {
             this.limit("the limit of open files", |count| {
                 descriptor_shares_reserving(limits, count, reserved).is_ok()
             });
-            // The other half is for data.
+            // The empty logs may take half of the free space, which leaves the other half for data.
             this.limit("the free disk space", |count| {
                 count as u64 * log_bytes <= available(count) / 2
             });
@@ -61,6 +63,7 @@ impl ShardPlan {
         Ok(this)
     }
 
+    /// Reduces the number of shards to the highest count that `fits`, but not below one, and records `cause`.
     fn limit(&mut self, cause: &str, fits: impl Fn(usize) -> bool) {
         let count = (1..=self.shards.len()).rfind(|it| fits(*it)).unwrap_or(1);
         if count < self.shards.len() {
@@ -73,7 +76,8 @@ impl ShardPlan {
     }
 }
 
-/// The room for new logs. What an interrupted first start has left of them is removed before they are made.
+/// Returns the disk space that is available for new logs, if it is known. Log files left by an interrupted first start
+/// count as available, because they are removed before the logs are created.
 fn available_bytes(data: &Path, log_count: usize) -> Option<u64> {
     let data = path::absolute(data).ok()?;
     let disk = data

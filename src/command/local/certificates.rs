@@ -1,8 +1,10 @@
-//! The files of certificates on this host: makes them in one folder, and warns of what leaves a node open.
+//! Creates a certificate authority and issues certificates from it, all in one folder on this host. Also warns of
+//! settings that leave a node unprotected.
 //!
 //! ```text
-//!   ca.crt  ca.key        the authority: all need the first, and only this folder the second
-//!   NAME.crt  NAME.key    a node, or a client
+//!   ca.crt                the authority's certificate, which all nodes and clients need
+//!   ca.key                the authority's key, which is needed only in this folder
+//!   NAME.crt  NAME.key    the certificate and key of a node or a client
 //! ```
 
 use crate::terminal::file_failure;
@@ -16,30 +18,31 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::NamedTempFile;
 
-/// The name of the authority's files.
+/// The file name of the authority's certificate and key, without the extension.
 pub(crate) const AUTHORITY: &str = "ca";
 
-/// Every node is reached at these, too: commands on its own host ask 127.0.0.1.
+/// The hosts that are added to every node certificate, because commands on the node's own host connect to 127.0.0.1.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// A folder of certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CertificateFolder(pub(crate) PathBuf);
 
-/// Whose certificate is wanted.
+/// The kind of party that a certificate is issued to.
 #[derive(Clone, Copy)]
 pub(crate) enum Holder<'a> {
-    /// A node of this cluster, or else of that of the authority.
+    /// A node of the named cluster. `None` means the cluster that the authority's certificate names.
     Node(Option<&'a str>),
     Client,
 }
 
-/// The time of so many days.
+/// Converts a number of days into a `Duration`.
 pub(crate) fn days(count: u16) -> Duration {
     Duration::from_hours(24 * u64::from(count))
 }
 
-/// What lets others in although they have no certificate.
+/// Returns warnings about settings that give access without a valid certificate: a port beyond loopback that does not
+/// require TLS, and a key file that every user can read.
 pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> + use<> {
     let mode = config.security.as_ref().map_or("off", |it| it.mode.name());
     let is_open = mode != "required" && !config.listen.ip().to_canonical().is_loopback();
@@ -61,18 +64,18 @@ pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> 
 }
 
 impl CertificateFolder {
-    /// The files of a certificate and of its key.
+    /// Returns the paths of the certificate and the key with this name.
     pub(crate) fn files(&self, name: &str) -> [PathBuf; 2] {
         ["crt", "key"].map(|end| self.0.join(format!("{name}.{end}")))
     }
 
-    /// The file of these that exists, if one does.
+    /// Returns the path of the certificate or the key with this name, if either exists.
     pub(crate) fn existing_file(&self, name: &str) -> Option<PathBuf> {
         let mut files = self.files(name).into_iter();
         files.find(|it| it.symlink_metadata().is_ok())
     }
 
-    /// Makes the folder if it is missing, and an authority in it.
+    /// Creates the folder if it is missing, and a new authority in it that is valid for `time`.
     pub(crate) fn init(&self, cluster: &str, time: Duration) -> Result<IssuedCertificate, Failure> {
         let made = DirBuilder::new()
             .recursive(true)
@@ -84,7 +87,8 @@ impl CertificateFolder {
         Ok(issued)
     }
 
-    /// Makes a certificate, in the place of one of this name. It ends with its authority at the latest.
+    /// Issues and saves a certificate, replacing any existing one with this name. The certificate is valid for `time`,
+    /// but expires no later than the authority.
     pub(crate) fn issue(
         &self,
         holder: Holder<'_>,
@@ -113,7 +117,8 @@ impl CertificateFolder {
         Ok(issued)
     }
 
-    /// Both files are whole before either gets its name, and the key is never readable by others.
+    /// Writes the certificate and the key. Both files are complete and synced before either is renamed into place, and
+    /// the key is never readable by other users.
     fn save(&self, name: &str, issued: &IssuedCertificate) -> Result<(), Failure> {
         let write = |text: &str, mode: u32| -> io::Result<NamedTempFile> {
             let mut file = NamedTempFile::new_in(&self.0)?;

@@ -1,24 +1,28 @@
-//! Checks a data directory as a whole: whether it is blank, belongs to a node, and can be used.
+//! Lists the files of a node's data directory, and checks whether a directory is empty or belongs to a node.
+//!
+//! Several files concern the *door*, which is the etcd proxy that a node can run, and its *store*, which is the
+//! keyspace that the door serves. A store is identified by the number of its Raft group. A *blank* node is formatted,
+//! but belongs to no cluster yet.
 //!
 //! ```text
-//!   <data>/manifest.a  manifest.b      the identity of the node
-//!   <data>/manifest.new                an unfinished copy, left when `format` was interrupted
-//!   <data>/nodes.a  nodes.b            the nodes of its cluster, once they have changed
-//!   <data>/lock                        locked by the process that uses the directory
-//!   <data>/lock.*                      says through which mount that process came
-//!   <data>/probe                       tests the disk when a server starts, and is deleted
-//!   <data>/contacted-by-member         a member of a cluster has contacted this blank node, so it founds none
-//!   <data>/creates-store               the door may create the first, empty store of the cluster being founded
-//!   <data>/opened-store                the group of the store for which the door was last started
-//!   <data>/store-refused-by            a store that has not opened yet, and the nodes that objected to it
-//!   <data>/awaits-import               an etcd may have had the port of a door, so no empty store is created
-//!   <data>/port-taken-<port>           the group of the store that the door must not serve in its place
-//!   <data>/log-<id>/                   one log per shard
-//!   <data>/lost+found                  belongs to the file system, if the directory is a mount point
+//!   <data>/manifest.a  manifest.b   the identity of the node
+//!   <data>/manifest.new             an unfinished copy, left when `format` was interrupted
+//!   <data>/nodes.a  nodes.b         the table of the cluster's nodes, once they have changed
+//!   <data>/lock                     locked by the process that uses the directory
+//!   <data>/lock.*                   identifies the mount through which that process uses it
+//!   <data>/probe                    a temporary file that tests the disk when a server starts
+//!   <data>/contacted-by-member      a cluster has contacted this blank node, so it must not found another
+//!   <data>/creates-store            the door may create the first, empty store of the cluster being founded
+//!   <data>/opened-store             the store for which the door was last started
+//!   <data>/store-refused-by         a store that no door has served yet, and the nodes that object to it
+//!   <data>/awaits-import            an etcd may have used the port of a door, so no empty store is created
+//!   <data>/port-taken-<port>        another program used this port; names the store that must not be served
+//!   <data>/log-<id>/                one log per shard
+//!   <data>/lost+found               belongs to the file system, if the directory is a mount point
 //! ```
 //!
-//! Everything else is foreign, such as a core dump, notes or `nohup.out`. It is reported at each start, and not
-//! changed.
+//! Any other file is *foreign*, for example a core dump, notes or `nohup.out`. Foreign files are reported at each
+//! start, and left unchanged.
 
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::is_lock_marker;
@@ -28,38 +32,41 @@ use std::path::Path;
 
 /// The runtime locks this file, so that only one process at a time uses the directory.
 pub(crate) const LOCK_FILE: &str = "lock";
-/// The two copies of a node's manifest.
+/// The two copies of the manifest, which holds the node's identity.
 pub(crate) const MANIFEST_FILES: [&str; 2] = ["manifest.a", "manifest.b"];
 /// The two copies of the table of nodes.
 const NODES_FILES: [&str; 2] = ["nodes.a", "nodes.b"];
-/// An unfinished copy. It is renamed when it is durable.
+/// A copy of the manifest that is being written. It is renamed once it is durable.
 pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
-/// The runtime uses this file to test the disk. It is left when a start is interrupted, and the next start overwrites
+/// The file with which the runtime tests the disk. An interrupted start leaves it behind, and the next start overwrites
 /// it.
 const PROBE_FILE: &str = "probe";
-/// Names the cluster whose member has contacted this node while it was blank.
+/// The file that names the cluster whose member contacted this node while the node was blank.
 pub(crate) const CONTACTED_FILE: &str = "contacted-by-member";
-/// Exists from the first start of a founder with a door, until the door has a store or the time to found is over.
+/// The file that permits a founding node to create an empty store. It exists from the first start of such a node with a
+/// door, until the door has a store or the deadline for the founding has passed.
 pub(crate) const CREATES_STORE_FILE: &str = "creates-store";
-/// Holds the group of the store for which the node has last started its door.
+/// The file that holds the group of the store for which the node last started its door.
 pub(crate) const OPENED_STORE_FILE: &str = "opened-store";
-/// Holds the group of a store that no door has served yet, followed by the nodes that objected to its opening.
+/// The file that holds the group of a store that no door has served yet, followed by the nodes that objected to serving
+/// it.
 pub(crate) const REFUSED_BY_FILE: &str = "store-refused-by";
-/// By this file a node remembers that the data of an etcd may be to come.
+/// The file that records that the data of an etcd may still have to be imported.
 pub(crate) const AWAITS_IMPORT_FILE: &str = "awaits-import";
-/// Followed by a port of the door that another program had.
+/// The start of the name of a file that records that another program used a port of the door. The port number follows.
 pub(crate) const PORT_TAKEN_PREFIX: &str = "port-taken-";
-/// Belongs to the file system.
+/// The folder that the file system creates at a mount point.
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
-/// The extension of segments, which are in the folders of logs.
+/// The extension of segment files, which belong inside the folder of a log.
 const SEGMENT: &str = "segment";
-/// Most names in a message. The others are only counted.
+/// The maximum number of file names in a message. Further files are only counted.
 const NAMES_MAX: usize = 5;
 
-/// Creates the directory if it is missing, and checks that it is empty.
+/// Creates the directory if it is missing, and checks that it is empty. Lock files, `lost+found` and an unfinished
+/// manifest are ignored.
 ///
 /// # Errors
-/// `DirectoryNotEmpty` with the names of its files, or the error of the file system.
+/// Returns `DirectoryNotEmpty` with the names of the files, or the error of the file system.
 pub(crate) fn require_empty(directory: &Path) -> Result<(), Failure> {
     fs::create_dir_all(directory).map_err(|error| failed(directory, &error))?;
     let names = names(directory)?;
@@ -83,7 +90,7 @@ pub(crate) fn require_empty(directory: &Path) -> Result<(), Failure> {
         .remedy(remedy))
 }
 
-/// Whether the directory has a node's manifest, readable or not.
+/// Returns whether the directory has a node's manifest, readable or not.
 pub(crate) fn has_manifest(directory: &Path) -> bool {
     MANIFEST_FILES
         .iter()
@@ -93,7 +100,8 @@ pub(crate) fn has_manifest(directory: &Path) -> bool {
 /// Checks that the directory belongs to a node. Returns a note about foreign files, if there are any.
 ///
 /// # Errors
-/// `NotFormatted`, `ForeignFile` if it is the folder of a single log, or the error of the file system.
+/// Returns `NotFormatted` if there is no manifest, `ForeignFile` if the directory is the folder of a single log, or the
+/// error of the file system.
 pub(crate) fn require_formatted(directory: &Path) -> Result<Option<String>, Failure> {
     if matches!(directory.try_exists(), Ok(false)) {
         return Err(not_formatted(directory));
@@ -125,7 +133,7 @@ pub(crate) fn require_formatted(directory: &Path) -> Result<Option<String>, Fail
     Ok((!foreign.is_empty()).then(note))
 }
 
-/// Converts an error of the file system into one with a code.
+/// Converts an error of the file system into a `Failure` with a message code and a remedy.
 pub(crate) fn failed(path: &Path, error: &io::Error) -> Failure {
     let failure = |code| Failure::new(code).with("path", path.display());
     if error.kind() == ErrorKind::PermissionDenied {

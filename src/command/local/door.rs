@@ -1,4 +1,5 @@
-//! What the gateway and the etcd door share: who may reach them, and how they begin and stop.
+//! Code that the etcd proxy and the JSON gateway share: their options for TLS and memory, binding their port, and
+//! handling signals. In this file, *door* means either of these servers, and *callers* are their clients.
 
 use super::runtime_failure;
 
@@ -17,7 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a door needs besides its budget.
+/// The memory that a door process needs in addition to the budget for its callers.
 pub(crate) const PROCESS_BYTES: u64 = 128 << 20;
 
 /// Who may reach a door, and how much its callers may use.
@@ -53,10 +54,10 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Checks the address to listen on.
+    /// Checks that it is safe to listen on `address`, and returns it.
     ///
     /// # Errors
-    /// Other machines could reach it, and the user has not agreed to that.
+    /// Returns `DoorExposed` if other hosts could connect without a client certificate, unless `--insecure` is given.
     pub(crate) fn check_listen_address(&self, address: SocketAddr) -> Result<SocketAddr, Failure> {
         if self.insecure
             || self.trusted_ca_file.is_some()
@@ -74,7 +75,7 @@ impl Admission {
             .remedy("or add --insecure if you trust the whole network"))
     }
 
-    /// Raises the limit of open files as far as it may, and returns the budget of memory.
+    /// Raises the limit of open files as far as permitted, and returns the memory budget for callers.
     pub(crate) fn set_up_limits(&self) -> Budget {
         let (descriptors, limit_bytes) = (
             resource_limits::process_limits().descriptors,
@@ -93,10 +94,10 @@ impl Admission {
         budget
     }
 
-    /// The certificates for its clients, if it has any.
+    /// Loads the certificates with which the door serves TLS to its callers. Returns `None` if none are configured.
     ///
     /// # Errors
-    /// A file is not fit.
+    /// Fails if a file is unreadable or invalid.
     pub(crate) fn certificates(&self) -> Result<Option<Arc<Store>>, Failure> {
         let Some((certificate, key)) = self.cert_file.clone().zip(self.key_file.clone()) else {
             return Ok(None);
@@ -106,11 +107,12 @@ impl Admission {
         Ok(Some(Arc::new(store)))
     }
 
-    /// The same, read again whenever their files change, as is its own for the cluster. A successor must keep the hosts
-    /// of these addresses.
+    /// Loads the certificates like `certificates`, and reloads them whenever their files change. The certificate with
+    /// which the door connects to the cluster is reloaded too. A certificate that names a host of `addresses` is not
+    /// replaced with one that lacks that host.
     ///
     /// # Errors
-    /// A file is not fit, or no thread can be started.
+    /// Fails if a file is unreadable or invalid, or if the thread that watches the files cannot be started.
     pub(crate) fn followed_certificates(
         &self,
         addresses: Vec<String>,
@@ -139,7 +141,7 @@ impl Admission {
         Ok(store)
     }
 
-    /// The options that the user has given, as arguments, without those that name files.
+    /// Returns the options that the user has given as command-line arguments, except for the options that name files.
     pub(crate) fn words(&self) -> impl Iterator<Item = String> {
         let flags = [
             ("--caller-roles", self.caller_roles),
@@ -156,7 +158,7 @@ impl Admission {
             .chain(flags)
     }
 
-    /// The options that name files, each with its file if it was given.
+    /// Returns the options that name files, each with its path if the user has given one.
     pub(crate) fn files(&self) -> [(&'static str, Option<PathBuf>); 3] {
         [
             ("--cert-file", self.cert_file.clone()),
@@ -166,10 +168,13 @@ impl Admission {
     }
 }
 
-/// Listens. `option` is the one with which the user can name another address, and `likely_holder` may have the port.
+/// Binds a listening socket, and returns it with its local address.
+///
+/// The other two parameters are for the error message: `option` is the option that selects another address, and
+/// `likely_holder` is the program that most likely uses the port.
 ///
 /// # Errors
-/// The kernel refuses it.
+/// Returns `DoorNotListening` if the kernel refuses the address.
 pub(crate) fn bind(
     address: SocketAddr,
     option: &str,
@@ -188,14 +193,14 @@ pub(crate) fn bind(
     Ok((listener, address))
 }
 
-/// Takes the signals, and returns a function that says whether one has asked to stop. Call it before any thread starts,
-/// because threads inherit the mask.
+/// Blocks the stop signals, and returns a function that reports whether one has arrived. Call this before any thread is
+/// started, because threads inherit the signal mask.
 ///
 /// # Errors
-/// The kernel refuses it.
+/// Fails if the kernel refuses to block the signals.
 pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
     let signals = Signals::block_for_node().map_err(runtime_failure)?;
-    // A signal is taken only once, and the door may ask again.
+    // Reading a signal consumes it, so remember it for later calls.
     let is_signalled = Cell::new(false);
     Ok(move || {
         is_signalled
@@ -204,10 +209,10 @@ pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
     })
 }
 
-/// Reads an address to listen on.
+/// Parses an address to listen on.
 ///
 /// # Errors
-/// The form of addresses.
+/// Returns a description of the expected format if `text` is not an IP address with a port.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let form = "write an IP address and a port, such as 127.0.0.1:2379 or [::1]:2379";
     text.parse().map_err(|_| form.to_owned())

@@ -1,15 +1,17 @@
-//! Decides whether a store that no door has served yet may open.
+//! Decides whether a door (the node's etcd proxy) may *open* a store, that is, begin to serve a keyspace that no door
+//! has served yet. A store is identified by the number of its Raft group.
 //!
-//! An operator who moves from etcd one host at a time leaves that etcd running on the other hosts. A door that opened
-//! on the first host would take writes beside it. So a store opens for the first time only if no running node sees the
-//! port of its door taken, or saw that while the store existed.
+//! An operator who migrates from etcd one host at a time leaves etcd running on the other hosts. If the door on the
+//! first host opened, it would accept writes while etcd does so too. So a node *objects* to the first opening if
+//! another program listens on the port of its door, or did so while the store existed.
 //!
-//! That etcd may keep running while the node that has objected is stopped, loses its door, or leaves the cluster. So
-//! each node records the objections that it hears, and shows its record to the nodes that were down at the time. An
+//! The etcd may keep running while the objecting node is stopped, has its door disabled, or leaves the cluster. So each
+//! node records the objections that it receives, and shows its record to the nodes that were down at the time. An
 //! objection holds until its node withdraws it, or until an operator removes all records. A node that hangs while the
-//! store appears is recorded in the same way, because it could not object.
+//! store appears is recorded in the same way, because it had no chance to object.
 //!
-//! Once any door has served the store, this check is over: a stray listener on one host must not shut the other doors.
+//! Once any door has served the store, the check no longer applies: a stray listener on one host must not keep the
+//! other doors closed.
 
 use super::data_directory::{OPENED_STORE_FILE, REFUSED_BY_FILE};
 use super::marker::Marker;
@@ -32,14 +34,14 @@ pub(super) struct FirstOpening {
     was_store_missing: bool,
 }
 
-/// Why a store must not open yet, and how an operator can overrule that.
+/// The reason why a store must not open yet, and how an operator can override it.
 pub(super) struct Objection {
     pub(super) reason: String,
     pub(super) remedy: String,
 }
 
 impl FirstOpening {
-    /// Loads the store that this node has last served, and makes it visible to the other nodes.
+    /// Reads which store this node last served, and makes that visible to the other nodes.
     pub(super) fn load(data: &Path) -> Self {
         let opened_store = Marker::new(data, OPENED_STORE_FILE);
         let group = opened_store
@@ -67,10 +69,10 @@ impl FirstOpening {
         service_state::update(|it| it.recorded_objections = record);
     }
 
-    /// Checks that the store of this group may open, and records that it does.
+    /// Checks that the store with this group may open, and records that it has opened.
     ///
     /// # Errors
-    /// No door has served the store yet, and a node objects.
+    /// Returns the objection if no door has served the store yet, and a node objects.
     pub(super) fn open(
         &mut self,
         keyspace: &str,
@@ -100,7 +102,8 @@ impl FirstOpening {
         group: GroupId,
         is_new_store: bool,
     ) -> Result<(), Objection> {
-        // Only a node that still has a door for this keyspace watches the port, so only such a node can withdraw.
+        // A node withdraws its objection by no longer objecting while it watches the port. Only a node that still has
+        // a door for this keyspace watches the port.
         let watches_port = |node: &NodeId| match nodes.get(node) {
             Some(Ok(state)) => state.door_keyspace.as_deref() == Some(keyspace),
             Some(Err(_)) | None => false,
@@ -118,11 +121,13 @@ impl FirstOpening {
             })
             .collect();
 
-        // The records of other nodes are not copied. Otherwise they would return after an operator has removed them.
+        // Other nodes' records are not copied into this file. Otherwise, a record would come back after an operator has
+        // removed it.
         let stored = self.refused_by.read().as_deref().and_then(parse_record);
         let mut objectors = unwithdrawn(stored.as_ref());
         objectors.extend(present.keys());
-        // A store that was there before may have served for years, under a release that did not record its opening.
+        // Nodes that hang count as objectors only for a new store. An older store may have been served for years, by a
+        // release that did not record its opening.
         objectors.extend(unchecked_nodes(nodes).filter(|_| is_new_store));
         self.record(group, &objectors);
 
@@ -157,8 +162,11 @@ fn parse_record(text: &str) -> Option<(GroupId, Vec<NodeId>)> {
     Some((group, objectors.collect()))
 }
 
-/// Returns the nodes whose requests have timed out. Unlike a node that refuses the connection, these may be running and
-/// see their ports taken. Returns none unless some node awaits an import, because nothing else suggests an etcd.
+/// Returns the nodes whose requests have timed out. Unlike a node that refuses the connection, such a node may be
+/// running and see another program on its port.
+///
+/// Returns no nodes unless some node awaits the import of an etcd's data, because nothing else suggests that an etcd
+/// exists.
 fn unchecked_nodes(nodes: &NodeStates) -> impl Iterator<Item = NodeId> {
     let mut states = nodes.values().flatten();
     let is_import = states.any(|it| it.services.awaits_import);
@@ -182,8 +190,10 @@ fn recorded_objection(node: NodeId, nodes: &NodeStates) -> Objection {
     }
 }
 
+/// Returns whether the node with this state serves the store, or has served it.
 fn has_opened(state: &ServiceState, keyspace: &str, group: GroupId) -> bool {
-    // A door that keeps running while its keyspace is replaced serves the new store without a new start.
+    // A door that keeps running while its keyspace is replaced serves the new store without a restart, so
+    // `opened_store` still names the old store.
     let is_serving = state.serving_children.iter().any(|verb| verb == "etcd");
     state.opened_store == Some(group)
         || (is_serving && state.door_keyspace.as_deref() == Some(keyspace))

@@ -1,9 +1,12 @@
-//! How a door or a gateway shows the node that runs it that it serves.
+//! Heartbeats by which a child process shows its parent node that it is serving. The child is a door (etcd proxy) or a
+//! gateway (JSON proxy).
 //!
-//! A living process proves little: it may still be starting, or be stopped. Nor does its port, which another program
-//! may have. So the child's standard input is a socket, to which its serving loop sends a datagram at each turn.
-//! The datagram says why the child refuses its clients, if it does, and what is wrong with its certificates. Node and
-//! child are always the same binary, so its format needs no version.
+//! That the process exists proves little, because it may still be starting, or be suspended. An open port proves little
+//! too, because another program may own it. So the child's standard input is a socket, to which the child sends a
+//! datagram in each iteration of its serving loop.
+//!
+//! The datagram says why the child refuses its clients, if it does, and what is wrong with its certificates. The node
+//! and the child always run the same binary, so the format needs no version.
 
 use margay_client::tls;
 use margay_engine::codes::Code;
@@ -17,21 +20,22 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::sync::Arc;
 
-/// A longer text is cut off.
+/// The maximum length of a text in a heartbeat. Longer texts are truncated.
 const TEXT_CHARACTERS_MAX: usize = 512;
-/// Holds a beat with five texts of that length, even if JSON escapes each of their characters.
+/// The size of the receive buffer. It holds a heartbeat with five texts of the maximum length, even if JSON escapes
+/// every character.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
 /// The content of one datagram.
 #[derive(Default, Serialize, Deserialize)]
 struct HeartbeatMessage {
-    /// Why a door has no store to serve.
+    /// The reason why a door has no store (keyspace) to serve.
     missing_store: Option<String>,
     /// The warnings about certificates that expire soon, or have expired.
     expiring: Vec<String>,
-    /// The reasons why changed certificate files are not in use.
+    /// The reasons why certificate files that have changed were not loaded.
     refused_files: Vec<String>,
-    /// Why clients refuse the certificate that the child shows to them.
+    /// The reason why clients will reject the certificate that the child presents to them.
     server_fault: Option<String>,
     expiry_seconds: Option<u64>,
 }
@@ -86,10 +90,10 @@ impl HeartbeatMessage {
 pub(crate) struct HeartbeatReceiver(UnixDatagram);
 
 impl HeartbeatReceiver {
-    /// Gives the command the other end.
+    /// Creates a socket pair, and makes one end the standard input of `command`. Returns the other end.
     ///
     /// # Errors
-    /// The kernel refuses the sockets.
+    /// Fails if the kernel refuses to create the sockets.
     pub(crate) fn of(command: &mut Command) -> io::Result<Self> {
         let (own, other) = UnixDatagram::pair()?;
         own.set_nonblocking(true)?;
@@ -97,7 +101,7 @@ impl HeartbeatReceiver {
         Ok(Self(own))
     }
 
-    /// Returns the last of the beats that have come since the previous call.
+    /// Returns the latest heartbeat that has arrived since the previous call, and discards the earlier ones.
     pub(crate) fn last(&self) -> Option<ChildReport> {
         let mut bytes = [0; MESSAGE_BYTES_MAX];
         let length = std::iter::from_fn(|| self.0.recv(&mut bytes).ok()).last()?;
@@ -107,8 +111,8 @@ impl HeartbeatReceiver {
     }
 }
 
-/// Wraps `should_stop`, which a serving loop calls at each turn, so that it also sends a beat if a parent runs this
-/// process. `for_clients` holds the certificate that the process shows to its clients.
+/// Wraps `should_stop`, which a serving loop calls in each iteration, so that each call also sends a heartbeat if
+/// `parent` is set. `for_clients` holds the certificate that this process presents to its clients.
 pub(crate) fn with_heartbeat(
     parent: Option<i32>,
     missing_store: impl Fn() -> Option<String>,
@@ -122,7 +126,7 @@ pub(crate) fn with_heartbeat(
                 for_clients.as_ref(),
             ))
         {
-            // A door goes on serving while its node does not read.
+            // Do not block, and ignore errors: the child must keep serving even if its node does not read the socket.
             let _ = send(
                 io::stdin(),
                 &message,

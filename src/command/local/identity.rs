@@ -1,5 +1,9 @@
-//! The identity of the node in a data directory. It is read from the manifest before a server starts, and `format`
-//! writes a blank one.
+//! Reads the identity of a node from its data directory before the server starts, and encodes a new identity for
+//! `margay format`.
+//!
+//! The *manifest* holds the node's cluster, its number, and its *incarnation*, which is the id of the data directory. A
+//! *blank* node belongs to no cluster yet. The *genesis* in the manifest lists the *founders*, the nodes with which the
+//! cluster was formed. Later changes of the nodes are stored in a separate node table.
 
 use super::data_directory::{MANIFEST_FILES, failed};
 use margay_engine::codes::{Code, Failure};
@@ -15,7 +19,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// The bytes of a blank node's manifest, which has only its incarnation. Both copies are the same.
+/// Encodes the manifest of a blank node, which contains only its incarnation. The same bytes go into both copies of the
+/// manifest.
 pub(crate) fn blank(incarnation: Incarnation) -> Vec<u8> {
     let copy = ManifestCopy {
         counter: 1,
@@ -24,10 +29,11 @@ pub(crate) fn blank(incarnation: Incarnation) -> Vec<u8> {
     copy.encode(ManifestKind::Node)
 }
 
-/// Reads the identity of the node.
+/// Reads the manifest of the node.
 ///
 /// # Errors
-/// `NewerFormat` with both versions, `IdentityDamaged` when neither copy can be used, or the error of the file system.
+/// Returns `NewerFormat` if a later version wrote the manifest, `IdentityDamaged` if neither copy is usable, or the
+/// error of the file system.
 pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     let [first, second] =
         MANIFEST_FILES.map(|name| read_copy(&directory.join(name), ManifestKind::Node));
@@ -42,7 +48,7 @@ fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
     Ok(chosen.and_then(|chosen| KeptNodes::decode(&chosen.copy.body)))
 }
 
-/// Returns the rows of the table of nodes in this directory, with their newest addresses. The table is empty until the
+/// Returns the rows of the node table in this directory, with their newest addresses. The table is empty until the
 /// nodes of the cluster have changed.
 fn node_rows(directory: &Path) -> Option<Vec<NodeRow>> {
     let mut kept = stored_nodes(directory).ok()?.unwrap_or_default();
@@ -53,13 +59,14 @@ fn node_rows(directory: &Path) -> Option<Vec<NodeRow>> {
 }
 
 /// Returns the address under which this node took part in the founding of its cluster. Returns `None` for a blank node,
-/// and for one that joined the cluster or replaced a member.
+/// and for a node that joined the cluster later or replaced a member.
 fn founder_address(node: &NodeManifest) -> Option<String> {
     let genesis = Genesis::decode(&node.genesis).ok()?;
     Some(genesis.member(node.incarnation)?.genesis.address.clone())
 }
 
-/// The address by which its cluster knows the node, if the directory is here and says so.
+/// Returns the address by which the cluster knows the node, or `None` if the directory is unreadable or does not record
+/// it.
 pub(crate) fn known_address(directory: &Path) -> Option<String> {
     let node = read(directory).ok()?;
     let mut rows = node_rows(directory)?.into_iter();
@@ -67,16 +74,17 @@ pub(crate) fn known_address(directory: &Path) -> Option<String> {
     row.map(|it| it.address).or_else(|| founder_address(&node))
 }
 
-/// Returns the addresses that founders had, and that no member has now. Those founders have left, were removed or
-/// replaced, or have moved.
+/// Returns the addresses that founders once had, and that no member has now. These founders have left, have been
+/// removed or replaced, or have moved to another address.
 pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
     let rows = node_rows(directory).unwrap_or_default();
     let manifest = read(directory).ok();
     let genesis = manifest.and_then(|it| Genesis::decode(&it.genesis).ok());
-    // The table has no rows until a node has changed.
+    // An empty table means that the nodes have never changed, so no founder has departed.
     let founders = genesis.iter().flat_map(Genesis::nodes);
     let founders = founders.filter(|_| !rows.is_empty()).map(|it| &it.address);
-    // A directory of an old format has no genesis. The founders have the lowest numbers.
+    // A directory of an old format has no genesis. The founders have the lowest node numbers, so also take the rows
+    // whose number a founder could have.
     let early_nodes = rows
         .iter()
         .filter(|it| usize::from(it.node.number()) <= NODES_MAX)
@@ -89,18 +97,18 @@ pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
     vacant.into_iter().cloned().collect()
 }
 
-/// The place of a node in its cluster.
+/// The cluster that a node belongs to, and the node's number and address in it.
 pub(crate) struct Membership {
     pub(crate) cluster: ClusterId,
     pub(crate) cluster_name: String,
     pub(crate) node: NodeId,
     /// The address by which the cluster knows the node.
     pub(crate) address: String,
-    /// Whether this directory took part in the founding, and did not join or replace a member later.
+    /// Whether this directory took part in the founding, rather than joining or replacing a member later.
     pub(crate) is_founder: bool,
 }
 
-/// Returns the place of the node in its cluster. Returns `None` while the node is blank, or does not know its address.
+/// Returns the node's membership in its cluster. Returns `None` while the node is blank, or does not know its address.
 ///
 /// # Errors
 /// See [`read`].
@@ -116,10 +124,11 @@ pub(crate) fn membership(directory: &Path) -> Result<Option<Membership>, Failure
     }))
 }
 
-/// Checks that the node has not written down its end.
+/// Checks that the directory does not record that this node is gone from its cluster, for example because it has left
+/// or was replaced.
 ///
 /// # Errors
-/// `NodeGone` with the cause, or the error of the file system.
+/// Returns `NodeGone` with the cause, or the error of the file system.
 pub(crate) fn require_not_gone(directory: &Path, node: &NodeManifest) -> Result<(), Failure> {
     let Some(end) = stored_nodes(directory)?.and_then(|kept| kept.end_of(node.incarnation)) else {
         return Ok(());
@@ -138,7 +147,7 @@ pub(crate) fn require_not_gone(directory: &Path, node: &NodeManifest) -> Result<
         .remedy(format!("to use this host again, start it with a new directory, then: margay node {verb} ADDRESS")))
 }
 
-/// The number of shards for which the directory was created; `None` if the node was never started.
+/// Returns the number of shards that the directory's logs were created for, or `None` if the node was never started.
 pub(crate) fn fixed_shard_count(node: &NodeManifest) -> Option<usize> {
     (!node.logs.is_empty()).then_some(usize::from(node.shard_count))
 }

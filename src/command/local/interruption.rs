@@ -1,7 +1,8 @@
-//! How a signal ends a command, also as process 1 of a container.
+//! Makes SIGINT and SIGTERM end a command, even if it runs as process 1 of a container.
 //!
-//! The kernel drops a signal for process 1 that has no handler. So there a handler exits, with the code that a shell
-//! shows for a death by that signal. Servers block the signals and read them, which no handler disturbs.
+//! The kernel discards a signal for process 1 unless the process has a handler for it. So process 1 installs a handler
+//! that exits with the code that a shell would show for a process killed by that signal. Servers block these signals
+//! and read them explicitly, so the handler does not affect them.
 
 use rustix::process::getpid;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -10,13 +11,14 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
-/// A shell adds this to the number of the signal.
+/// A shell reports a process that a signal has killed with this exit code plus the number of the signal.
 const SIGNAL_EXIT_BASE: i32 = 128;
 
-/// True until a verb catches the signals itself.
+/// Whether the handlers of `exit_on_signals_as_init` exit the process. It is cleared when a subcommand handles the
+/// signals itself.
 static ENDS_AT_ONCE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
 
-/// Lets SIGINT and SIGTERM end process 1 as they end any other.
+/// If this is process 1, installs handlers so that SIGINT and SIGTERM end it like any other process.
 pub(crate) fn exit_on_signals_as_init() {
     for signal in [SIGINT, SIGTERM] {
         if getpid().is_init() && !is_ignored(signal) {
@@ -25,15 +27,16 @@ pub(crate) fn exit_on_signals_as_init() {
     }
 }
 
-/// Leaves these signals to the handlers that the caller has just registered.
+/// Disables the handlers of `exit_on_signals_as_init`. The caller must have registered its own handlers first.
 pub(crate) fn disable_default_exit() {
     ENDS_AT_ONCE.store(false, Ordering::SeqCst);
 }
 
-/// From now on the first signal sets the flag, so that the verb can tidy up. The second ends the process.
+/// Makes the first SIGINT or SIGTERM set `is_signalled`, so that the subcommand can clean up. A second signal ends the
+/// process.
 ///
 /// # Errors
-/// The kernel refuses a handler.
+/// Fails if the kernel refuses a handler.
 pub(crate) fn catch_first(is_signalled: &Arc<AtomicBool>) -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
         end_if(signal, is_signalled)?;
@@ -43,7 +46,7 @@ pub(crate) fn catch_first(is_signalled: &Arc<AtomicBool>) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether this process ignores the signal, as it does under `nohup`.
+/// Returns whether this process ignores the signal, as it does for SIGHUP under `nohup`.
 pub(crate) fn is_ignored(signal: i32) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

@@ -1,4 +1,4 @@
-//! Settings that are valid, but probably mistakes.
+//! Detects settings that are valid, but are probably mistakes.
 
 use super::identity::{self, fixed_shard_count};
 use margay_node::config::{Config, Layers};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 const PATHS: [&str; 4] = ["data", "security.ca", "security.cert", "security.key"];
 
-/// A warning for each of them.
+/// Returns a warning for each setting that is probably a mistake.
 pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
     let value = |key: &str| layers.get(key).map_or("", |(text, _)| text.trim());
     let mut warnings: Vec<String> = Vec::new();
@@ -42,8 +42,11 @@ pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
     warnings
 }
 
-/// Warns if the founders would look for this node at another port than its own, and so wait for ever. That can be
-/// intended, as with a published port of a container. After the deadline of the founding, the list has no effect.
+/// Warns if no entry of `cluster.nodes` has the port on which this node listens. While forming the cluster, the other
+/// nodes would then look for this node at another port, and wait forever.
+///
+/// The difference can be intended, as with the published port of a container. After the deadline for forming the
+/// cluster (`cluster.found_until`), the list has no effect, so there is no warning.
 fn unlisted_port(layers: &Layers) -> Option<String> {
     let config = Config::new(layers).ok()?;
     let (founding, port) = (config.services.founding?, config.listen.port());

@@ -1,6 +1,8 @@
-//! The log of a server. A separate thread writes it, so that no shard ever waits for a terminal.
+//! Sets up the text log of a server. A separate thread writes it, so that no shard (worker thread) ever blocks on a
+//! terminal.
 //!
-//! Under a service manager, each line is an object for log collectors. On a terminal, it is a line for people.
+//! If standard error goes to systemd's journal, each line is a JSON object for log collectors. Otherwise it is plain
+//! text.
 
 use crate::terminal::Globals;
 use margay_node::runtime::host::{diagnosis, systemd};
@@ -15,7 +17,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// Starts to write the log to standard error. Dropping the guard writes the remaining lines.
+/// Starts writing the log to standard error. Dropping the returned guard flushes the remaining lines.
 pub(crate) fn start(globals: &Globals) -> WorkerGuard {
     let (writer, guard) = tracing_appender::non_blocking(RecordingStderr);
     let lines = tracing_subscriber::fmt()
@@ -23,7 +25,7 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
         .with_max_level(level(globals))
         .with_target(false)
         .with_ansi(io::stderr().is_terminal());
-    // glommio warns, over several lines, if it cannot lock buffers that are never used.
+    // Suppress glommio's warnings. It prints several lines if it cannot lock buffers in memory that are never used.
     let sources = Targets::new()
         .with_default(level(globals))
         .with_target("glommio", LevelFilter::ERROR);
@@ -41,7 +43,7 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
     guard
 }
 
-/// Standard error, and a copy for `margay debug bundle`.
+/// A writer to standard error that also keeps a copy of the log for `margay debug bundle`.
 struct RecordingStderr;
 
 impl Write for RecordingStderr {
@@ -55,7 +57,8 @@ impl Write for RecordingStderr {
     }
 }
 
-/// Begins each line with the priority of syslog. The journal takes that off, and `journalctl -p` selects by it.
+/// A formatter that begins each line with its syslog priority. The journal strips that prefix, and `journalctl -p`
+/// filters by it.
 struct WithPriority<F>(F);
 
 impl<S, N, F> FormatEvent<S, N> for WithPriority<F>

@@ -1,4 +1,5 @@
-//! Small files in a data directory by which a node remembers a fact about its founding or its door across restarts.
+//! Small files in a data directory with which a node remembers a fact across restarts. The facts concern the founding
+//! of the cluster and the node's door (etcd proxy).
 
 use margay_engine::codes::Code;
 use std::fs::{self, File};
@@ -29,7 +30,8 @@ impl Marker {
         matches!(self.0.try_exists(), Ok(false))
     }
 
-    /// Writes the text durably. A failure is only logged, because a full disk must not keep the replicas from starting.
+    /// Writes the text durably. A failure is only logged, because a full disk must not prevent the node's replicas from
+    /// starting.
     pub(crate) fn write(&self, text: &str) {
         let sync = |path: &Path| File::open(path)?.sync_all();
         let written = fs::write(&self.0, format!("{text}\n"));
@@ -38,7 +40,8 @@ impl Marker {
         }
     }
 
-    /// Removes the file if it exists. Callers must tolerate a file that stays, or returns after a power cut.
+    /// Removes the file if it exists. Errors are ignored and the removal is not synced, so callers must tolerate a file
+    /// that stays, or reappears after a power cut.
     pub(crate) fn remove(&self) {
         let _ = fs::remove_file(&self.0);
     }

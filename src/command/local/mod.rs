@@ -1,4 +1,5 @@
-//! A node on this host: its settings, its data directory and identity, its cores, and its log.
+//! The code that subcommands share to run or examine a node on this host: its settings, data directory, identity, cores
+//! and text log. It also supports the node's child processes, the door (etcd proxy) and the gateway (JSON proxy).
 
 pub(crate) mod capacity;
 pub(crate) mod certificates;

@@ -1,4 +1,5 @@
-//! Who owns the files of a node. What root creates in the directory of a service, the service cannot open.
+//! Checks the ownership and the permissions of a node's files. If root runs a command on the data directory of a
+//! service, the service's user may be unable to open the files that root has created.
 
 use super::data_directory::{LOST_AND_FOUND, failed, is_ours};
 use crate::terminal::shell_word::quoted;
@@ -9,7 +10,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// A warning for root if the directory is another user's. It is no error: containers often run so, and always as root.
+/// Returns a warning if this process runs as root, and the directory belongs to another user. This is not an error,
+/// because containers are often set up that way, and then always run as root.
 pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
     let found = fs::metadata(data).ok()?;
     let (user, group) = (found.uid(), found.gid());
@@ -24,7 +26,7 @@ pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
 /// Checks that this user may read and write the directory and all files of the node.
 ///
 /// # Errors
-/// The first path that is refused.
+/// Fails with the first path to which access is denied.
 pub(crate) fn require_access(data: &Path) -> Result<(), Failure> {
     let is_wanted = |name: &str| is_ours(name) && name != LOST_AND_FOUND;
     for path in usable_entries(data, is_wanted)? {
@@ -37,7 +39,7 @@ pub(crate) fn require_access(data: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks a folder and its entries with such names, and returns those.
+/// Checks access to `folder` and to the entries whose names `is_wanted` accepts. Returns the paths of these entries.
 fn usable_entries(
     folder: &Path,
     is_wanted: impl Fn(&str) -> bool,
@@ -59,7 +61,7 @@ fn check_path(path: &Path, more: Access) -> Result<(), Failure> {
         Access::READ_OK | Access::WRITE_OK | more,
         AtFlags::EACCESS,
     ) {
-        // A node that runs removes segments.
+        // A running node may have removed the file, a log segment, since the folder was listed.
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(error) => Err(failed(path, &error.into())),
     }

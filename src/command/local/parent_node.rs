@@ -1,8 +1,8 @@
-//! Ties a door or a gateway to the node that runs it as a child process.
+//! Makes a door (etcd proxy) or a gateway (JSON proxy) connect to the node that runs it as a child process.
 //!
-//! The node's address in its cluster may not lead to the node from this host, and may even lead to a node of another
-//! cluster with the same name. So the child connects to the node's `listen` address, and checks the id of the cluster
-//! that answers there.
+//! From this host, the address by which the cluster knows the node may not lead to the node. It may even lead to a node
+//! of another cluster with the same name. So the child connects to the node's `listen` address instead, and checks the
+//! id of the cluster that answers there.
 
 use clap::Args;
 use margay_client::operator::set_local_route;
@@ -28,10 +28,10 @@ pub(crate) struct ParentNode {
 }
 
 impl ParentNode {
-    /// Describes a node that `cluster` knows as `address`, and that has this value of the setting `listen`.
+    /// Describes a node that `cluster` knows by `address`, and whose setting `listen` has the given value.
     pub(crate) fn new(cluster: ClusterId, address: String, listen: SocketAddr) -> Self {
         let mut local_address = listen;
-        // A node that listens on `[::]` accepts IPv4 too, and this host may have IPv6 turned off.
+        // Use the IPv4 loopback even for `[::]`. Such a node accepts IPv4 too, and IPv6 may be disabled on this host.
         if listen.ip().is_unspecified() {
             local_address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
@@ -56,15 +56,15 @@ impl ParentNode {
         )
     }
 
-    /// Makes this process connect to the node at its local address.
+    /// Redirects this process's connections to the node, so that they go to the node's local address.
     pub(crate) fn route_locally(&self) {
         set_local_route(&self.address, self.local_address);
     }
 
-    /// Checks that the cluster that has answered is the node's.
+    /// Checks that the cluster that has answered is the cluster of the parent node.
     ///
     /// # Errors
-    /// `WrongCluster`, with both ids.
+    /// Returns `WrongCluster`, with both ids, if it is another cluster.
     pub(crate) fn require_cluster(&self, answered: ClusterId) -> Result<(), Failure> {
         if answered == self.cluster {
             return Ok(());

@@ -1,5 +1,8 @@
-//! Determines where the shards of a node run, or why they cannot. A start and a check of the settings use the same
-//! code.
+//! Assigns the shards of a node to CPU cores according to the setting `shards.cores`, or explains why that is
+//! impossible. A starting node and `margay check` both use this code.
+//!
+//! A shard is a worker thread with its own log. The first start therefore fixes the number of shards of a data
+//! directory, which is passed around here as `fixed_count`.
 
 use crate::terminal::counted;
 use margay_engine::codes::{Code, Failure};
@@ -7,7 +10,7 @@ use margay_node::config::Cores;
 use margay_node::runtime::{HostCores, ShardPlacement, physical_core};
 use std::collections::BTreeSet;
 
-/// Why the configured cores do not fit this host or this directory.
+/// The reason why the configured cores do not fit this host or this data directory.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PlacementError {
     pub(crate) code: Code,
@@ -25,7 +28,7 @@ impl PlacementError {
         }
     }
 
-    /// The error with which a start ends.
+    /// Converts the error into the `Failure` with which the start of a node ends.
     pub(crate) fn failure(self, cores: &Cores) -> Failure {
         Failure::new(self.code)
             .with("setting", "shards.cores")
@@ -35,11 +38,12 @@ impl PlacementError {
     }
 }
 
-/// The placement of each shard. A shard on a core that this process may not use would wait forever. With another number
-/// of shards than before, groups would be searched in the wrong logs.
+/// Returns the placement of each shard.
 ///
 /// # Errors
-/// The core or the number that is wrong.
+/// Fails if a listed core is not available to this process, because a shard on that core would wait forever. Also fails
+/// if the number of shards is out of range or differs from `fixed_count`. With a different number, the node would look
+/// for its groups in the wrong logs.
 pub(crate) fn placements(
     cores: &Cores,
     host: &HostCores,
@@ -56,7 +60,7 @@ pub(crate) fn placements(
     if let Some(core) = list.iter().find(|core| !(host.can_pin)(**core)) {
         let reason = format!("this process may not use core {core}");
         let remedy = match list.len() {
-            // The user may have written `2` for two shards.
+            // The user may have written `2` to get two shards, but it means core number 2.
             1 => format!(
                 "for {} on any cores: anywhere:{count}; lscpu -e shows the cores",
                 counted((*core).max(1), "shard"),
@@ -71,8 +75,10 @@ pub(crate) fn placements(
     Ok(list.iter().copied().map(ShardPlacement::Core).collect())
 }
 
-/// The placement for `auto`: one shard for each physical core. A directory keeps its number of shards, whatever has
-/// become of the host, and takes the second threads of cores only if it must.
+/// Returns the placement for `auto`: one shard for each physical core, except for the cores left to helper threads.
+///
+/// A data directory keeps its number of shards even if the host has changed. The second hardware threads of cores are
+/// used only if that number requires them.
 fn automatic(
     host: &HostCores,
     fixed_count: Option<usize>,
@@ -86,7 +92,8 @@ fn automatic(
     let usable = first.len().min(host.quota);
     let count = fixed_count.unwrap_or((usable - usable / CORES_PER_HELPER_CORE).min(SHARDS_MAX));
     check_shard_count(count, fixed_count)?;
-    // With a quota the cores are shared, and each container would pin its shards to the same ones.
+    // Do not pin if there are more shards than cores, or under a CPU quota. With a quota, the cores are shared with
+    // other containers, which would all pin their shards to the same cores.
     if count > host.allowed.len() || host.quota < host.allowed.len() {
         return Ok(vec![ShardPlacement::Anywhere; count]);
     }
@@ -98,7 +105,7 @@ fn automatic(
         .collect())
 }
 
-/// Why a node that can start will be slower than its operator expects.
+/// Returns a warning if the node can start, but will be slower than its operator expects.
 pub(crate) fn contention_warning(
     cores: &Cores,
     host: &HostCores,
@@ -135,10 +142,10 @@ pub(crate) fn contention_warning(
     })
 }
 
-/// Of so many cores, `auto` leaves one to checkpoints and other helpers.
+/// `auto` leaves one in this many cores without a shard, for checkpoints and other helper threads.
 const CORES_PER_HELPER_CORE: usize = 8;
 
-/// Most shards of a node.
+/// The maximum number of shards of a node.
 const SHARDS_MAX: usize = margay_engine::limits::SHARDS_MAX as usize;
 
 fn check_shard_count(count: usize, fixed_count: Option<usize>) -> Result<(), PlacementError> {

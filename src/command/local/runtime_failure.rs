@@ -1,4 +1,4 @@
-//! Converts errors of the runtime into errors with codes.
+//! Converts errors of the node's runtime into a `Failure`, which has a message code, facts and a remedy for the user.
 
 use super::data_directory::failed;
 use margay_engine::codes::{Code, Failure};
@@ -6,7 +6,6 @@ use margay_node::runtime::RuntimeError;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-/// The code of a runtime error, with its facts and its remedy.
 pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
     let failure = Failure::new(error.code());
     match error {

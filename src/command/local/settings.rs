@@ -1,4 +1,5 @@
-//! Builds the configuration of the node from the command line and its other sources.
+//! Builds the configuration of a node from layers of settings: defaults, profile, configuration file, environment and
+//! command line.
 
 use crate::terminal::{Console, Globals};
 use clap::Args;
@@ -26,7 +27,7 @@ pub(crate) struct SettingOptions {
 }
 
 impl SettingOptions {
-    /// All sources of the settings, with the errors in them.
+    /// Returns the settings of all sources, including these options. Errors in a source are recorded in the result.
     pub(crate) fn layers(&self, globals: &Globals) -> Layers {
         let mut layers = base_layers(globals, self.profile.as_deref());
         for assignment in &self.set {
@@ -44,7 +45,7 @@ impl SettingOptions {
     }
 }
 
-/// All sources except for the verb's own options: defaults, profile, file, environment.
+/// Returns the settings of all sources except the subcommand's own options: defaults, profile, file and environment.
 pub(crate) fn base_layers(globals: &Globals, profile: Option<&str>) -> Layers {
     let mut layers = Layers::new();
     if let Some(profile) = profile {
@@ -57,10 +58,10 @@ pub(crate) fn base_layers(globals: &Globals, profile: Option<&str>) -> Layers {
     layers
 }
 
-/// The configuration that results from these sources. With `-v`, prints the source of each value.
+/// Builds the configuration from the layers. With `-v`, prints each value and its source.
 ///
 /// # Errors
-/// What is wrong with a value.
+/// Fails if a setting is invalid.
 pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Failure> {
     for setting in SETTINGS {
         if let Some((text, source)) = layers.get(setting.key) {
@@ -70,8 +71,12 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
     Ok(Config::new(layers)?)
 }
 
-/// A warning for each line of the file that a variable overrides. Whoever edits the file does not see the variables of
-/// the service. And one for a certificate that is not used, and for each doubtful value.
+/// Returns warnings about three kinds of settings:
+///
+/// * A line of the file that an environment variable overrides. A person who edits the file does not see the variables
+///   of the service.
+/// * A certificate that is not used, because TLS is off.
+/// * A value that is probably a mistake.
 pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {
     let is = |key, expected: &str| {
         layers

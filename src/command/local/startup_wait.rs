@@ -1,15 +1,17 @@
-//! Waits for what may come late when a host boots: the mount of the data directory, and the address.
+//! Lets a starting node wait for two things that may appear late while its host boots: the mount of the data directory,
+//! and the IP address to listen on.
 //!
-//! A node that ended instead would have an exit code that asks for a person. After a power cut, all nodes might.
+//! If the node failed instead, its exit code would say that an operator must intervene. After a power cut, that could
+//! happen to all nodes at once.
 //!
-//! | started | waits for the directory | waits for the address |
+//! | how the node was started | waits for the directory | waits for the address |
 //! | --- | --- | --- |
-//! | at a terminal, or by `dev` or a test | no | no |
+//! | at a terminal, or by `margay dev` or a test | no | no |
 //! | by a script | no | [`ADDRESS_WAIT_TIMEOUT`] |
-//! | by a service that only has the journal | [`SERVICE_WAIT_TIMEOUT`] | the same |
-//! | by a service manager that waits for it | without a limit | the same |
+//! | as a service that only logs to the journal | [`SERVICE_WAIT_TIMEOUT`] | [`SERVICE_WAIT_TIMEOUT`] |
+//! | by a service manager that expects notifications | without a limit | without a limit |
 //!
-//! When the time is over the start goes on, and fails as it would have at once.
+//! After the timeout, the start continues, and fails with the same error as without the wait.
 
 use super::data_directory::require_formatted;
 use super::runtime_failure;
@@ -25,12 +27,12 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
-/// The pause between two looks.
+/// The pause between two polls.
 const PAUSE: Duration = Duration::from_millis(250);
-/// The log repeats what is missing after so many looks: once a minute.
+/// The number of polls after which the log repeats what the node is waiting for. This is once a minute.
 const POLLS_PER_LINE: u32 = 240;
 
-/// How long this start waits.
+/// How long this start waits for the data directory and for the address.
 pub(crate) struct StartupTimeouts {
     directory: Duration,
     address: Duration,
@@ -40,7 +42,7 @@ pub(crate) struct StartupTimeouts {
 type WaitResult = Result<ControlFlow<()>, Failure>;
 
 impl StartupTimeouts {
-    /// By who has started this process.
+    /// Chooses the timeouts according to how this process was started.
     pub(crate) fn new(globals: &Globals) -> Self {
         let (directory, address) = if globals.parent.is_some() || stderr().is_terminal() {
             (Duration::ZERO, Duration::ZERO)
@@ -54,9 +56,9 @@ impl StartupTimeouts {
         Self { directory, address }
     }
 
-    /// Waits until the directory has a node.
+    /// Waits until `data` is the formatted directory of a node.
     pub(crate) fn wait_for_directory(&self, data: &Path, signals: &Signals) -> WaitResult {
-        // The bare mount point may be root's alone.
+        // Before the disk is mounted, the empty mount point may be readable only by root.
         let is_denied =
             || fs::read_dir(data).is_err_and(|it| it.kind() == ErrorKind::PermissionDenied);
         let is_blank = || {
@@ -65,7 +67,7 @@ impl StartupTimeouts {
         if !is_blank() {
             return Ok(ControlFlow::Continue(()));
         }
-        // If the node comes from `format`, that holds the lock until it is done.
+        // If `margay format` is creating the node right now, wait until it has released the lock.
         let is_missing = || is_blank() || matches!(DirectoryLock::holder_of(data), Ok(Some(_)));
         let what = format!(
             "a node in {}: is its disk mounted, was it formatted, and may this user read it?",
@@ -74,7 +76,7 @@ impl StartupTimeouts {
         wait(&what, self.directory, signals, is_missing)
     }
 
-    /// Waits until this host has the address.
+    /// Waits until a network interface of this host has the IP address of `listen`.
     pub(crate) fn wait_for_address(&self, listen: SocketAddr, signals: &Signals) -> WaitResult {
         let mut any_port = listen;
         any_port.set_port(0);

@@ -1,9 +1,13 @@
-//! Keeps a door from serving other data to the clients of an etcd that had its port.
+//! Prevents a node's door (etcd proxy) from serving the wrong data to the clients of an etcd that used the same port.
 //!
-//! If a door opened beside a living etcd, clients would write to two different stores at the addresses of one. So while
-//! its door is shut, a node polls the door's ports. Once one of them was taken, no node creates an empty store, and the
-//! door stays shut for the store that existed at the time, because that store may lack the writes of the etcd. A file
-//! for each such port names that store. An operator who wants it served all the same removes the file.
+//! The door serves a *store*, which is a keyspace, identified by the number of its Raft group. If a door opened while
+//! an etcd still runs, clients would write to two different databases through the addresses of one. So a node polls the
+//! door's ports while the door is not running. A port is *taken* if another program listens on it. That has two
+//! consequences:
+//!
+//! * No node creates an empty store. The nodes wait for the etcd's data to be imported instead.
+//! * The door refuses to serve the store that existed at the time, because that store may lack writes of the etcd. A
+//!   file for each taken port names that store. An operator who wants the store served anyway removes the file.
 //!
 //! The etcd may also still run on other hosts, which [`FirstOpening`] checks.
 
@@ -19,13 +23,15 @@ use margay_types::GroupId;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The door of a killed node keeps its ports until the kernel has freed its memory.
+/// How long a starting node waits for a port to become free. After a node was killed, its door keeps the ports until
+/// the kernel has freed the door's memory.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
-/// Lower than the group of any store. A later store has a higher group.
+/// A group number that stands for a missing store. It is lower than the group of any store, and later stores have
+/// higher groups.
 const NO_STORE: GroupId = GroupId::new(0);
 
-/// What a node knows about other programs on the ports of its door.
+/// A node's knowledge of other programs on the ports of its door.
 #[derive(Clone)]
 pub(crate) struct Takeover {
     awaits_import: Marker,
@@ -37,18 +43,21 @@ pub(crate) struct Takeover {
 struct Port {
     address: SocketAddr,
     file: Marker,
-    /// Whether `file` was seen to exist. If it could not be written, its absence does not mean that it was removed.
+    /// Whether `file` was seen to exist. If the file could not be written, its absence does not mean that an operator
+    /// has removed it.
     has_file: bool,
-    /// If the port was taken: the group of the newest store at that time.
+    /// The group of the newest store that existed while the port was taken; `None` if the port was not taken.
     refused_group: Option<GroupId>,
-    /// The port was found taken since the node last learnt which store there is. An empty file says the same.
+    /// Whether the port was found taken since the node last learned which store exists. An empty `file` records this
+    /// state across restarts.
     is_newly_taken: bool,
-    /// The port was taken at the last poll.
+    /// Whether the port was taken at the last poll.
     is_taken_now: bool,
 }
 
 impl Takeover {
-    /// Call it with the directory locked, and before other nodes can ask this one.
+    /// Loads the recorded state from the data directory, and polls the ports once. Call this with the directory locked,
+    /// and before other nodes can send requests to this node.
     pub(crate) fn begin(config: &Config) -> Self {
         let awaits_import = Marker::new(&config.data, AWAITS_IMPORT_FILE);
         let first_opening = FirstOpening::load(&config.data);
@@ -81,7 +90,8 @@ impl Takeover {
         takeover
     }
 
-    /// Checks which ports are taken, and which files an operator has removed. Call it only while the node has no door.
+    /// Checks which ports are taken, and which files an operator has removed. Call this only while the node's door is
+    /// not running.
     pub(crate) fn poll_ports(&mut self) {
         for port in &mut self.ports {
             if port.has_file && port.file.is_absent() {
@@ -98,14 +108,16 @@ impl Takeover {
                 tracing::warn!(%code, "another program has {address}, perhaps an etcd: the door waits for its data");
             }
         }
-        // A node without a door polls only once, so it would not notice that an operator has removed the record.
+        // A node without a door polls only once. It must not publish its recorded objections, because it would not
+        // notice when an operator removes them.
         if !self.ports.is_empty() {
             self.first_opening.publish_record();
         }
         self.publish();
     }
 
-    /// Records that another node awaits an import. This node remembers it too, because the other may lose its disk.
+    /// Records that another node awaits the import of an etcd's data. This node stores the fact too, because the other
+    /// node may lose its disk.
     pub(crate) fn await_import(&self) {
         if !service_state::current().services.awaits_import {
             await_import(&self.awaits_import);
@@ -118,6 +130,7 @@ impl Takeover {
         self.note_store(NO_STORE);
     }
 
+    /// Records that `group` is the current store, so that ports that were found taken since the last call refuse it.
     fn note_store(&mut self, group: GroupId) {
         for port in self.ports.iter_mut().filter(|it| it.is_newly_taken) {
             port.is_newly_taken = false;
@@ -134,11 +147,12 @@ impl Takeover {
         self.publish();
     }
 
-    /// Checks that the door may open for the store of this group, and records that it does. `ask_nodes` is called only
+    /// Checks that the door may serve the store with this group, and records that it does. `ask_nodes` is called only
     /// if this node has not served that store before.
     ///
     /// # Errors
-    /// The store may have existed while a port was taken: on this node, or on any node if no door has served it yet.
+    /// Fails if the store may have existed while a port of this node was taken. If no door has served the store yet,
+    /// the ports of all nodes count.
     pub(crate) fn open_for(
         &mut self,
         keyspace: &str,
@@ -173,7 +187,7 @@ impl Takeover {
             .iter_mut()
             .filter(|it| it.refused_group.is_some())
         {
-            // If the file stays, it names an earlier store.
+            // If the removal fails, the file is harmless, because it names an earlier store.
             port.file.remove();
             port.clear();
         }

@@ -1,24 +1,25 @@
-//! Reads the values of options. This is done before any node is asked, so that a typing error never reaches a cluster.
+//! Parsers for the values of command-line options. They run before any node is contacted, so that a malformed value
+//! never reaches a cluster.
 
 use margay_client::input;
 use margay_engine::codes::{Code, Exit};
 use margay_wire::genesis::check_name;
 use std::time::Duration;
 
-/// Reads the name of a cluster, a keyspace or a machine.
+/// Parses the name of a cluster, a keyspace or a state machine.
 ///
 /// # Errors
-/// The rules for names.
+/// Returns a description of valid names if `text` is not one.
 pub(crate) fn name(text: &str) -> Result<String, String> {
     check_name("name", text)
         .map(|()| text.to_owned())
         .map_err(|_| "a name has 1 to 64 of a-z A-Z 0-9 . _ -".to_owned())
 }
 
-/// Reads a time with its unit.
+/// Parses a duration with its unit, such as `5s`.
 ///
 /// # Errors
-/// The format of times.
+/// Fails if the format is wrong, or the duration is zero.
 pub(crate) fn time(text: &str) -> Result<Duration, String> {
     let time = input::time(text)?;
     if time.is_zero() {
@@ -27,18 +28,18 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
     Ok(time)
 }
 
-/// Reads a time for which zero means "at once".
+/// Parses a duration that may be zero, which means "immediately".
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the format is wrong.
 pub(crate) fn time_or_zero(text: &str) -> Result<Duration, String> {
     input::time(text)
 }
 
-/// Reads a code from a message, in upper or lower case, with or without its letter.
+/// Parses a message code such as `M212`. The letter may be in lower case, or missing.
 ///
 /// # Errors
-/// The code that the user probably meant.
+/// Fails if there is no such code. The message suggests the code that the user probably meant.
 pub(crate) fn code(text: &str) -> Result<Code, String> {
     let digits = text.trim().trim_start_matches(['m', 'M']);
     let number = digits.parse().ok();

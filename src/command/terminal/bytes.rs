@@ -1,7 +1,8 @@
-//! Reads and prints keys, values and items: as they are, with escapes, or as hexadecimal digits.
+//! Reads and prints keys, values and queue items, which are arbitrary bytes. They can be written raw, with backslash
+//! escapes, or as hexadecimal digits.
 //!
-//! An argument or a file is used byte by byte, unless an option names another form. Lines and tables have escapes, so
-//! that different bytes never look the same. `--escaped` reads these back.
+//! An argument or a file is taken as raw bytes, unless `--hex` or `--escaped` is given. Output in lines and tables uses
+//! escapes, so that different bytes never look the same. `--escaped` reads that form back.
 
 use super::shell_word;
 use clap::Args;
@@ -25,23 +26,24 @@ pub(crate) struct ByteFormat {
     escaped: bool,
 }
 
-/// Bytes for programs: as text if they are valid text, otherwise as digits. The other field is null.
+/// Bytes in the JSON output. One field is set: `text` for valid UTF-8, and `hex` for other bytes or with `--hex`.
 pub(crate) struct JsonBytes {
     pub(crate) text: Option<String>,
     pub(crate) hex: Option<String>,
 }
 
 impl ByteFormat {
-    /// The bytes of an argument.
+    /// Decodes a command-line argument into bytes. `what` names the argument in the error.
     ///
     /// # Errors
-    /// `ValueRefused` when it is not written as the options say.
+    /// Returns `ValueRefused` if the argument is not valid for `--hex` or `--escaped`.
     pub(crate) fn read(self, what: &'static str, argument: &OsStr) -> Result<Vec<u8>, Failure> {
         let decoded = self.decoded(argument.as_bytes());
         decoded.ok_or_else(|| self.refusal(what, &argument.to_string_lossy()))
     }
 
-    /// Reads a file, or standard input for `-`. `None` if it is too long for any command: a pipe may never end.
+    /// Reads and decodes a file, or standard input for `-`. Returns `None` if the input is too long for any command.
+    /// Reading stops at that limit, because a pipe may never end.
     pub(crate) fn read_path(self, file: &Path) -> Result<Option<Vec<u8>>, Failure> {
         const FILE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
         let mut bytes = Vec::new();
@@ -65,7 +67,8 @@ impl ByteFormat {
         }
     }
 
-    /// The bytes that the contents of a file stand for. Digits may be spread over lines, and a line may have its end.
+    /// Decodes the contents of a file. With `--hex`, white space between the digits is ignored. With `--escaped`, a
+    /// final newline is ignored.
     ///
     /// # Errors
     /// See [`Self::read`].
@@ -100,7 +103,7 @@ impl ByteFormat {
             .remedy(format!("leave {option} out if it is text"))
     }
 
-    /// The bytes for programs.
+    /// Converts the bytes for the JSON output.
     pub(crate) fn json(self, bytes: &[u8]) -> JsonBytes {
         let text = std::str::from_utf8(bytes).ok().filter(|_| !self.hex);
         JsonBytes {
@@ -109,7 +112,7 @@ impl ByteFormat {
         }
     }
 
-    /// The bytes as one line for people. Characters that would disturb a terminal or cannot be seen are escaped.
+    /// Formats the bytes as one line of text. Characters that would disturb a terminal or are invisible are escaped.
     pub(crate) fn line(self, bytes: &[u8]) -> String {
         if self.hex {
             return hex(bytes);
@@ -130,7 +133,8 @@ impl ByteFormat {
         line
     }
 
-    /// The bytes for a table, in which spaces also separate the columns.
+    /// Formats the bytes as a table cell. Spaces separate the columns, so leading, trailing and repeated spaces are
+    /// escaped too.
     pub(crate) fn cell(self, bytes: &[u8]) -> String {
         let mut cell = self.line(bytes).replace("  ", r" \x20");
         if cell.starts_with(' ') {
@@ -142,7 +146,8 @@ impl ByteFormat {
         cell
     }
 
-    /// The words that give these bytes to an option, for a shell.
+    /// Returns the shell arguments that pass these bytes to `option`. They include `--escaped` if the bytes need it,
+    /// and the user has not already given it.
     pub(crate) fn option(self, option: &str, bytes: &[u8]) -> String {
         let line = self.line(bytes);
         let needs_form = !self.escaped && line.contains('\\');
@@ -150,7 +155,7 @@ impl ByteFormat {
         format!("{form}{option}={}", shell_word::quoted(&line))
     }
 
-    /// The bytes for a file or a pipe: unchanged, unless an option names another form.
+    /// Returns the bytes to write to a file or a pipe. They are unchanged, unless `--hex` or `--escaped` is given.
     pub(crate) fn output_bytes(self, bytes: &[u8]) -> Vec<u8> {
         match self.hex || self.escaped {
             true => self.line(bytes).into_bytes(),
@@ -159,7 +164,7 @@ impl ByteFormat {
     }
 }
 
-/// Whether a terminal obeys the character, shows nothing for it, or shows it like a space.
+/// Returns whether a terminal would interpret the character as a control, show nothing for it, or show it like a space.
 fn is_hidden(character: char) -> bool {
     let is_format = matches!(
         character,

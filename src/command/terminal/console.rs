@@ -1,4 +1,8 @@
-//! The output of verbs: results go to standard output, everything else to standard error.
+//! Prints the output of subcommands, as text or as JSON (`-o json`). Results go to standard output, and messages go to
+//! standard error.
+//!
+//! With `-o json`, the error that ends a subcommand is also printed to standard output, unless a result has already
+//! been printed there.
 
 use super::globals::{Color, Globals, Output};
 use margay_engine::codes::{Code, Exit, Failure};
@@ -15,23 +19,25 @@ use std::time::Duration;
 const RED: &str = "\x1b[1;31m";
 const PLAIN: &str = "\x1b[0m";
 
-/// How long to wait until a message is written. If the reader continues later, the message is still written.
+/// How long `note_with_timeout` waits for its message to be written. If the reader resumes later, the message is still
+/// written.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The terminal or pipes of a command, and what the user wants to see there.
+/// The standard output and standard error of a subcommand, with the user's options for format, colour and verbosity.
 #[derive(Debug)]
 pub(crate) struct Console {
     output: Output,
     is_coloured: bool,
     is_quiet: bool,
     is_verbose: bool,
-    /// Why a result could not be printed; `None` if all were.
+    /// The first error from printing a result; `None` if all results were printed.
     output_failure: RefCell<Option<Failure>>,
-    /// Whether standard output has a result, so that an error must not follow there.
+    /// Whether standard output has been used for a result or by another writer, so that no error object may follow
+    /// there.
     is_output_taken: Cell<bool>,
 }
 
-/// A report as programs get it: one object, whose first key is the version of its layout.
+/// The wrapper of a JSON report. It yields one object, whose first key is the version of the layout.
 #[derive(Serialize)]
 pub(crate) struct Envelope<T> {
     schema: u32,
@@ -45,7 +51,7 @@ impl<T> Envelope<T> {
     }
 }
 
-/// An error, for programs.
+/// The JSON output for an error.
 #[derive(Serialize)]
 pub(super) struct ErrorReport<'a> {
     error: ReportedError<'a>,
@@ -55,7 +61,7 @@ pub(super) struct ErrorReport<'a> {
 struct ReportedError<'a> {
     code: String,
     title: &'static str,
-    /// Facts with the same name are joined by line ends.
+    /// The facts of the failure by name. The values of facts with the same name are joined with newlines.
     facts: BTreeMap<String, String>,
     remedies: Vec<&'a str>,
 }
@@ -77,22 +83,23 @@ impl Console {
         }
     }
 
-    /// Leaves standard output to a writer that does not print through the console.
+    /// Reserves standard output for a writer that bypasses the console, so that no error object is printed there.
     pub(crate) fn yield_output(&self) {
         self.is_output_taken.set(true);
     }
 
-    /// The form of results, for verbs that print them in pieces.
+    /// Returns the output format, for subcommands that print their result in pieces.
     pub(crate) fn output(&self) -> Output {
         self.output
     }
 
-    /// Prints a result: the report in its envelope for programs, or the text for people.
+    /// Prints a result: `report` in an `Envelope` with `-o json`, and otherwise the string that `text` returns.
     pub(crate) fn result<T: Serialize>(&self, report: &T, text: impl FnOnce(&T) -> String) {
         self.bare_result(&Envelope::new(report), |_| text(report));
     }
 
-    /// The same without an envelope, for an object that has its own version or the layout of another program.
+    /// Prints a result like `result`, but without an `Envelope`. This is for an object that has its own version, or
+    /// follows the layout of another program.
     pub(crate) fn bare_result<T: Serialize>(&self, object: &T, text: impl FnOnce(&T) -> String) {
         let line = match self.output {
             Output::Json => serde_json::to_string(object).expect("reports have keys of text"),
@@ -101,7 +108,7 @@ impl Console {
         self.record_print_result(writeln!(stdout(), "{line}").and_then(|()| stdout().flush()));
     }
 
-    /// Prints bytes unchanged. On a terminal a line end follows, so that the prompt begins on its own line.
+    /// Prints bytes unchanged. On a terminal, a newline is added, so that the prompt begins on its own line.
     pub(crate) fn print_bytes(&self, bytes: &[u8]) {
         let end: &[u8] = if stdout().is_terminal() { b"\n" } else { b"" };
         let mut out = stdout().lock();
@@ -109,23 +116,23 @@ impl Console {
         self.record_print_result(printed.and_then(|()| out.flush()));
     }
 
-    /// Prints bytes that must not be lost. Even a closed pipe is an error.
+    /// Prints bytes that must not be lost. Unlike the other methods, this one also treats a closed pipe as an error.
     ///
     /// # Errors
-    /// Why they were not printed.
+    /// Returns `ResultLost` if the bytes could not be written.
     pub(crate) fn try_print(&self, bytes: &[u8]) -> Result<(), Failure> {
         self.is_output_taken.set(true);
-        // `stdout()` reports success for a descriptor that is not open for writing.
+        // Write to a duplicate of the descriptor, because `stdout()` reports success if it is not open for writing.
         let mut out = stdout().lock();
         let file = out.flush().and_then(|()| out.as_fd().try_clone_to_owned());
         let printed = file.and_then(|file| File::from(file).write_all(bytes));
         printed.map_err(|error| Failure::new(Code::ResultLost).with("reason", error))
     }
 
-    /// Remembers why a result could not be printed.
+    /// Marks standard output as used, and keeps the first write error for `require_printed`.
     fn record_print_result(&self, printed: io::Result<()>) {
         self.is_output_taken.set(true);
-        // A reader that closed the pipe does not want more.
+        // A broken pipe is not an error: a reader that closed the pipe wants no more output.
         if let Err(error) = printed
             && error.kind() != ErrorKind::BrokenPipe
         {
@@ -139,12 +146,13 @@ impl Console {
     /// Checks that all results were printed.
     ///
     /// # Errors
-    /// The reason for the first one that was not.
+    /// Returns `ResultLost`, with the first write error, if one was not.
     pub(crate) fn require_printed(&self) -> Result<(), Failure> {
         self.output_failure.borrow_mut().take().map_or(Ok(()), Err)
     }
 
-    /// Prints a message without waiting for its reader: a terminal that is blocked must not stop a server.
+    /// Prints a message like `note`, but waits at most `WRITE_TIMEOUT` for the write. A blocked terminal must not stop
+    /// a server.
     pub(crate) fn note_with_timeout(&self, text: String) {
         if self.is_quiet {
             return;
@@ -166,12 +174,12 @@ impl Console {
         }
     }
 
-    /// Prints a message about something that the results lack, even with `--quiet`.
+    /// Prints a message to standard error even with `--quiet`, for example to say that the results are incomplete.
     pub(crate) fn warn(&self, text: &str) {
         let _ = writeln!(stderr(), "{text}");
     }
 
-    /// Can a line about the progress be drawn again and again?
+    /// Returns whether a progress line can be redrawn in place, which needs a terminal and no `--quiet`.
     pub(crate) fn can_redraw(&self) -> bool {
         !self.is_quiet && stderr().is_terminal()
     }
@@ -183,7 +191,8 @@ impl Console {
         }
     }
 
-    /// Prints an error about options or values that cannot be combined, in the form of the command line's parser.
+    /// Prints an error about options or values that cannot be combined, in the style of clap's errors. Returns the exit
+    /// code.
     pub(crate) fn usage_error(&self, text: &str) -> Exit {
         let failure = Failure::new(Code::Misused).with("reason", text);
         let text = format!("error: {text}\n\nFor more information, try '--help'.");
@@ -191,17 +200,18 @@ impl Console {
         failure.exit()
     }
 
-    /// Prints the error with which a verb ends.
+    /// Prints the error that ends a subcommand.
     pub(crate) fn print_fatal(&self, failure: &Failure) {
         self.print_last_error(failure, &self.text_of(failure));
     }
 
-    /// Prints an error beside the results of a verb.
+    /// Prints an error to standard error, for a subcommand that may print results as well.
     pub(crate) fn print_failure(&self, failure: &Failure) {
         self.print_error(failure, &self.text_of(failure));
     }
 
-    /// For programs the error takes the place of the result, if there is none. People get its text, too.
+    /// Prints the error that ends a subcommand. With `-o json`, the error object goes to standard output if that is
+    /// still unused, and `text` then goes to standard error.
     fn print_last_error(&self, failure: &Failure, text: &str) {
         if self.output == Output::Json && !self.is_output_taken.get() {
             print_error_object(failure);
@@ -226,9 +236,9 @@ impl Console {
     }
 }
 
-/// Prints an error for programs, in the place of the result.
+/// Prints an error as JSON to standard output, in place of a result.
 pub(crate) fn print_error_object(failure: &Failure) {
-    // The exit code and standard error say the same.
+    // A write error is ignored, because the exit code and standard error report the failure too.
     let _ = writeln!(stdout(), "{}", object_of(failure));
 }
 

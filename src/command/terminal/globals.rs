@@ -1,4 +1,9 @@
-//! The options of all verbs.
+//! The options that all subcommands accept, and the list of node addresses that follows from them.
+//!
+//! The user names *endpoints*, the addresses at which to contact the cluster. If there are several, or `--cluster` is
+//! given, most subcommands first ask the endpoints which cluster they belong to. That also reveals nodes that were
+//! *given up*: an operator has forced the cluster to continue without them, so their data is outdated. The *history* of
+//! a node is the list of the forced recoveries that it knows of.
 
 use super::argument_value;
 use super::tls::TlsOptions;
@@ -86,33 +91,34 @@ pub(crate) struct Globals {
     pub(crate) color: Color,
 }
 
-/// The environment variable with the nodes to ask.
+/// The environment variable that replaces `--endpoints`.
 pub(crate) const ENDPOINTS_VARIABLE: &str = "MARGAY_ENDPOINTS";
 
-/// The environment variable with the name of the cluster.
+/// The environment variable that replaces `--cluster`.
 pub(crate) const CLUSTER_VARIABLE: &str = "MARGAY_CLUSTER";
 
-/// The node to ask when the user names none.
+/// The endpoint to use if the user names none.
 const ENDPOINT_DEFAULT: &str = "127.0.0.1:7400";
 
-/// The timeout when the user sets none.
+/// The timeout to use if the user sets none.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 impl Globals {
-    /// The timeout for requests to the cluster.
+    /// Returns the timeout for requests to the cluster.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(TIMEOUT_DEFAULT)
     }
 
-    /// The end of a timeout that begins now.
+    /// Returns the deadline that lies one timeout from now.
     pub(crate) fn deadline(&self) -> Deadline {
         Deadline::after(self.timeout())
     }
 
-    /// If no nodes were given, reads them from the environment. An empty variable counts as missing.
+    /// Takes the endpoints from the value of `MARGAY_ENDPOINTS`, unless `--endpoints` was given. If the variable is
+    /// missing or empty, the default endpoint is used.
     ///
     /// # Errors
-    /// The variable, and what is wrong with it.
+    /// Returns a message that names the variable if an endpoint is invalid.
     pub(crate) fn take_endpoints(&mut self, variable: Option<OsString>) -> Result<(), String> {
         if !self.endpoints.is_empty() {
             return Ok(());
@@ -132,10 +138,11 @@ impl Globals {
         Ok(())
     }
 
-    /// If no cluster was named, reads its name from the environment. An empty variable counts as missing.
+    /// Takes the name of the cluster from the value of `MARGAY_CLUSTER`, unless `--cluster` was given. An empty
+    /// variable counts as missing.
     ///
     /// # Errors
-    /// The variable, and what is wrong with it.
+    /// Returns a message that names the variable if the name is invalid.
     pub(crate) fn take_cluster(&mut self, variable: Option<OsString>) -> Result<(), String> {
         let variable = variable.unwrap_or_default();
         let variable = variable.to_string_lossy();
@@ -147,18 +154,19 @@ impl Globals {
         Ok(())
     }
 
-    /// Takes what the endpoints have said about their cluster.
+    /// Records which endpoints belong to the cluster, and which of them a forced recovery has given up.
     pub(crate) fn take_choice(&mut self, chosen: ChosenCluster, given_up: Vec<String>) {
         (self.chosen, self.given_up) = (Some(chosen), given_up);
     }
 
-    /// The addresses to ask, and after them those of nodes that a recovery gave up, for verbs that report on these.
+    /// Returns `addresses`, followed by the endpoints of nodes that were given up. This is for subcommands that report
+    /// on such nodes.
     pub(crate) fn addresses_with_given_up(&self) -> Vec<String> {
         [self.addresses(), self.given_up.clone()].concat()
     }
 
-    /// The addresses of the nodes to ask, beginning with those that have answered. With `--cluster` there are no
-    /// others, because they may belong to any cluster.
+    /// Returns the addresses of the nodes to contact, beginning with the endpoints that have answered as members. With
+    /// `--cluster`, the other endpoints are omitted, because they may belong to any cluster.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let mut addresses = match (&self.chosen, &self.cluster) {
             (Some(chosen), Some(_)) => chosen.members.clone(),
@@ -170,7 +178,8 @@ impl Globals {
         addresses
     }
 
-    /// The same options with more members to ask, for a verb after which an endpoint may be gone.
+    /// Returns a copy of the options with `members` as fallback addresses, for a subcommand during which an endpoint
+    /// may go away.
     pub(crate) fn with_endpoints(&self, members: impl Iterator<Item = String>) -> Self {
         let known = self.addresses();
         let others = members.filter(|it| !known.contains(it)).collect();
@@ -180,14 +189,15 @@ impl Globals {
         }
     }
 
-    /// The same options, with which these addresses are not asked.
+    /// Returns a copy of the options in which these addresses are never contacted.
     pub(crate) fn without(&self, addresses: impl Iterator<Item = String>) -> Self {
         let mut without = self.clone();
         without.passed_over.extend(addresses);
         without
     }
 
-    /// The same options for nodes that this process has started, whichever the user has named.
+    /// Returns a copy of the options for contacting the nodes that this process has started. The endpoints and the
+    /// cluster name that the user has given are replaced.
     pub(crate) fn for_own_nodes(&self, addresses: &[String]) -> Self {
         Self {
             endpoints: addresses.iter().filter_map(|it| it.parse().ok()).collect(),
@@ -196,7 +206,8 @@ impl Globals {
         }
     }
 
-    /// The name of the cluster if it is known, and the addresses for a client that checks this name by itself.
+    /// Returns the name of the cluster if it is known, and the addresses for a client that verifies this name itself.
+    /// The addresses include endpoints that have not answered.
     pub(crate) fn addresses_for_client(&self) -> (Option<&str>, Vec<String>) {
         match &self.chosen {
             Some(it) => (it.name.as_deref(), [&it.members[..], &it.unknown].concat()),

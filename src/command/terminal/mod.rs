@@ -1,4 +1,5 @@
-//! The interface to the user: the options of all verbs, the format of values, and the output of results and messages.
+//! The interface to the user: the global options, the parsing and formatting of values, and the output of results and
+//! messages.
 
 pub(crate) mod argument_value;
 mod bytes;
@@ -27,5 +28,5 @@ pub(crate) use tls::file_failure;
 pub(crate) use version::version;
 pub(crate) use watch_output::{WatchOutput, has_reader};
 
-/// The result of a verb.
+/// The result of a subcommand.
 pub(crate) type Outcome = Result<Exit, Failure>;

@@ -1,4 +1,5 @@
-//! Shows how far a long task is: as a bar on a terminal, and else as a plain line now and then.
+//! Shows the progress of a long task on standard error: as a bar on a terminal, and otherwise as an occasional plain
+//! line.
 
 use super::console::Console;
 use super::quantity::time;
@@ -6,17 +7,17 @@ use std::io::{Write, stderr};
 use std::time::Duration;
 
 const BAR_COLUMNS: u64 = 20;
-/// A line that wraps cannot be drawn over.
+/// The maximum width of the line with the bar. A line that wraps could not be redrawn in place.
 const LINE_COLUMNS_MAX: usize = 79;
-/// The time between two plain lines. A task that ends earlier prints none.
+/// The minimum time between two plain lines. A task that takes less time prints none.
 const LINE_PAUSE: Duration = Duration::from_secs(2);
-/// Returns to the start of the line, and clears it.
+/// The terminal sequence that returns to the start of the line and clears it.
 const CLEAR: &str = "\r\x1b[K";
 
-/// The progress of one task. The bar disappears with it.
+/// The progress display of one task. Dropping it erases the bar.
 pub(crate) struct Progress<'a> {
     console: &'a Console,
-    /// The last plain line, and when it was printed.
+    /// The text of the last plain line, and the elapsed time at which it was printed.
     printed: (String, Duration),
 }
 
@@ -26,7 +27,7 @@ impl<'a> Progress<'a> {
         Self { console, printed }
     }
 
-    /// After `elapsed`, this many thousandths are done.
+    /// Shows that `permille` thousandths of the task are done after `elapsed`, with an estimate of the remaining time.
     pub(crate) fn show(&mut self, elapsed: Duration, permille: u64, text: &str) {
         let line = line(elapsed, permille.min(1_000), text);
         if self.console.can_redraw() {
@@ -41,7 +42,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Prints a line that stays.
+    /// Erases the bar, and prints a line that is not overwritten.
     pub(crate) fn note(&self, text: &str) {
         self.clear();
         self.console.note(text);

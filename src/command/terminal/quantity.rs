@@ -1,14 +1,14 @@
-//! Writes counts, times and sizes for people.
+//! Formats counts, durations, sizes and dates in a human-readable form.
 
 use std::time::Duration;
 
-/// A number with its noun: `1 group`, `4 groups`.
+/// Formats a number with its noun, as in `1 group` or `4 groups`.
 pub(crate) fn counted(count: usize, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {noun}{plural}")
 }
 
-/// A time for people. Only times below a second are in milliseconds.
+/// Formats a duration. Durations below a second are shown in milliseconds, and longer ones are rounded down to seconds.
 pub(crate) fn time(milliseconds: u64) -> String {
     if milliseconds < 1_000 {
         return format!("{milliseconds}ms");
@@ -25,7 +25,7 @@ const SIZES: [(u64, &str); 4] = [
     (1 << 10, "KiB"),
 ];
 
-/// A size in a form that can be typed again: `64MiB`, or `1000` if no unit fits exactly.
+/// Formats a size exactly, in a form that options accept: `64MiB`, or `1000` if no unit divides it.
 pub(crate) fn exact_size(bytes: u64) -> String {
     let fits = |(unit, _): &&(u64, &str)| bytes > 0 && bytes.is_multiple_of(*unit);
     match SIZES.iter().find(fits) {
@@ -34,7 +34,7 @@ pub(crate) fn exact_size(bytes: u64) -> String {
     }
 }
 
-/// A size to read at a glance: `1.5 GiB`.
+/// Formats a size approximately, as in `1.5 GiB`.
 pub(crate) fn rough_size(bytes: u64) -> String {
     match SIZES.iter().find(|(unit, _)| bytes >= *unit) {
         Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
@@ -42,9 +42,9 @@ pub(crate) fn rough_size(bytes: u64) -> String {
     }
 }
 
-/// A date, from seconds since 1970: `2027-01-31T08:00:00Z`.
+/// Formats seconds since 1970 as a date, as in `2027-01-31T08:00:00Z`.
 pub(crate) fn date(seconds: u64) -> String {
-    /// Later ones would have five digits.
+    /// The last second of the year 9999. Later years would have five digits.
     const SECONDS_MAX: u64 = 253_402_300_799;
     let since = std::time::Duration::from_secs(seconds.min(SECONDS_MAX));
     humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + since).to_string()

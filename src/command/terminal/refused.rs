@@ -1,12 +1,13 @@
-//! The failures of a verb that is refused. Each names its subject first, and then the reason.
+//! Builds the failures with which a subcommand reports a refusal. Each names its subject first, such as a node or a
+//! group, and then the reason.
 
 use margay_engine::codes::{Code, Failure};
 use std::fmt::Display;
 
-/// A refusal that has its subject, and still needs its reason.
+/// A refusal that has its subject, but not yet its reason.
 pub(crate) struct RefusalBuilder(Failure);
 
-/// A refusal without a subject.
+/// Returns a refusal that has only a reason, and no subject.
 pub(crate) fn because(reason: impl Display) -> Failure {
     RefusalBuilder(Failure::new(Code::Refused)).because(reason)
 }
@@ -23,12 +24,13 @@ pub(crate) fn keyspace(keyspace: impl Display) -> RefusalBuilder {
     about("keyspace", keyspace)
 }
 
-/// A refusal with a subject of any kind.
+/// Begins a refusal whose subject is labelled with `kind`, such as `node`.
 pub(crate) fn about(kind: &'static str, subject: impl Display) -> RefusalBuilder {
     RefusalBuilder(Failure::new(Code::Refused).with(kind, subject))
 }
 
-/// The failure of a verb that lacks `--yes`: what it would do to which subject, and what would follow.
+/// Returns the failure of a subcommand that needs `--yes` as confirmation. `would` names the action on `subject`, and
+/// `then` describes the consequences.
 pub(crate) fn without_yes(would: &'static str, subject: impl Display, then: &str) -> Failure {
     let failure = Failure::new(Code::Unconfirmed).with(would, subject);
     failure.with("then", then).remedy("repeat with --yes")

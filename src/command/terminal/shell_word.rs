@@ -1,6 +1,6 @@
-//! Words of the command lines that are printed for a shell.
+//! Quotes arguments in the command lines that are printed for the user to paste into a shell.
 
-/// The word as a shell needs it: in quotes, unless all its characters are plain.
+/// Returns `word` in single quotes, or unchanged if none of its characters is special to a shell.
 pub(crate) fn quoted(word: &str) -> String {
     match word
         .chars()

@@ -1,10 +1,12 @@
-//! Tables and paragraphs for people, fitted to their terminal. Programs read JSON instead.
+//! Formats human-readable tables and paragraphs, fitted to the width of the terminal. Programs read the JSON output
+//! instead.
 
 use comfy_table::{ContentArrangement, Table, presets};
 use rustix::termios::tcgetwinsize;
 use std::io::stdout;
 
-/// Columns that are left out on a narrow terminal, in this order. `-o json` has all of them.
+/// The columns that are dropped if the terminal is too narrow, in the order in which they are dropped. `-o json` always
+/// has all of them.
 const DISPENSABLE: [&str; 15] = [
     "HOPPED",
     "UP",
@@ -23,12 +25,12 @@ const DISPENSABLE: [&str; 15] = [
     "VOTERS",
 ];
 
-/// A table with a header.
+/// Formats a table with a header, fitted to the terminal.
 pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     fitted(header, rows.collect(), terminal_columns())
 }
 
-/// The same, without the columns for which there is no room.
+/// Formats a table with a header, and drops `DISPENSABLE` columns until it fits `width` or none is left.
 fn fitted(header: &[&str], mut rows: Vec<Vec<String>>, width: Option<usize>) -> String {
     let mut header = header.to_vec();
     let mut dispensable = DISPENSABLE.iter();
@@ -51,7 +53,7 @@ fn fitted(header: &[&str], mut rows: Vec<Vec<String>>, width: Option<usize>) -> 
     }
 }
 
-/// Rows in columns, without a header. On a terminal, long cells are wrapped.
+/// Formats rows in columns, without a header. On a terminal, long cells are wrapped.
 pub(crate) fn columns(rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     if let Some(width) = terminal_columns().and_then(|width| u16::try_from(width).ok()) {
@@ -62,7 +64,7 @@ pub(crate) fn columns(rows: impl Iterator<Item = Vec<String>>) -> String {
     aligned(table, rows)
 }
 
-/// The width of the terminal for results; `None` if they do not go to a terminal.
+/// Returns the width of the terminal, or `None` if standard output is not a terminal.
 fn terminal_columns() -> Option<usize> {
     let size = tcgetwinsize(stdout()).ok()?;
     (size.ws_col > 0).then_some(usize::from(size.ws_col))
@@ -86,7 +88,7 @@ fn aligned(mut table: Table, rows: impl Iterator<Item = Vec<String>>) -> String 
 /// The width of the narrowest console that people usually have.
 const PAGE_COLUMNS: u16 = 80;
 
-/// Names with their texts beside them, wrapped to the width of a page.
+/// Formats pairs of a name and a text in two columns, wrapped to `PAGE_COLUMNS`.
 pub(crate) fn paragraphs(texts: &[(&str, &str)]) -> String {
     let mut table = Table::new();
     table

@@ -1,6 +1,7 @@
-//! Text as editors save it, and as terminals can show it.
+//! Decodes text files in the encodings that editors use, and makes JSON safe to print on a terminal.
 
-/// The text of a file in UTF-8, with or without a byte order mark, or in UTF-16 with one.
+/// Decodes a file as UTF-8 with an optional byte order mark, or as UTF-16 with a byte order mark. Returns `None` if the
+/// bytes are invalid.
 pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
     let wide = |units: &[u8], unit: fn([u8; 2]) -> u16| match units.as_chunks() {
         (units, []) => String::from_utf16(&Vec::from_iter(units.iter().copied().map(unit))).ok(),
@@ -13,7 +14,8 @@ pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// JSON with the same meaning that no terminal obeys: the library escapes only the controls of ASCII.
+/// Escapes the control characters U+007F to U+009F in JSON, without changing its meaning. A terminal may interpret
+/// these characters, and `serde_json` escapes only the control characters below U+0020.
 pub(crate) fn terminal_safe_json(json: &str) -> String {
     let escape = |it: char| match it {
         '\u{7f}'..='\u{9f}' => format!("\\u{:04x}", u32::from(it)),

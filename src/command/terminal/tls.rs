@@ -1,4 +1,4 @@
-//! The options with which a verb proves who it is.
+//! The TLS options with which a subcommand verifies the nodes and authenticates itself to them.
 
 use clap::Args;
 use margay_client::tls::{self, Choice, ChoiceError, FileError, Mode};
@@ -25,7 +25,7 @@ pub(crate) struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// What was typed, without the environment.
+    /// Returns the TLS options that were given on the command line, ignoring the environment.
     pub(crate) fn explicit(&self) -> Choice {
         let mut choice = Choice::default();
         (choice.mode, choice.authorities) = (self.tls, self.tls_ca.clone());
@@ -33,10 +33,11 @@ impl TlsOptions {
         choice
     }
 
-    /// Makes them hold for all connections of this process, and returns them with the environment.
+    /// Completes the options from the environment, makes them the default for all connections of this process, and
+    /// returns them.
     ///
     /// # Errors
-    /// A file is not named, or not fit.
+    /// Fails if a required file is not named, or is unreadable or invalid.
     pub(crate) fn apply(&self) -> Result<Choice, Failure> {
         let choice = self.explicit().or_environment().map_err(choice_failure)?;
         tls::set_default(choice.resolve().map_err(choice_failure)?);
@@ -53,7 +54,7 @@ fn choice_failure(error: ChoiceError) -> Failure {
         .remedy("name all of --tls-ca, --tls-cert and --tls-key, or turn TLS off with --tls off")
 }
 
-/// The failure for a certificate, a key or authorities.
+/// Returns the failure for an unusable file with a certificate, a key or certificate authorities.
 pub(crate) fn file_failure(error: &FileError) -> Failure {
     Failure::new(Code::CertificateUnfit)
         .with("file", error.path.display())

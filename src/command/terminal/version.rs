@@ -1,17 +1,17 @@
-//! The version of this binary.
+//! Determines the version and the git commit of this binary, for `--version`.
 
 use std::path::Path;
 use std::sync::OnceLock;
 
 /// The folder in which Cargo keeps sources for `cargo install --git`: `git/checkouts/<repository>/<commit>`.
 const CHECKOUTS: &str = "git/checkouts";
-/// `git archive` replaces this by the commit.
+/// A placeholder that `git archive` replaces with the commit.
 const ARCHIVED: &str = "$Format:%h$";
 
-/// The version and, if known, the commit: `0.1.0 (4be1c02)`.
+/// Returns the version and, if it is known, the commit, as in `0.1.0 (4be1c02)`.
 ///
-/// The build can set the commit with `MARGAY_COMMIT`. Source archives and installations by Cargo know it without the
-/// git history.
+/// The build can set the commit with `MARGAY_COMMIT`. Otherwise, the commit is known for a source archive and for
+/// `cargo install --git`, neither of which needs the git history for that.
 pub(crate) fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
     let version = margay_node::VERSION;
@@ -24,7 +24,8 @@ pub(crate) fn version() -> &'static str {
     })
 }
 
-/// The commit in the path of this crate, `src/command`, if Cargo checked the sources out.
+/// Extracts the commit from the path of this crate, which ends in `<commit>/src/command` in a checkout by Cargo.
+/// Returns `None` if the sources are not in such a checkout.
 fn checked_out(sources: &Path) -> Option<&str> {
     let sources = sources.parent()?.parent()?;
     let checkouts = sources.parent()?.parent()?;

@@ -1,4 +1,5 @@
-//! Output that repeats: drawn anew on a terminal, appended elsewhere, and one object in each line for programs.
+//! Prints the output of a subcommand that polls repeatedly. Each round redraws the screen on a terminal, and is
+//! appended to a file or pipe. With `-o json`, each round is one object on its own line.
 
 use super::console::{Console, Envelope, ErrorReport};
 use super::globals::Output;
@@ -10,13 +11,14 @@ use serde::Serialize;
 use std::io::{IsTerminal, stdout};
 use std::time::{Duration, SystemTime};
 
-/// The pause between two looks whether anybody reads the output.
+/// The pause between two checks of whether standard output still has a reader.
 const READER_POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// Moves to the top of the screen, and clears it. Nothing has to be put back when a signal ends the process.
+/// The terminal sequence that moves to the top of the screen and clears it. It changes no mode of the terminal, so
+/// nothing must be restored if a signal ends the process.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-/// The output of a verb that looks again and again.
+/// The output of a subcommand that prints a new result after each `interval`.
 pub(crate) struct WatchOutput<'a> {
     console: &'a Console,
     interval: Duration,
@@ -42,10 +44,11 @@ impl<'a> WatchOutput<'a> {
         }
     }
 
-    /// Prints what a round has seen. A failure takes the place of the result, so that nothing old stays on the screen.
+    /// Prints the result of one round. A failure is printed in place of the result, so that no stale result stays on
+    /// the screen.
     ///
     /// # Errors
-    /// If standard output does not take it.
+    /// Fails if writing to standard output fails.
     pub(crate) fn show<T: Serialize>(
         &self,
         seen: &Result<T, Failure>,
@@ -73,7 +76,7 @@ impl<'a> WatchOutput<'a> {
             });
     }
 
-    /// Waits for the next round. Returns whether anybody would read it.
+    /// Sleeps until the next round is due. Returns `false`, possibly early, if standard output has lost its reader.
     pub(crate) fn pause(&self) -> bool {
         let deadline = Deadline::after(self.interval);
         while has_reader() && deadline.left().is_some() {
@@ -83,7 +86,8 @@ impl<'a> WatchOutput<'a> {
     }
 }
 
-/// The first lines of a text, so that none scrolls off a terminal of this size. The cursor takes the last row.
+/// Returns as many of the first lines of `text` as fit on a terminal of this size without scrolling, with a note if
+/// lines were cut. The last row is left for the cursor.
 fn head(text: &str, rows: usize, columns: usize) -> String {
     let height = |line: &str| line.chars().count().div_ceil(columns).max(1);
     if rows == 0 || columns == 0 || text.lines().map(height).sum::<usize>() < rows {
@@ -101,7 +105,7 @@ fn head(text: &str, rows: usize, columns: usize) -> String {
     format!("{shown}... {cut} more lines do not fit")
 }
 
-/// Whether the other end of standard output is still there, so that `watch | head` ends.
+/// Returns whether standard output still has a reader. This lets a pipeline such as `watch | head` end.
 pub(crate) fn has_reader() -> bool {
     let mut output = [PollFd::from_borrowed_fd(
         rustix::stdio::stdout(),
